@@ -14,20 +14,17 @@ NF == 0 { next }
     recent[++count % 30] = $0
 }
 
-/^test .* \.\.\. FAILED$/ || /^FAILED / || /^ +✘ / { names[++named] = recent[count % 30] }
-/^test .* has been running for over/ { unfinished[$2] }
-/^test .* \.\.\. / { delete unfinished[$2] }
+/^test .* \.\.\. FAILED$/ || /^FAILED / || /^ +✘ / || /^ +(FAIL|TIMEOUT|SIG[A-Z]+).* \[.*s\] / { names[++named] = recent[count % 30] }
 
 # A story of the manual ends with its traceback.
 /^FAILED / { for (at = (count > 10 ? count - 10 : 1); at <= count; at++) keep(recent[at % 30]) }
-/^(failures:|note: run with `RUST_BACKTRACE|test result: )/ { left = 0 }
+/^ *(failures:|note: run with `RUST_BACKTRACE|test result: )/ { left = 0 }
 /^---- .* ----$/ { left = 1 }
-/^thread .* panicked at / || /^error(\[E[0-9]+\])?: / { left = 10 }
+/^ *thread .* panicked at / || /^error(\[E[0-9]+\])?: / { left = 10 }
 /^ +[0-9]+\) \[.*\] › / { left = 24 }
 left > 0 { keep(recent[count % 30]); left-- }
 
 END {
-    for (name in unfinished) names[++named] = "test " name " did not end"
     if (!kept) for (at = (count > 30 ? count - 29 : 1); at <= count; at++) keep(recent[at % 30])
     for (at = 1; at <= named && at <= most / 2; at++) print names[at]
     shown = at - 1

@@ -3,16 +3,18 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build lint conformance clients harbor end_to_end fuzz console manual install units simulate examples)
+stages=(setup fmt docs deny build lint units clients end_to_end console manual install simulate examples)
+
+# Those of `tests/run quick`.
+quick=(fmt docs build lint product scenarios)
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
-declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=2400 [conformance]=1200 [clients]=1500
-    [harbor]=1500 [console]=2700 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600 [slow]=5000)
+declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=3000 [lint]=3000 [units]=2400 [clients]=1500 [end_to_end]=3000
+    [console]=2700 [manual]=1200 [install]=1200 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
 
 # Parts of the names of the tests that only the stage `slow` runs.
 mapfile -t slow < <(grep '^[^#]' tests/slow.txt)
 slow_pattern=$(IFS='|' && echo "${slow[*]}")
-selection=("${slow[@]/#/--skip=}")
 
 # The priority that a node gives its scanner. Beside tests of a higher one, scans would starve.
 niceness=10
@@ -27,7 +29,7 @@ everything() {
     in_background 19 examples simulate
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
     in_background "$niceness" console manual units
-    in_order conformance clients harbor end_to_end install fuzz
+    in_order clients end_to_end install
     wait
 }
 
@@ -36,8 +38,7 @@ stage_setup() { tests/setup; }
 stage_fmt() { cargo fmt --all --check && cargo fmt --check --manifest-path tests/fuzz/Cargo.toml; }
 
 stage_build() {
-    cargo build --workspace --lib --bins --tests --color never --message-format json-render-diagnostics \
-        2>&1 >"$scratch/build.json" | tee "$scratch/build.messages"
+    cargo build --workspace --lib --bins --tests --color never 2>&1 | tee "$scratch/build.messages" && : >"$scratch/built"
 }
 
 # The build has run clippy through tests/compiler. Cargo repeats its warnings for crates that are up to date.
@@ -48,49 +49,29 @@ stage_lint() {
     return 1
 }
 
-is_simulation() { [[ ${1##*/} == protocol-* || ${1##*/} == simulations-* ]]; }
+# The tests of `cargo test`. Naming the workspace keeps the features, and so the programs, of the stage `build`.
+stage_product() { built && cargo test --quiet --no-fail-fast --workspace --exclude simulations --exclude faults --lib --test verify; }
 
-# The tests that run in virtual time.
-stage_simulate() {
-    built || return 1
-    local program programs=()
-    for program in "${!folders[@]}"; do
-        ! is_simulation "$program" || programs+=("$program")
-    done
-    ((${#programs[@]})) && run_each "${programs[@]}"
-}
-
-# Every test program that no other stage runs.
-stage_units() {
-    built || return 1
-    local program others=()
-    for program in "${!folders[@]}"; do
-        [[ ${program##*/} == @(it|faults)-* ]] || is_simulation "$program" || others+=("$program")
-    done
-    # Several of them wait for timeouts.
-    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} run_each "${others[@]}"
-}
-
-# The end-to-end tests that other stages do not pick by name. They mostly wait for other processes.
-stage_end_to_end() {
+# One end-to-end test of each feature, on the loopback.
+stage_scenarios() {
     built && in_memory || return 1
-    local failed=0
-    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))}
-    run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_ || failed=1
-    run_named faults && return "$failed"
+    local names
+    mapfile -t names < <(grep '^[^#]' tests/quick.txt)
+    cargo test --workspace --test it -- --test-threads 6 --exact "${names[@]}"
 }
 
-stage_conformance() { built && run_named it oci_conformance_; }
+stage_units() { nextest units; }
 
-stage_clients() { built && run_named it real_client_over_; }
+stage_simulate() { nextest simulate; }
 
-stage_harbor() {
-    local without=()
+stage_end_to_end() { built && in_memory && nextest end_to_end && all_exist tests/quick.txt; }
+
+stage_clients() {
     if [[ -e $PORTOLAN_TOOLS/harbor-goclient.unavailable ]]; then
         echo "Harbor's Go client: NOT tried, its module cannot be fetched from here"
-        without=(--skip harbor_client_in_go_)
+        slow_pattern+='|harbor_client_in_go_'
     fi
-    built && run_named it harbor_client_ "${without[@]}"
+    nextest clients
 }
 
 # Lints the web console, checks that its committed build is up to date, and runs its tests in Chromium.
@@ -103,6 +84,7 @@ stage_console() {
     local failed=0
     npm run --silent check || failed=1
     npm run --silent compare || failed=1
+    as_root || return "$failed"
     in_memory
     CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent -- --grep-invert "$slow_pattern" || failed=1
     return "$failed"
@@ -111,21 +93,18 @@ stage_console() {
 # The tests of tests/slow.txt. Not part of a full run: tests/long calls it.
 stage_slow() {
     built && in_memory || return 1
-    local failed=0 program name names selection=("${slow[@]}")
-    names=$(for program in "${!folders[@]}"; do "$program" --list; done && npm test --silent --prefix node/ui -- --list)
-    for name in "${slow[@]}"; do
-        [[ $names == *"$name"* ]] || { echo "error: tests/slow.txt: no test matches $name" && failed=1; }
-    done
-    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} run_each "${!folders[@]}" || failed=1
+    local failed=0
+    nextest slow --run-ignored all -E "test(/$slow_pattern/)" || failed=1
+    all_exist tests/slow.txt "$(npm test --silent --prefix node/ui -- --list)" || failed=1
     CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent --prefix node/ui -- --grep "$slow_pattern" && return "$failed"
 }
 
 stage_manual() { built && tests/manual/run; }
 
-stage_install() { built && PORTOLAN=${PORTOLAN:-$PORTOLAN_BIN} tests/install/run quick; }
-
-# Replays the corpora. The search with libFuzzer is in tests/long.
-stage_fuzz() { built && run_named replay; }
+stage_install() {
+    as_root || return 0
+    built && PORTOLAN=${PORTOLAN:-$PORTOLAN_BIN} tests/install/run quick
+}
 
 # The examples in the code's documentation.
 stage_examples() {
@@ -185,45 +164,31 @@ skip() {
     echo "SKIPPED: $1" | tee -a "$PORTOLAN_SKIPPED"
 }
 
-# Builds, unless this run has done so. Sets PORTOLAN_BIN, and `folders`: the package folder of each test program.
-#
-# The stages start these programs themselves, because each `cargo test` would wait for the lock on the target directory.
+as_root() { ((EUID == 0)) || ! skip "its tests need root"; }
+
+# Builds, unless this run has done so, and sets PORTOLAN_BIN.
 built() {
-    local report=$scratch/build.json program manifest
-    [[ -e $report ]] || stage_build
-    if ! jq -se 'last.success' "$report" >/dev/null; then
-        echo "the build failed, or jq is missing (tests/setup installs it)"
-        return 1
-    fi
-    declare -gA folders=()
-    while IFS=$'\t' read -r program manifest; do
-        folders[$program]=${manifest%/*}
-    done < <(jq -r 'select(.executable and .profile.test) | [.executable, .manifest_path] | @tsv' "$report")
-    program=$(jq -r 'select(.executable and .target.name == "portolan" and (.profile.test | not)).executable' "$report")
-    export PORTOLAN_BIN=${PORTOLAN_BIN:-$program}
+    [[ -e $scratch/build.messages ]] || stage_build
+    [[ -e $scratch/built ]] || ! echo "the build failed" || return 1
+    local target
+    target=$(cargo metadata --no-deps --format-version 1 | grep -oP '"target_directory":"\K[^"]+')
+    export PORTOLAN_BIN=${PORTOLAN_BIN:-$target/debug/portolan}
 }
 
-# run_program PATH ARGUMENT...: runs the `selection` of a test program in its package's folder, as cargo does.
-run_program() {
-    echo "Running ${1#"$PWD"/}"
-    CARGO_MANIFEST_DIR=${folders[$1]} env -C "${folders[$1]}" "$@" "${selection[@]}"
+# nextest PROFILE [ARGUMENT...]: runs a profile of .config/nextest.toml; without arguments, all but the slow tests.
+nextest() {
+    built || return 1
+    (($# > 1)) || set -- "$1" -E "not test(/$slow_pattern/)"
+    cargo nextest run --workspace --cargo-quiet --color never --final-status-level none --profile "$@" 2>&1 | awk -f tests/outcomes.awk
+    return "${PIPESTATUS[1]}"
 }
 
-run_each() {
-    local program failed=0
-    for program in "$@"; do run_program "$program" || failed=1; done
+# all_exist FILE [NAMES]: whether each line of a list is a part of the name of a Rust test, or of NAMES.
+all_exist() {
+    local failed=0 name names
+    names=$(cargo nextest list --workspace --cargo-quiet --run-ignored all)${2-}
+    while read -r name; do
+        [[ $names == *"$name"* ]] || { echo "error: $1: no test matches $name" && failed=1; }
+    done < <(grep '^[^#]' "$1")
     return "$failed"
-}
-
-# run_named TARGET ARGUMENT...: runs that test target. Arguments that select no test are a failure.
-run_named() {
-    local program
-    for program in "${!folders[@]}"; do
-        if [[ ${program##*/} == "$1"-* && $("$program" --list "${@:2}" "${selection[@]}") == *': test'* ]]; then
-            run_program "$program" "${@:2}"
-            return
-        fi
-    done
-    echo "no test matches: $*"
-    return 1
 }

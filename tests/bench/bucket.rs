@@ -40,7 +40,7 @@ pub(crate) fn with_store(
         return Ok(());
     }
     plan.announce(row);
-    let space = engines::space().ok_or_else(|| io::Error::other("this row needs root and tests/setup"))?;
+    let space = engines::space();
     space.inside(|| measure(&space, &ObjectStore::start_in(&space, &ground.dir)))
 }
 

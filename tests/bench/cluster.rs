@@ -82,8 +82,7 @@ fn warm_pulls(ground: &Ground, plan: &Plan, space: &Space, store: &ObjectStore, 
 }
 
 fn failover(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    let site = Cluster::with(3, |_, setup| setup.program = Some(ground.portolan.clone()));
-    let mut site = site.ok_or_else(|| io::Error::other("this row needs root and tests/setup"))?;
+    let mut site = Cluster::with(3, |_, setup| setup.program = Some(ground.portolan.clone()));
     let (mut pauses, mut pulls, mut failed, mut slowest) = (Vec::new(), 0, 0, Duration::ZERO);
     for round in 0..plan.rounds {
         let (leader, balancer) = (site.leader(), site.admin());

@@ -37,7 +37,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         [(Row::Mesh, eight), (Row::Newcomer, newcomer), (Row::Rest, rest), (Row::Growth, growth::growth)];
     for (row, part) in parts.into_iter().filter(|(row, _)| plan.wants(*row)) {
         plan.announce(row);
-        if matches!(row, Row::Mesh | Row::Newcomer) && !tests::net::present() {
+        if matches!(row, Row::Mesh | Row::Newcomer) && !tests::net::is_possible() {
             report.note(format!("{}: not available: no network namespaces can be made here", row.name()));
         } else {
             part(ground, plan, report);

@@ -54,7 +54,7 @@ fn assert_whole(node: &TestNode, tags: &[&str]) {
 
 #[test]
 fn a_site_stays_whole_through_truncation_a_new_leader_and_a_new_log() {
-    let Some(mut site) = Cluster::start(2) else { return };
+    let mut site = Cluster::start(2);
     let tags = ["tag-one", "tag-two", "tag-three"];
     push_tag(&site, tags[0]);
     let readable = "select count(*) from portolan_log where position('confidential' in body) > 0";
@@ -117,7 +117,7 @@ fn a_site_stays_whole_through_truncation_a_new_leader_and_a_new_log() {
 
 #[test]
 fn lost_and_changed_entries_are_noticed() {
-    let Some(mut site) = Cluster::start(2) else { return };
+    let mut site = Cluster::start(2);
     push_tag(&site, "tag-kept");
     // A copy of the server that misses the last commits, as an asynchronous standby does.
     let (data, standby) = (site.database.data(), site.database.data().with_extension("standby"));
@@ -172,7 +172,7 @@ fn lost_and_changed_entries_are_noticed() {
 #[test]
 #[ignore = "starts a node a dozen times"]
 fn a_node_checks_its_database() {
-    let Some(mut site) = Cluster::start(1) else { return };
+    let mut site = Cluster::start(1);
     site.nodes[0].stop();
     for (change, undo, why) in [
         ("update portolan_site set format = format + 1", "update portolan_site set format = format - 1", "has format"),
@@ -231,7 +231,7 @@ fn a_node_checks_its_database() {
 #[test]
 #[ignore = "waits for several timeouts"]
 fn locks_in_the_database_cost_neither_connections_nor_a_checkpoint() {
-    let Some(site) = Cluster::start(2) else { return };
+    let site = Cluster::start(2);
     let set_standby = |name: &str| {
         site.database.sql(&format!("alter system set synchronous_standby_names = '{name}'"));
         site.database.sql("select pg_reload_conf()");
@@ -259,7 +259,7 @@ fn locks_in_the_database_cost_neither_connections_nor_a_checkpoint() {
 #[test]
 #[ignore = "tests/long nodes"]
 fn reads_stay_current_when_a_pooler_loses_their_statement() {
-    let Some(site) = Cluster::start(2) else { return };
+    let site = Cluster::start(2);
     // Each query leaves its session as empty as the next one of a pooler would be.
     site.database.sql(
         "create function forget() returns bool language plpgsql as $$ begin execute 'deallocate all'; return true; end $$; \

@@ -59,9 +59,7 @@ const LEAST_CHECKS: u32 = 1_000;
 
 #[test]
 fn oci_conformance_with_everything_on() {
-    if !tools::present(&[PROGRAM]) {
-        return;
-    }
+    tools::need(&[PROGRAM]);
     let node = TestNode::plain();
     create_project(&node.admin());
     let troubles = run(&node.registry(), "conformance", &results_folder());

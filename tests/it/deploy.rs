@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::net::{Space, present};
+use tests::net::Space;
 use tests::{node, wait};
 
 /// The three sites, in a network of their own; they end with it.
@@ -41,9 +41,6 @@ impl Drop for Three {
 
 #[test]
 fn three_sites_start_with_one_command_and_end_with_another() {
-    if !present() {
-        return;
-    }
     let three = Three { space: Space::new().unwrap(), data: tempfile::tempdir().unwrap() };
     for _ in 0..2 {
         let up = three.script("up");

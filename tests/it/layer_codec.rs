@@ -74,9 +74,7 @@ fn files(most_bytes: usize) -> impl Strategy<Value = Vec<(u8, usize)>> {
 
 #[test]
 fn an_upgrade_moves_a_small_part_of_a_layer_of_several_segments() {
-    if !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let mut files: Vec<_> = (0..=255).map(|seed| (seed, 20_000)).collect();
     let old = archive(&files, 1);
     files[7].1 += 3000;
@@ -133,9 +131,7 @@ fn other_formats_and_each_limit_are_refused() {
 
 #[test]
 fn any_encoder_is_rebuilt_with_several_members_and_bytes_after_the_end() {
-    if !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let encoders = [&ENCODERS[..], &ODD_ENCODERS].concat();
     for encoder in &encoders {
         proptest!(ProptestConfig::with_cases(8), |(

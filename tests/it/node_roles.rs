@@ -57,7 +57,7 @@ fn log_in(web: &Web) -> (String, String) {
 #[test]
 fn a_follower_serves_pulls_and_takes_over_from_a_stopping_leader() {
     let trusting = |_, setup: &mut Setup| setup.set("PORTOLAN__HTTP__TRUSTED_PROXIES", "127.0.0.1");
-    let Some(mut site) = Cluster::with(2, trusting) else { return };
+    let mut site = Cluster::with(2, trusting);
     pulls_stay_at_the_follower_and_are_counted(&site.nodes[1]);
     bodies_are_streamed(&site.nodes[1]);
     the_client_keeps_its_address_and_its_rights(&site.nodes[0], &site.nodes[1]);
@@ -159,7 +159,7 @@ fn the_mesh_sees_one_site_whichever_node_leads() {
     // The shop needs both addresses: a leader may be gone before it has saved that of the shop.
     let addresses = ["127.0.0.1:7421", "127.0.0.1:7422"];
     let config = |index: usize| format!("[mesh]\nlisten = {:?}\nadvertise = {addresses:?}\n", addresses[index]);
-    let Some(site) = Cluster::with(2, |index, node| node.config = config(index)) else { return };
+    let site = Cluster::with(2, |index, node| node.config = config(index));
     let invitation = invite(&site.nodes[1], "shop", &["--authority"]);
     let shop = TestNode::with(Setup { space: Some(site.space.clone()), ..setup(Some(invitation)) });
     until_administered(&shop);
@@ -185,7 +185,7 @@ fn the_mesh_sees_one_site_whichever_node_leads() {
 #[test]
 #[ignore = "waits for the copy of the cache's index"]
 fn cached_images_outlast_the_upstream_the_leader_and_the_database() {
-    let Some(mut site) = Cluster::start(2) else { return };
+    let mut site = Cluster::start(2);
     let mut upstream = TestNode::with(Setup { space: Some(site.space.clone()), ..Setup::default() });
     let image = push::image(&upstream.admin(), "library/app", "1", "cached");
     let (web, admin, url) = (site.nodes[1].web(), site.nodes[1].admin(), upstream.registry().address());

@@ -14,7 +14,7 @@ const APP: &str = "library/app";
 
 #[test]
 fn a_node_keeps_its_blobs_in_a_bucket() {
-    let Some(space) = engines::space() else { return };
+    let space = engines::space();
     let store = ObjectStore::start(&space);
     cold_reads_are_shared_and_verified(&store);
     redirects_need_a_permit_and_end_while_the_bucket_is_away(&store);

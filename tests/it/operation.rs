@@ -97,8 +97,8 @@ fn the_index_is_built_again_from_the_blobs_alone() {
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// Mounts it, or skips the test and returns `None` if mounting is not allowed.
-    fn mount(size: &str) -> Option<Self> {
+    /// Mounts it, or skips the test if mounting is not allowed.
+    fn mount(size: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mounted = Command::new(tools::require("mount"))
             .args(["-t", "tmpfs", "-o", &format!("size={size},mode=0700"), "tmpfs"])
@@ -107,9 +107,8 @@ impl SmallDisk {
             .unwrap();
         if !mounted.status.success() {
             tools::skip("a test may not mount a file system here");
-            return None;
         }
-        Some(Self(folder))
+        Self(folder)
     }
 
     fn path(&self) -> &Path {
@@ -125,7 +124,7 @@ impl Drop for SmallDisk {
 
 #[test]
 fn on_a_full_disk_pulls_deletes_and_collection_work_and_uploads_are_refused() {
-    let Some(disk) = SmallDisk::mount("96m") else { return };
+    let disk = SmallDisk::mount("96m");
     let config = "[storage]\nballast = \"8MiB\"\nkeep_free = \"4MiB\"\nrefuse_uploads_at = 100\n\
                   [gc]\nblob_lease = \"200ms\"\nexists_lease = \"200ms\"\ntrash_ttl = \"1ms\"\n";
     let data = Some(disk.path().to_owned());

@@ -18,9 +18,7 @@ const OCTETS: (&str, &str) = ("Content-Type", "application/octet-stream");
 /// An image that one engine pushed is pulled by another from the killed and restarted node, digest for digest.
 #[test]
 fn an_image_survives_kill_9_between_two_engines() {
-    if !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let mut node = TestNode::plain();
     let registry = node.registry();
     let pushing = Dockerd::start(&registry, None);
@@ -47,9 +45,7 @@ fn an_image_survives_kill_9_between_two_engines() {
 /// Tags, indexes, deletions and repositories are after a kill what they were before it.
 #[test]
 fn every_acknowledged_change_survives_kill_9() {
-    if !tools::present(&[crane::PROGRAM]) {
-        return;
-    }
+    tools::need(&[crane::PROGRAM]);
     let mut node = TestNode::plain();
     let crane = Crane::at(&node.registry());
     crane.login(ADMIN, PASSWORD);
@@ -75,9 +71,7 @@ fn every_acknowledged_change_survives_kill_9() {
 /// SIGTERM stops the node in order, and the next start finds everything.
 #[test]
 fn an_orderly_stop_loses_nothing() {
-    if !tools::present(&[crane::PROGRAM]) {
-        return;
-    }
+    tools::need(&[crane::PROGRAM]);
     let mut node = TestNode::tls();
     let crane = Crane::at(&node.registry());
     crane.login(ADMIN, PASSWORD);

@@ -93,9 +93,7 @@ impl WatchedTrivy {
 
 #[test]
 fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let trivy = WatchedTrivy::new();
     let node = TestNode::with(with_scanner(Setup::default(), &trivy.program()));
     with_database(&node);
@@ -163,9 +161,7 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
 
 #[test]
 fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let trivy = WatchedTrivy::new();
     let mut node = TestNode::with(with_scanner(Setup::default(), &trivy.program()));
     let image = "library/app:1";
@@ -218,9 +214,7 @@ fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() 
 
 #[test]
 fn scan_all_reaches_later_pages_and_corrects_its_total_after_pushes_and_deletes() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let trivy = WatchedTrivy::new();
     let node = TestNode::with(with_scanner(Setup::default(), &trivy.program()));
     let web = node.admin();
@@ -256,9 +250,7 @@ fn scan_all_reaches_later_pages_and_corrects_its_total_after_pushes_and_deletes(
 
 #[test]
 fn every_platform_of_an_index_is_scanned_and_a_full_project_still_gets_verdicts() {
-    if !tools::present(&["trivy", "python3"]) {
-        return;
-    }
+    tools::need(&["trivy", "python3"]);
     let node = TestNode::with(with_trivy(Setup::default()));
     let web = node.admin();
     let manifests = ["vulnerable", "java"].map(|what| {
@@ -292,9 +284,7 @@ fn every_platform_of_an_index_is_scanned_and_a_full_project_still_gets_verdicts(
 
 #[test]
 fn cosign_verifies_a_published_verdict() {
-    if !tools::present(&["trivy", "cosign"]) {
-        return;
-    }
+    tools::need(&["trivy", "cosign"]);
     let node = TestNode::with(with_trivy(Setup::default()));
     with_database(&node);
     switch_on(&node, "library", "publish_verdicts");
@@ -334,9 +324,7 @@ fn cosign_verifies_a_published_verdict() {
 
 #[test]
 fn one_site_scans_for_all_and_another_takes_over_when_it_goes_silent() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let (trivy, turn) = (WatchedTrivy::new(), |time: &str| ("PORTOLAN__SCAN__TURN".to_owned(), time.to_owned()));
     let mut hub = TestNode::with(with_scanner(setup(None), Path::new("off")));
     let mut lab = TestNode::with(with_trivy(setup(Some(invite(&hub, "lab", &[])))));
@@ -365,9 +353,7 @@ fn one_site_scans_for_all_and_another_takes_over_when_it_goes_silent() {
 
 #[test]
 fn only_the_sites_that_a_gate_names_scan_and_they_replace_the_verdicts_of_others() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let hub = TestNode::with(with_trivy(setup(None)));
     let _lab = TestNode::with(with_trivy(setup(Some(invite(&hub, "lab", &[])))));
     with_database(&hub);
@@ -381,9 +367,7 @@ fn only_the_sites_that_a_gate_names_scan_and_they_replace_the_verdicts_of_others
 
 #[test]
 fn all_images_are_scanned_by_harbors_schedule() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let node = TestNode::with(with_trivy(Setup::default()));
     let (web, path) = (node.admin(), "/api/v2.0/system/scanAll/schedule");
     with_database(&node);
@@ -408,9 +392,7 @@ fn all_images_are_scanned_by_harbors_schedule() {
 
 #[test]
 fn a_proxy_cache_brings_the_database_and_its_images_are_scanned_for_a_site_without_a_scanner() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let upstream = TestNode::plain();
     scanning::push(&upstream, "database", DATABASE);
     scanning::push(&upstream, "vulnerable", "library/app:1");

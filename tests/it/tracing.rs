@@ -85,9 +85,7 @@ fn push_layer(node: &TestNode, repository: &str, layer: &[u8]) -> String {
 
 #[test]
 fn a_pull_through_two_sites_and_an_upstream_is_one_trace() {
-    if !tools::present(&[RECEIVER, crane::PROGRAM]) {
-        return;
-    }
+    tools::need(&[RECEIVER, crane::PROGRAM]);
     let (receiver, hub) = (Receiver::at(port::free()), TestNode::with(setup(None)));
     let upstream =
         traced(Setup::default(), receiver.port, &[("SERVICE_NAME", "upstream"), ("EXPORTER_OTLP_COMPRESSION", "gzip")]);
@@ -143,9 +141,8 @@ fn a_pull_through_two_sites_and_an_upstream_is_one_trace() {
 
 #[test]
 fn a_docker_pull_is_one_trace() {
-    if !tools::present(&[RECEIVER, crane::PROGRAM]) || !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&[RECEIVER, crane::PROGRAM]);
+    tools::need(&PROGRAMS);
     let receiver = Receiver::at(port::free());
     let node = traced(Setup::default(), receiver.port, &[]);
     let (registry, crane) = (node.registry(), Crane::at(&node.registry()));
@@ -160,9 +157,7 @@ fn a_docker_pull_is_one_trace() {
 
 #[test]
 fn a_request_joins_the_trace_of_its_client_or_of_its_pull() {
-    if !tools::present(&[RECEIVER]) {
-        return;
-    }
+    tools::need(&[RECEIVER]);
     let receiver = Receiver::at(port::free());
     // Only the stop exports.
     let mut node = traced(Setup::default(), receiver.port, &[("BSP_SCHEDULE_DELAY", "1000000")]);
@@ -202,9 +197,7 @@ fn a_request_joins_the_trace_of_its_client_or_of_its_pull() {
 
 /// Pulls at a site with traces from one without, and again once that is down.
 fn pulls_from(other: Setup) {
-    if !tools::present(&[RECEIVER]) {
-        return;
-    }
+    tools::need(&[RECEIVER]);
     let (receiver, mut hub) = (Receiver::at(port::free()), TestNode::with(other));
     let shop = traced(setup(Some(invite(&hub, "shop", &["--authority"]))), receiver.port, &[]);
     until_administered(&shop);
@@ -255,9 +248,7 @@ fn a_collector_that_never_answers_delays_neither_pulls_nor_a_stop() {
 
 #[test]
 fn an_outage_of_the_collector_is_logged_once_and_ends() {
-    if !tools::present(&[RECEIVER]) {
-        return;
-    }
+    tools::need(&[RECEIVER]);
     let port = port::free();
     let node = traced(Setup::default(), port, &[]);
     node.web().get("/v2/_catalog");

@@ -100,9 +100,7 @@ fn pushed(web: &Web, name: &str) -> PushedImage {
 
 #[test]
 fn docker_registry_gives_what_it_has_with_and_without_a_password() {
-    if !tools::present(&[PROGRAM]) {
-        return;
-    }
+    tools::need(&[PROGRAM]);
     let ann = Some(("ann", "secret"));
     for login in [None, ann] {
         let home = TempDir::new().unwrap();

@@ -52,6 +52,7 @@ impl Containerd {
         );
         fs::write(at("config.toml"), config).expect("the configuration is written");
         let arguments = ["--config".to_owned(), at("config.toml").display().to_string()];
+        tools::need_root();
         let program = tools::require("containerd");
         let mut daemon =
             net::within(space, || Daemon::start("containerd", &program, &arguments, &[], &at("log"), Signal::Term));

@@ -78,6 +78,7 @@ impl Dockerd {
         let isolated = ["--bridge=none", "--iptables=false", "--ip6tables=false", "--ip-forward=false"];
         arguments.extend(isolated.map(String::from));
         let log = folder.path().join("log");
+        tools::need_root();
         let program = tools::require("dockerd");
         let mut daemon =
             net::within(space, || Daemon::start("dockerd", &program, &arguments, environment, &log, Signal::Term));

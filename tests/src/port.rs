@@ -4,13 +4,15 @@
 //! and be the local end of another connection by the time its node binds it.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 const FIRST: u32 = 20_000;
 const COUNT: u32 = 12_000;
 
-/// A port on loopback that is free for TCP and UDP, and that nobody else in this process is given.
+/// A port on loopback that is free for TCP and UDP, and that no other test is given while this process lives.
 pub fn free() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // Test programs that run side by side begin at different places.
@@ -18,8 +20,14 @@ pub fn free() -> u16 {
     (0..COUNT)
         .map(|_| FIRST + begin.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT)
         .filter_map(|port| u16::try_from(port).ok())
-        .find(|port| is_free(*port))
+        .find(|port| reserve(*port) && is_free(*port))
         .expect("a free port")
+}
+
+/// Takes an abstract socket's name, which the kernel frees when the process ends.
+fn reserve(port: u16) -> bool {
+    let name = SocketAddr::from_abstract_name(format!("portolan-test-port-{port}"));
+    name.and_then(|name| UnixDatagram::bind_addr(&name)).map(std::mem::forget).is_ok()
 }
 
 fn is_free(port: u16) -> bool {
@@ -38,6 +46,7 @@ mod tests {
         distinct.sort_unstable();
         distinct.dedup();
         assert_eq!(distinct.len(), given.len());
+        assert!(!reserve(given[0]));
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, given[0])).unwrap();
         assert!(!is_free(taken.local_addr().unwrap().port()));
     }

@@ -43,11 +43,9 @@ pub struct Slapd {
 }
 
 impl Slapd {
-    /// Starts a server with the search account and no users. Reports a skip and returns `None` if it is not installed.
-    pub fn start() -> Option<Self> {
-        if !tools::present(&PROGRAMS) {
-            return None;
-        }
+    /// Starts a server with the search account and no users.
+    pub fn start() -> Self {
+        tools::need(&PROGRAMS);
         let (folder, authority) = (tempfile::tempdir().expect("a temporary directory"), Authority::new());
         let (at, certificate, key) = (folder.path().display(), authority.certificate(), authority.key());
         let schemas =
@@ -74,7 +72,7 @@ impl Slapd {
              dn: cn=policy,{SUFFIX}\nobjectClass: device\nobjectClass: pwdPolicy\npwdAttribute: userPassword\n\
              pwdLockout: TRUE\npwdMaxAge: 86400000\n"
         ));
-        Some(this)
+        this
     }
 
     /// Starts it again, with its data.

@@ -1,7 +1,7 @@
 //! Finds the programs that a test needs, and reports missing ones.
 //!
-//! A test whose program is missing is skipped by name: one line `SKIPPED: …` on standard error, and the same line
-//! appended to the file that `PORTOLAN_SKIPPED` names, which `tests/run` counts. Under `CI=true` a skip is a failure.
+//! A test that lacks a program or a right fails, and is noted in the file that `PORTOLAN_SKIPPED` names. `tests/run` then
+//! counts it as skipped.
 
 use std::{
     env, fs,
@@ -30,9 +30,9 @@ pub fn locate(program: &str) -> Option<PathBuf> {
         .find(|candidate| is_program(candidate))
 }
 
-/// Finds a program that the kit itself needs. Panics if it is missing, because no test works without it.
+/// Finds a program, or ends the test as not run.
 pub fn require(program: &str) -> PathBuf {
-    locate(program).unwrap_or_else(|| panic!("`{program}` is missing: run tests/setup"))
+    locate(program).unwrap_or_else(|| skip(&format!("{program} is missing (tests/setup installs it)")))
 }
 
 /// The cargo that started this program, for a nested build.
@@ -51,52 +51,36 @@ pub fn cargo() -> Command {
     command
 }
 
-/// Whether all of `programs` are installed. If not, the calling test is reported as skipped and should return.
-#[must_use]
-pub fn present(programs: &[&str]) -> bool {
-    let missing: Vec<&str> = programs.iter().copied().filter(|program| locate(program).is_none()).collect();
-    if missing.is_empty() {
-        return true;
-    }
-    skip(&format!("{} missing (tests/setup installs it)", missing.join(", ")));
-    false
+/// Ends the test as not run unless all of these programs are installed.
+pub fn need(programs: &[&str]) {
+    programs.iter().for_each(|program| drop(require(program)));
 }
 
-/// Reports the calling test as skipped for `reason`. Panics under `CI=true`.
-pub fn skip(reason: &str) {
-    let story = std::thread::current().name().unwrap_or("a story").to_owned();
-    let line = format!("SKIPPED: {story}: {reason}\n");
-    assert!(env::var("CI").as_deref() != Ok("true"), "a skip is a failure under CI=true: {line}");
-    // Write to the handle, since the test runner captures the print macros of a passing test.
-    let _ = std::io::stderr().write_all(line.as_bytes());
-    if let Some(list) = env::var_os("PORTOLAN_SKIPPED") {
-        let mut file = fs::OpenOptions::new().create(true).append(true).open(list).expect("the list of skips opens");
-        file.write_all(line.as_bytes()).expect("the skip is written down");
+/// Ends the test as not run unless this is root.
+pub fn need_root() {
+    if !rustix::process::geteuid().is_root() {
+        skip("it needs root");
     }
+}
+
+/// Ends the test as not run.
+pub fn skip(reason: &str) -> ! {
+    if let (Some(list), Ok(test)) = (env::var_os("PORTOLAN_SKIPPED"), env::var("NEXTEST_TEST_NAME")) {
+        let mut file = fs::OpenOptions::new().create(true).append(true).open(list).expect("the list of skips opens");
+        file.write_all(format!("SKIPPED: {test}: {reason}\n").as_bytes()).expect("the skip is written down");
+    }
+    panic!("not run: {reason}");
 }
 
 /// The environment that puts a program's wall clock `seconds` ahead, and leaves its monotonic clock alone.
-///
-/// # Panics
-/// If libfaketime is missing. Tests call [`can_skew`] first.
 pub fn skewed(seconds: i64) -> [(String, String); 3] {
-    let library = clock_library().expect("libfaketime is missing: run tests/setup");
+    let library = clock_library().unwrap_or_else(|| skip("libfaketime is missing (tests/setup installs it)"));
     [
         ("LD_PRELOAD", library.display().to_string()),
         ("FAKETIME", format!("{seconds:+}")),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
     ]
     .map(|(name, value)| (name.to_owned(), value))
-}
-
-/// Whether clocks can be skewed here. If not, the calling test is reported as skipped and should return.
-#[must_use]
-pub fn can_skew() -> bool {
-    let can = clock_library().is_some();
-    if !can {
-        skip("libfaketime missing (tests/setup installs it)");
-    }
-    can
 }
 
 /// Debian keeps it in a folder that is named after the machine's architecture.

@@ -86,7 +86,7 @@ impl Options {
 
 /// Measures the parts that the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    if !tests::net::present() {
+    if !tests::net::is_possible() {
         report.note("links: not available: no network namespaces can be made here".to_owned());
         return Ok(());
     }

@@ -39,7 +39,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         return Ok(());
     }
     plan.announce(Row::Proxy);
-    if !tests::net::present() {
+    if !tests::net::is_possible() {
         report.note("proxy: not available: no network namespaces can be made here".into());
         return Ok(());
     }

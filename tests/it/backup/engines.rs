@@ -17,7 +17,7 @@ fn move_to(node: &mut TestNode, data: &Path, setup: Setup) {
 
 #[test]
 fn a_site_in_a_bucket_survives_the_loss_of_its_disk_and_of_its_bucket() {
-    let Some(space) = engines::space() else { return };
+    let space = engines::space();
     let (store, scratch) = (ObjectStore::start(&space), tempfile::tempdir().unwrap());
     let path = |name: &str| scratch.path().join(name);
     let [key, file] = ["key", "node.backup"].map(|name| path(name).display().to_string());
@@ -96,7 +96,7 @@ fn a_site_in_a_bucket_survives_the_loss_of_its_disk_and_of_its_bucket() {
 fn a_site_of_several_nodes_is_restored_onto_a_new_database_and_prefix() {
     const BACKUPS: &str = "s3://registry/backups";
     let scheduled = |_, setup: &mut Setup| setup.set("PORTOLAN__BACKUP__TO", BACKUPS);
-    let Some(mut site) = Cluster::with(2, scheduled) else { return };
+    let mut site = Cluster::with(2, scheduled);
     let scratch = tempfile::tempdir().unwrap();
     let image = push::image(&site.admin(), "shop/app", "1", "first");
     let follower = &site.nodes[site.follower()];

@@ -43,9 +43,7 @@ fn logged(node: &TestNode, text: &str) -> usize {
 
 #[test]
 fn a_certificate_by_tls_alpn_outlasts_the_ca_and_follows_the_names() {
-    if !tools::present(&[pebble::PROGRAM]) {
-        return;
-    }
+    tools::need(&[pebble::PROGRAM]);
     let mut ca = Pebble::stopped();
     let mut node = TestNode::with(configured(&ca, &[]));
     reports(&node, "can't be reached", "check the uplink");
@@ -84,9 +82,7 @@ fn a_certificate_by_tls_alpn_outlasts_the_ca_and_follows_the_names() {
 
 #[test]
 fn a_bound_account_renews_by_http_during_a_push() {
-    if !tools::present(&[pebble::PROGRAM]) {
-        return;
-    }
+    tools::need(&[pebble::PROGRAM]);
     let (mut ca, http, secret) = (Pebble::stopped(), port::free(), "k-_0".repeat(16));
     ca.start(json!({
         "httpPort": http,
@@ -121,9 +117,7 @@ fn a_bound_account_renews_by_http_during_a_push() {
 
 #[test]
 fn a_failed_validation_is_explained_and_restarts_do_not_flood_the_ca() {
-    if !tools::present(&[pebble::PROGRAM]) {
-        return;
-    }
+    tools::need(&[pebble::PROGRAM]);
     let mut ca = Pebble::stopped();
     let misled = configured(&ca, &[]);
     // The port at which the CA validates leads to the wrong listener.
@@ -143,9 +137,7 @@ fn a_failed_validation_is_explained_and_restarts_do_not_flood_the_ca() {
 
 #[test]
 fn sites_the_ca_and_clients_share_the_https_port() {
-    if !tools::present(&[pebble::PROGRAM]) {
-        return;
-    }
+    tools::need(&[pebble::PROGRAM]);
     let mut ca = Pebble::stopped();
     let mut first = TestNode::with(configured(&ca, &[]));
     first.stop();

@@ -65,9 +65,7 @@ fn story(_node: &TestNode, registry: &Registry) {
 
 #[test]
 fn a_pull_at_a_cut_off_site_ends_with_its_reason_and_without_retries() {
-    if !tests::tools::present(&PROGRAMS) {
-        return;
-    }
+    tests::tools::need(&PROGRAMS);
     let mut first = TestNode::with(mesh::setup(None));
     let second = TestNode::with(mesh::setup(Some(mesh::invite(&first, "ship", &[]))));
     // Too large to travel with its manifest.

@@ -22,10 +22,9 @@ const PRIVATE: &str = "shop/till/app";
 
 /// Runs `test` against a fresh node if all `programs` are installed.
 fn tell(programs: &[&str], start: fn() -> TestNode, story: fn(&TestNode, &Registry)) {
-    if tools::present(programs) {
-        let node = start();
-        story(&node, &node.registry());
-    }
+    tools::need(programs);
+    let node = start();
+    story(&node, &node.registry());
 }
 
 /// The administrator as `name:password`.

@@ -30,7 +30,6 @@ fn collect_against_pushes(races: u32) {
         setup.set("PORTOLAN__GC__EXISTS_LEASE", "100ms");
         setup.set("PORTOLAN__GC__TRASH_TTL", "100ms");
     });
-    let Some(site) = site else { return };
     let (web, image, freed) = (site.admin(), Image::new(TAG, 1), AtomicU64::new(0));
     // A push that outlasts the lease of its blobs is refused.
     let push = || wait::until("a push", RECOVERY, || web.push(TAG, &image).ok());

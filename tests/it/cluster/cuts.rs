@@ -22,7 +22,7 @@ fn count(node: &TestNode, name: &str) -> u64 {
 #[test]
 #[ignore = "waits for a lease: tests/long"]
 fn the_next_leader_finishes_a_cut_and_a_new_node_gets_its_result() {
-    let Some(mut site) = Cluster::with(2, |_, setup| setup.set("PORTOLAN__GC__HISTORY", "2s")) else { return };
+    let mut site = Cluster::with(2, |_, setup| setup.set("PORTOLAN__GC__HISTORY", "2s"));
     let (leader, follower) = (site.leader(), site.follower());
     let admin = site.nodes[leader].admin();
     let [gone, live] = ["old", "new"].map(|seed| push::image(&admin, APP, "latest", seed));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tests::engines::{Cluster, DATABASE_PASSWORD, Fault, FaultProxy, SECRET_KEY};
 use tests::web::Web;
-use tests::{tools, wait};
+use tests::wait;
 
 use super::history::History;
 use super::{RECOVERY, beside};
@@ -109,14 +109,12 @@ fn cuts_and_pauses_lose_nothing() {
 #[test]
 #[ignore = "waits for timeouts: tests/long"]
 fn wrong_clocks_lose_nothing() {
-    if tools::can_skew() {
-        // A bucket refuses signatures that are 15 minutes off.
-        run([600, -600, 0], &[(Trouble::PausedLeader, Pushes::Resume); 3]);
-    }
+    // A bucket refuses signatures that are 15 minutes off.
+    run([600, -600, 0], &[(Trouble::PausedLeader, Pushes::Resume); 3]);
 }
 
 fn run(skews: [i64; 3], cases: &[(Trouble, Pushes)]) {
-    let Some(mut site) = Cluster::with(3, |index, setup| setup.skew = skews[index]) else { return };
+    let mut site = Cluster::with(3, |index, setup| setup.skew = skews[index]);
     let history = History::default();
     for &(trouble, pushes) in cases {
         let (leader, follower) = recover(&site, &history);

@@ -12,7 +12,7 @@ const DAMAGED: &str = "the log in the database is damaged";
 
 #[test]
 fn the_history_holds_with_the_fence_and_breaks_without_it() {
-    let Some(mut site) = Cluster::start(2) else { return };
+    let mut site = Cluster::start(2);
     let history = History::default();
     replace_paused_leader(&mut site, &history);
     history.check(&site);

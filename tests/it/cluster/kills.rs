@@ -16,7 +16,7 @@ const TAG: &str = "http";
 
 #[test]
 fn a_killed_leader_costs_no_pull_at_the_others_and_nothing_acknowledged() {
-    let Some(mut site) = Cluster::start(3) else { return };
+    let mut site = Cluster::start(3);
     let (history, leader) = (&History::default(), site.leader());
     let mut steps = http_clients(&site, history);
     for other in [1, 2].map(|step| site.nodes[(leader + step) % 3].web()) {
@@ -35,10 +35,9 @@ fn a_killed_leader_costs_no_pull_at_the_others_and_nothing_acknowledged() {
 #[ignore = "takes minutes: tests/long"]
 fn real_clients_and_the_conformance_suite_outlast_kills() {
     let names = PROGRAMS.map(|[name, ..]| name);
-    if !tools::present(&names) || !tools::present(&[conformance::PROGRAM]) {
-        return;
-    }
-    let Some(mut site) = Cluster::start(3) else { return };
+    tools::need(&names);
+    tools::need(&[conformance::PROGRAM]);
+    let mut site = Cluster::start(3);
     let kills: usize = std::env::var("PORTOLAN_FAILOVERS").map_or(12, |kills| kills.parse().unwrap());
     let (history, registry) = (&History::default(), site.registry());
     conformance::create_project(&site.admin());

@@ -10,7 +10,7 @@ const APP: &str = "library/app";
 #[test]
 #[ignore = "waits for a lease: tests/long"]
 fn a_database_that_went_back_past_a_collection_asks_for_the_blobs_again() {
-    let Some(mut site) = Cluster::start(1) else { return };
+    let mut site = Cluster::start(1);
     let admin = site.nodes[0].admin();
     let image = push::image(&admin, APP, "1", "collected");
     let (data, standby) = (site.database.data(), site.database.data().with_extension("standby"));
@@ -39,7 +39,7 @@ fn a_database_that_went_back_past_a_collection_asks_for_the_blobs_again() {
 #[ignore = "starts two databases: tests/long"]
 fn a_node_of_the_old_log_takes_no_push_after_its_site_has_gone_on_elsewhere() {
     for is_rebuilt in [true, false] {
-        let Some(mut site) = Cluster::start(2) else { return };
+        let mut site = Cluster::start(2);
         let image = push::image(&site.admin(), APP, "1", "first");
         site.nodes[1].stop();
         site.nodes[0].cli(&["snapshot"]).expect_success();

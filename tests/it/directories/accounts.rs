@@ -8,7 +8,7 @@ use crate::mesh_accounts::{PILOT, appoint, enrol, robot};
 
 #[test]
 fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
-    let (Some(ldap), Some(partner)) = (directory(), Slapd::start()) else { return };
+    let (ldap, partner) = (directory(), Slapd::start());
     ldap.add_user("admin", "not-the-local-one");
     ldap.add_user("lee", "lee-password");
     partner.add_user("ada", "partner-password");
@@ -72,7 +72,7 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
 
 #[test]
 fn accounts_and_groups_move_between_sources_with_their_roles() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let node = node();
     let admin = node.admin();
     run(&node, "project create team");
@@ -109,7 +109,7 @@ fn accounts_and_groups_move_between_sources_with_their_roles() {
 
 #[test]
 fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
-    let Some(mut ldap) = directory() else { return };
+    let mut ldap = directory();
     ldap.add_user("bob", "bob-password");
     let node = node();
     enrol(&node.admin(), "ann");

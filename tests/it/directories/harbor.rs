@@ -18,7 +18,7 @@ pub(crate) fn settings(ldap: &Slapd) -> Value {
 
 #[test]
 fn clients_of_harbor_connect_a_directory_and_give_its_people_and_groups_roles() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.add_user("bob", "bob-password");
     ldap.add_user("cid", "cid-password");
     let node = node();

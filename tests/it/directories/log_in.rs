@@ -8,7 +8,7 @@ use super::*;
 
 #[test]
 fn a_person_logs_in_and_gets_the_roles_of_nested_groups() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.add_user("bob", "bob-password");
     ldap.add_group("admins", &[user("bob")]);
     // Groups may contain each other.
@@ -82,7 +82,7 @@ fn a_person_logs_in_and_gets_the_roles_of_nested_groups() {
 
 #[test]
 fn changes_in_the_directory_take_effect_without_a_log_in() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.add_group("admins", &[]);
     let node = node();
     connect(&node, "corp", &ldap, &format!("--refresh 1s --admin-group {}", group("admins")));
@@ -145,7 +145,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
 
 #[test]
 fn no_password_goes_to_a_server_that_is_not_proven() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let (node, other) = (node(), Authority::new());
     connect(&node, "corp", &ldap, "");
     let edit = |flags: &str| run(&node, &format!("identity directory edit corp {flags}"));
@@ -180,7 +180,7 @@ fn no_password_goes_to_a_server_that_is_not_proven() {
 
 #[test]
 fn filters_narrow_people_and_groups_and_referrals_lead_to_listed_servers_only() {
-    let (Some(ldap), Some(north)) = (directory(), Slapd::start()) else { return };
+    let (ldap, north) = (directory(), Slapd::start());
     let branch = format!("ou=north,{PEOPLE}");
     north.change(&format!(
         "dn: {branch}\nobjectClass: organizationalUnit\n\n\
@@ -214,7 +214,7 @@ fn filters_narrow_people_and_groups_and_referrals_lead_to_listed_servers_only() 
 
 #[test]
 fn groups_are_found_under_each_name_of_a_person_and_a_spelling_without_effect_is_reported() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.modify(&user("ada"), "add", "uid", "lovelace");
     ldap.change(&format!("dn: {}\nobjectClass: posixGroup\ngidNumber: 7\nmemberUid: lovelace\n", group("unix")));
     let node = node();

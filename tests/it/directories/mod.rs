@@ -24,12 +24,12 @@ fn node() -> TestNode {
 }
 
 /// A directory in which ada is in `devs`, and `devs` is in `staff`.
-pub(crate) fn directory() -> Option<Slapd> {
-    let ldap = Slapd::start()?;
+pub(crate) fn directory() -> Slapd {
+    let ldap = Slapd::start();
     ldap.add_user("ada", ADA);
     ldap.add_group("devs", &[user("ada")]);
     ldap.add_group("staff", &[group("devs")]);
-    Some(ldap)
+    ldap
 }
 
 /// Runs a command whose words have no spaces.

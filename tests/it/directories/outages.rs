@@ -51,7 +51,7 @@ fn distant(url: &str, delay: Duration) -> String {
 
 #[test]
 fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let hq = site(None);
     let url = distant(&ldap.url(), Duration::from_millis(350));
     connect(&hq, "corp", &ldap, &format!("--url {url} --plain true --refresh 1h"));
@@ -69,7 +69,7 @@ fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
 
 #[test]
 fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set() {
-    let Some(mut ldap) = directory() else { return };
+    let mut ldap = directory();
     ldap.add_user("bob", "bob-password");
     let node = node();
     // The first server is down.
@@ -105,7 +105,7 @@ fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set(
 
 #[test]
 fn the_next_log_in_works_at_a_site_that_is_cut_off_and_a_refusal_ends_it_everywhere() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.add_user("bob", "bob-password");
     let mut hq = site(None);
     connect(&hq, "corp", &ldap, "--refresh 1h");
@@ -152,7 +152,7 @@ fn the_next_log_in_works_at_a_site_that_is_cut_off_and_a_refusal_ends_it_everywh
 
 #[test]
 fn a_guesser_at_a_shop_keeps_nobody_from_a_first_log_in_at_another_address() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let hq = site(None);
     connect(&hq, "corp", &ldap, "");
     map(&hq, "staff", "team", "developer");
@@ -170,7 +170,7 @@ fn a_guesser_at_a_shop_keeps_nobody_from_a_first_log_in_at_another_address() {
 
 #[test]
 fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     ldap.add_group("admins", &[]);
     let mut hq = site(None);
     connect(&hq, "corp", &ldap, &format!("--refresh 1h --admin-group {}", group("admins")));
@@ -194,7 +194,7 @@ fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
 
 #[test]
 fn a_second_entry_of_a_name_is_no_outage() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let node = node();
     connect(&node, "corp", &ldap, "--refresh 1h");
     assert_eq!(logs_in(&node, "ada", ADA), "ada");
@@ -204,7 +204,7 @@ fn a_second_entry_of_a_name_is_no_outage() {
 
 #[test]
 fn a_person_who_left_is_logged_out_while_groups_cannot_be_read() {
-    let Some(ldap) = directory() else { return };
+    let ldap = directory();
     let node = node();
     connect(&node, "corp", &ldap, "--refresh 1h --id-attribute uid");
     let stays = Client::new(&node, "ada", ADA);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tests::net::{self, Space};
+use tests::net::Space;
 use tests::process::{self, Daemon, Signal};
 use tests::tls::Authority;
 use tests::tools;
@@ -16,9 +16,7 @@ const USERS: &str = "CN=Users,DC=ad,DC=test";
 #[test]
 #[ignore = "needs Samba, and takes a minute: tests/long directory"]
 fn people_of_active_directory_log_in() {
-    if !net::present() || !tools::present(&["samba", "samba-tool"]) {
-        return;
-    }
+    tools::need(&["samba", "samba-tool"]);
     let (space, folder, authority) = (Space::new().unwrap(), tempfile::tempdir().unwrap(), Authority::new());
     let at = folder.path().display().to_string();
     let options = [

@@ -39,9 +39,7 @@ fn rsyslog(folder: &Path, authority: &Authority, [tcp, tls, udp]: [u16; 3]) -> D
 
 #[test]
 fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge_and_a_crash() {
-    if !tools::present(&["rsyslogd"]) {
-        return;
-    }
+    tools::need(&["rsyslogd"]);
     let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let ports = [port::free(), port::free(), port::free()];
     let environment = vec![("SSL_CERT_FILE".to_owned(), authority.root().display().to_string())];
@@ -64,9 +62,7 @@ fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge
     wait::until("a failure", SOON, || node.log().contains("can't be forwarded").then_some(()));
     node.kill9();
     // Three hours later, the entry is old enough for the purge.
-    if tools::can_skew() {
-        node.setup_mut().skew = 3 * 3600;
-    }
+    node.setup_mut().skew = 3 * 3600;
     node.restart();
     let parameters = json!({ "audit_retention_hour": 1, "include_event_types": "create_project" });
     let purge = json!({ "schedule": { "type": "Manual" }, "parameters": parameters });

@@ -10,9 +10,7 @@ const PROGRAM: &str = "harbor-goclient";
 
 #[test]
 fn harbor_client_in_go_finds_every_route_as_it_is_used_to() {
-    if !tools::present(&[PROGRAM]) {
-        return;
-    }
+    tools::need(&[PROGRAM]);
     let node = TestNode::plain();
     let environment = pushed(&node);
     let finished = process::run(&tools::require(PROGRAM), &[], &environment, None);
@@ -21,9 +19,7 @@ fn harbor_client_in_go_finds_every_route_as_it_is_used_to() {
 
 #[test]
 fn harbor_client_in_go_scans_with_an_adapter_and_reads_the_findings() {
-    if !tools::present(&[PROGRAM]) {
-        return;
-    }
+    tools::need(&[PROGRAM]);
     let (node, adapter) = (super::scanners::node(), Adapter::start());
     let mut environment = pushed(&node);
     environment.extend([("HARBOR_ADAPTER".into(), adapter.url()), ("HARBOR_ADAPTER_TOKEN".into(), SECRET.into())]);

@@ -82,13 +82,12 @@ fn sources() -> PathBuf {
 }
 
 /// Returns the Python environment of `tests/setup`, or skips the calling test if it is missing.
-fn python() -> Option<PathBuf> {
+fn python() -> PathBuf {
     let python = tools::directory().join("python/bin/python3");
     if python.exists() {
-        return Some(python);
+        return python;
     }
-    tools::skip("the Python packages are missing (tests/setup installs them)");
-    None
+    tools::skip("the Python packages are missing (tests/setup installs them)")
 }
 
 /// Fails with the program's reported failures, unless it passed with at least `least` steps.

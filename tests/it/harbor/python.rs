@@ -7,7 +7,7 @@ use super::{evaluate, pushed, python, run_python};
 
 #[test]
 fn harbor_client_in_python_reads_every_answer_into_its_models() {
-    let Some(python) = python() else { return };
+    let python = python();
     let node = TestNode::plain();
     let environment = pushed(&node);
     evaluate(&run_python(&python, "models.py", &environment), &node, 60);

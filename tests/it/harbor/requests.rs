@@ -12,9 +12,7 @@ fn user(name: &str) -> Value {
 
 #[test]
 fn head_over_http2_has_no_body() {
-    if !tools::present(&["curl"]) {
-        return;
-    }
+    tools::need(&["curl"]);
     let node = TestNode::plain();
     for (path, status) in [("/v2/", 401), ("/readyz", 200), ("/nowhere", 404), ("/api/version", 200)] {
         let url = format!("{}{path}", node.registry().address());

@@ -8,7 +8,7 @@ use super::{evaluate, pushed, python, run_python, sources};
 
 #[test]
 fn harbor_client_made_of_the_description_gets_answers_as_described() {
-    let Some(python) = python() else { return };
+    let python = python();
     let node = TestNode::plain();
     let environment = pushed(&node);
     let finished = run_python(&python, "conformance.py", &environment);
@@ -19,7 +19,7 @@ fn harbor_client_made_of_the_description_gets_answers_as_described() {
 
 #[test]
 fn harbor_client_description_is_the_part_that_the_list_names() {
-    let Some(python) = python() else { return };
+    let python = python();
     let part = sources().join("harbor-api-part-1.yaml").display().to_string();
     let restrict = sources().join("python/restrict.py").display().to_string();
     // Restricting it again changes nothing, so nothing was added by hand and nothing on the list is missing.

@@ -209,7 +209,7 @@ fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
 
 #[test]
 fn a_harbor_comes_over_as_it_answers() {
-    let Some(content) = Upstream::start(false) else { return };
+    let content = Upstream::start(false);
     let web = content.web();
     let one = push::image(&web, "harbourside/till/app", "1.0", "one");
     let two = push::image(&web, "harbourside/till/app", "gone", "two");
@@ -281,7 +281,7 @@ fn a_harbor_comes_over_as_it_answers() {
 
 #[test]
 fn the_people_and_groups_of_a_harbors_directory_come_over_linked() {
-    let Some(ldap) = crate::directories::directory() else { return };
+    let ldap = crate::directories::directory();
     ldap.add_user("deck", "deck-password");
     let (settings, devs) = (crate::directories::harbor::settings(&ldap), tests::slapd::group("devs"));
     let there = There::new(move |asked| {

@@ -11,9 +11,7 @@ use super::{assert_whole, import};
 
 #[test]
 fn a_layout_of_skopeo_comes_over_as_a_directory_and_as_an_archive() {
-    if !tools::present(&[PROGRAM]) {
-        return;
-    }
+    tools::need(&[PROGRAM]);
     let (multi, single) = (&images().multi, &images().single);
     let skopeo = Client::new(PROGRAM).leading(&["--insecure-policy"]);
     let (directory, archive) =
@@ -39,9 +37,7 @@ fn a_layout_of_skopeo_comes_over_as_a_directory_and_as_an_archive() {
 #[test]
 fn what_docker_saves_comes_over() {
     let [engine, first, second] = dockerd::PROGRAMS;
-    if !tools::present(&[engine, first, second, PROGRAM]) {
-        return;
-    }
+    tools::need(&[engine, first, second, PROGRAM]);
     let node = TestNode::plain();
     let registry = node.registry();
     let engine = Dockerd::start(&registry, None);

@@ -25,7 +25,7 @@ fn await_pulled(upstream: &Upstream, count: u64) {
 
 #[test]
 fn a_registry_comes_over_as_it_is_and_later_only_what_is_new() {
-    let Some(upstream) = Upstream::start(true) else { return };
+    let upstream = Upstream::start(true);
     let there = upstream.web();
     let one = push::image(&there, "shop/till", "v1", "one");
     let two = push::image(&there, "shop/till", "v2", "two");
@@ -86,7 +86,7 @@ fn a_registry_comes_over_as_it_is_and_later_only_what_is_new() {
 
 #[test]
 fn an_image_that_is_not_whole_there_does_not_keep_the_others() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let there = upstream.web();
     let broken = push::image(&there, "shop/till", "broken", "broken");
     let well = push::image(&there, "shop/till", "well", "well");
@@ -110,7 +110,7 @@ fn an_image_that_is_not_whole_there_does_not_keep_the_others() {
 
 #[test]
 fn who_may_not_push_imports_nothing() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     push::image(&upstream.web(), "shop/till", "v1", "one");
     let node = TestNode::plain();
     let guest = json!({ "username": "guest", "email": "guest@example.org", "realname": "guest", "password": LOGIN.1 });

@@ -90,9 +90,7 @@ fn files_follow_the_node_until_the_daemon_set_is_deleted() {
 
 #[test]
 fn real_client_over_a_private_cache_with_one_site_offline() {
-    if !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let (upstream, machine) = (TestNode::plain(), tempfile::tempdir().unwrap());
     push::project(&upstream.admin(), "base", true);
     push::image(&upstream.admin(), "base/app", "1", "app");

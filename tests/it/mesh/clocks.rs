@@ -2,7 +2,6 @@
 
 use std::time::UNIX_EPOCH;
 
-use tests::tools;
 
 use super::*;
 
@@ -23,9 +22,6 @@ fn behind(node: &TestNode) -> i64 {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a real node goes by the real time")]
 fn a_machine_without_a_battery_clock_keeps_contact() {
-    if !tools::can_skew() {
-        return;
-    }
     // A mesh that is forty days old.
     let mut first = TestNode::with(Setup { skew: -40 * DAY, ..setup(None) });
     let token = invite(&first, "shop", &["--authority"]);
@@ -68,9 +64,6 @@ fn until_latest(node: &TestNode, image: &push::PushedImage) {
 
 #[test]
 fn a_push_after_one_from_a_clock_two_minutes_ahead_stays() {
-    if !tools::can_skew() {
-        return;
-    }
     let first = TestNode::with(setup(None));
     let shop = TestNode::with(Setup { skew: 120, ..setup(Some(invite(&first, "shop", &[]))) });
     until_latest(&first, &push::image(&limits::developer(&first, &shop), "library/app", "latest", "build 2"));
@@ -90,9 +83,6 @@ fn a_push_after_one_from_a_clock_two_minutes_ahead_stays() {
 
 #[test]
 fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
-    if !tools::can_skew() {
-        return;
-    }
     let first = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
     restart_with_skew(&mut shop, 3 * DAY);
@@ -108,9 +98,6 @@ fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
 #[test]
 fn a_revocation_without_a_time_keeps_what_a_fast_box_had_sent() {
     use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
-    if !tools::can_skew() {
-        return;
-    }
     let first = TestNode::with(setup(None));
     enrol(&first.admin(), "ann");
     appoint(&first.admin(), "library", "ann", 1);

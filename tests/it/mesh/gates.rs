@@ -46,9 +46,7 @@ fn pull(node: &TestNode, reference: &str) -> Vec<String> {
 
 #[test]
 fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewhere() {
-    if !tools::present(&["cosign", "trivy"]) {
-        return;
-    }
+    tools::need(&["cosign", "trivy"]);
     let mut hq = TestNode::with(scanning::with_trivy(setup(None)));
     let (mut ci, mut shop) = (without_scanner(&hq, "ci", &["--authority"]), without_scanner(&hq, "shop", &[]));
     until_administered(&ci);
@@ -144,9 +142,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
 
 #[test]
 fn signatures_reach_a_site_before_their_image_is_pulled_there() {
-    if !tools::present(&["cosign"]) {
-        return;
-    }
+    tools::need(&["cosign"]);
     let mut hq = TestNode::with(scanning::with_scanner(setup(None), Path::new("off")));
     let shop = without_scanner(&hq, "shop", &[]);
     wait::until("level 2", SOON, || (said(&hq, &["mesh", "status"])["level"] != 1).then_some(()));

@@ -10,9 +10,7 @@ use super::*;
 
 #[test]
 fn who_trusts_the_mesh_pulls_from_its_sites_by_https() {
-    if !tools::present(&[crane::PROGRAM, "curl"]) {
-        return;
-    }
+    tools::need(&[crane::PROGRAM, "curl"]);
     let mut first = TestNode::with(setup(None));
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.crt");

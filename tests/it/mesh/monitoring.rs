@@ -63,9 +63,7 @@ fn with_harbor_names(mut setup: Setup) -> Setup {
 
 /// Scrapes a mesh, kills the first shop that `is_victim` accepts, and expects its alert.
 fn a_killed_shop_raises_its_alert(count: u32, interval: &str, is_victim: fn(&Value) -> bool) {
-    if !tools::present(&["prometheus"]) {
-        return;
-    }
+    tools::need(&["prometheus"]);
     let (folder, limit) = (tempfile::tempdir().unwrap(), SOON + Duration::from_secs(15) * count);
     let mut hub = TestNode::with(with_harbor_names(Setup { tls: true, ..monitored() }));
     let first = run(&hub, "mesh status")["site"].as_str().unwrap().to_owned();
@@ -140,10 +138,8 @@ fn each_alert_fires_and_stays_silent_under_promtool() {
             "{alert}"
         );
     }
-    if tools::present(&["promtool"]) {
-        process::run(&tools::require("promtool"), &["test", "rules", path].map(String::from), &[], None)
-            .expect_success();
-    }
+    tools::need(&["promtool"]);
+    process::run(&tools::require("promtool"), &["test", "rules", path].map(String::from), &[], None).expect_success();
 }
 
 #[test]

@@ -148,9 +148,6 @@ fn a_conflict_is_a_problem_until_it_is_resolved() {
 
 #[test]
 fn a_clock_that_is_ahead_is_seen_from_another_site() {
-    if !tests::tools::can_skew() {
-        return;
-    }
     let first = TestNode::with(setup(None));
     let _shop = TestNode::with(Setup { skew: 330, ..setup(Some(invite(&first, "shop", &[]))) });
     let clock = wait::until("the clock", SOON, || problems(&first, "clock").pop());

@@ -112,9 +112,6 @@ fn tag(image: &PushedImage) -> String {
 
 #[test]
 fn a_stolen_box_is_revoked_and_the_time_corrected_as_the_page_says() {
-    if !tools::can_skew() {
-        return;
-    }
     let ([at_once, two_hours, half_an_hour, ..], desk) = (blocks(), Desk::new());
     let mut first = start(3, None);
     let mut shop = start(3, Some(invite(&first, "shop-7", &[])));
@@ -255,9 +252,6 @@ fn a_stolen_authority_is_suspended_and_its_own_suspension_ends_with_it() {
 
 #[test]
 fn the_root_undoes_what_a_stolen_first_site_did() {
-    if !tools::can_skew() {
-        return;
-    }
     let mut first = start(3, None);
     let mut hub = start(3, Some(invite(&first, "hub", &["--authority"])));
     let mut shop = start(3, Some(invite(&first, "shop", &[])));

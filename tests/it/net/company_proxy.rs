@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 use serde_json::json;
-use tests::net::{Space, present};
+use tests::net::Space;
 use tests::node::{Setup, TestNode, binary};
 use tests::{port, process, wait};
 
@@ -42,9 +42,6 @@ impl StubProxy {
 
 #[test]
 fn every_client_goes_through_the_proxy_of_the_environment() {
-    if !present() {
-        return;
-    }
     let space = Space::new().unwrap();
     let proxy = StubProxy(space.inside(|| TcpListener::bind("127.0.0.1:0")).unwrap());
     proxy.0.set_nonblocking(true).unwrap();

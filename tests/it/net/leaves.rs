@@ -1,7 +1,7 @@
 //! Leaves: sites on a mobile network, which dial out and can't be dialled. They have no mesh settings.
 
 use serde_json::Value;
-use tests::net::{Host, Lan, Network, Shape, present};
+use tests::net::{Host, Lan, Network, Shape};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::{push, wait};
 
@@ -14,7 +14,7 @@ const CROWD: usize = 14;
 
 const METERED: &[&str] = &["--label", "metered=true"];
 
-/// What the hubs' firewalls let through.
+/// The traffic that the hubs' firewalls let through.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transport {
     Quic,
@@ -107,11 +107,9 @@ fn crowd(world: &World) -> (Site, Vec<Site>) {
 
 #[test]
 fn a_hub_serves_more_leaves_than_it_has_slots() {
-    if present() {
-        let (hub, leaves) = crowd(&World::new(Transport::Quic));
-        tag_reaches(&leaves[0], "library/up", leaves.iter().chain([&hub]));
-        hub.serves("library/up", "1");
-    }
+    let (hub, leaves) = crowd(&World::new(Transport::Quic));
+    tag_reaches(&leaves[0], "library/up", leaves.iter().chain([&hub]));
+    hub.serves("library/up", "1");
 }
 
 fn everything_works_in_both_directions(world: &World) {
@@ -211,9 +209,7 @@ mod slow {
             #[test]
             fn $name() {
                 use crate::net::leaves::{Transport, World, $test};
-                if tests::net::present() {
-                    $test(&World::new(Transport::$transport));
-                }
+                                    $test(&World::new(Transport::$transport));
             }
         )*};
     }

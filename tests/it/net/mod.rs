@@ -136,9 +136,6 @@ fn agree(sites: &[&Site]) {
 /// Two nodes, a line between them that delays, loses and reorders.
 #[test]
 fn two_sites_are_one_mesh_over_a_bad_line() {
-    if !tests::net::present() {
-        return;
-    }
     let network = Network::new(11);
     let bad = Shape { rate: 2_000_000, delay: std::time::Duration::from_millis(40), queue: 50, loss: 20, reorder: 20 };
     let first = Site::first(network.host(Shape::default()));
@@ -160,9 +157,6 @@ fn two_sites_are_one_mesh_over_a_bad_line() {
 /// Neither can be dialled, so a third site that both know has them dial each other at the same moment.
 #[test]
 fn two_sites_behind_nats_speak_with_each_other() {
-    if !tests::net::present() {
-        return;
-    }
     let network = Network::new(12);
     let harbour = Site::first(network.host(Shape::delayed(5)));
     let shop = Site::joined(&harbour, "shop", network.host_behind_nat(Shape::delayed(5)), &[]);
@@ -174,9 +168,6 @@ fn two_sites_behind_nats_speak_with_each_other() {
 /// A TCP link is only a fallback.
 #[test]
 fn a_site_goes_back_to_quic_when_udp_is_let_through() {
-    if !tests::net::present() {
-        return;
-    }
     let network = Network::new(13);
     let harbour = Site::first(network.host(Shape::delayed(5)));
     let host = network.host(Shape::delayed(5));

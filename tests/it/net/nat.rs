@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use serde_json::Value;
-use tests::net::{Gateway, Network, Shape, Way, present};
+use tests::net::{Gateway, Network, Shape, Way};
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, traces, wait};
 
@@ -33,9 +33,6 @@ fn doctor_says(at: &Site, name: &str, state: &str, text: &str) {
 fn shops_behind_symmetric_nats_pull_through_a_hub_that_may_not_hold_the_project() {
     const LAYER: usize = 2_000_000;
     const SEED: &str = "a layer for shops only;";
-    if !present() {
-        return;
-    }
     let (network, line) = (Network::new(41), Shape::delayed(5));
     let mut first = Site::first(network.host(line));
     push::project(&first.node.admin(), "team", true);
@@ -72,9 +69,6 @@ fn shops_behind_symmetric_nats_pull_through_a_hub_that_may_not_hold_the_project(
 
 #[test]
 fn doctor_tells_a_reachable_site_from_a_hidden_one_and_from_an_untested_one() {
-    if !present() {
-        return;
-    }
     let (network, line) = (Network::new(42), Shape::delayed(5));
     let mut hub = Site::first(network.host(line));
     let shop = Site::joined(&hub, "shop", network.host_behind_nat(line), &[]);
@@ -87,9 +81,6 @@ fn doctor_tells_a_reachable_site_from_a_hidden_one_and_from_an_untested_one() {
 
 #[test]
 fn a_port_is_mapped_only_where_that_is_switched_on() {
-    if !present() {
-        return;
-    }
     let (network, line) = (Network::new(43), Shape::delayed(5));
     let hub = Site::first(network.host(line));
     let behind_gateway = |name: &str, public: Ipv4Addr, keys: &str| {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tests::image::digest_of;
-use tests::net::{Network, Shape, Way, present};
+use tests::net::{Network, Shape, Way};
 use tests::web::Answer;
 use tests::{push, wait};
 
@@ -26,9 +26,6 @@ fn is_refused(way: &str, answer: &Answer) {
 
 #[test]
 fn no_byte_reaches_a_site_outside_the_allowed_regions() {
-    if !present() {
-        return;
-    }
     let network = Network::new(29);
     let host = || network.host(Shape::delayed(0));
     // The first site has no region. As an authority it would fetch every manifest.

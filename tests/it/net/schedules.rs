@@ -9,9 +9,9 @@ use std::env;
 use std::time::Duration;
 
 use protocol::rng::SeededRandom;
-use tests::net::{Host, Network, Shape, present};
+use tests::net::{Host, Network, Shape};
 use tests::web::Web;
-use tests::{push, tools, wait};
+use tests::{push, wait};
 
 use super::{Site, agree};
 use crate::mesh::{SOON, tags};
@@ -152,9 +152,6 @@ impl Fleet {
 
 #[test]
 fn eight_sites_come_to_hold_the_same_whatever_happened() {
-    if !present() || !tools::can_skew() {
-        return;
-    }
     let first = asked("PORTOLAN_SCHEDULE", 1);
     let mut fleet = Fleet::start(first);
     for seed in first..first + asked("PORTOLAN_SCHEDULES", 2) {

@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::clients::crane::{self, Crane};
 use tests::dockerd::{self, Dockerd};
 use tests::image::images;
-use tests::net::{Network, Shape, present};
+use tests::net::{Network, Shape};
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, tools, wait};
 
@@ -43,9 +43,7 @@ impl Three {
 /// there already, the layers come from the third.
 #[test]
 fn an_image_is_pulled_while_the_site_it_came_from_is_cut_off() {
-    if !present() || !tools::present(&[&dockerd::PROGRAMS[..], &[crane::PROGRAM]].concat()) {
-        return;
-    }
+    tools::need(&[&dockerd::PROGRAMS[..], &[crane::PROGRAM]].concat());
     let three = Three::start(23);
     let Three { harbour, shop, plant, .. } = &three;
     let (name, image) = ("library/app:1.0", &images().single);
@@ -74,9 +72,6 @@ fn an_image_is_pulled_while_the_site_it_came_from_is_cut_off() {
 /// The writes of both sides of a partition survive, and conflicts are reported.
 #[test]
 fn sites_that_were_apart_come_to_one_state_and_show_the_conflict() {
-    if !present() {
-        return;
-    }
     let three = Three::start(21);
     let Three { network, harbour, shop, plant } = &three;
     wait::until("the ways", SOON * 2, || {
@@ -110,9 +105,7 @@ fn sites_that_were_apart_come_to_one_state_and_show_the_conflict() {
 /// Users and robots log in at each site, also when it is cut off from all others: by HTTP, and with a real engine.
 #[test]
 fn people_and_robots_log_in_everywhere_and_offline() {
-    if !present() || !tools::present(&dockerd::PROGRAMS) {
-        return;
-    }
+    tools::need(&dockerd::PROGRAMS);
     let three = Three::start(24);
     let admin = three.harbour.node.admin();
     made(&admin, "/projects", &json!({ "project_name": "team" }));
@@ -138,9 +131,6 @@ fn people_and_robots_log_in_everywhere_and_offline() {
 /// A compromised site is rejected by all reachable sites, wherever it is in the network.
 #[test]
 fn a_revoked_site_is_out() {
-    if !present() {
-        return;
-    }
     let three = Three::start(22);
     let Three { harbour, shop, plant, .. } = &three;
     let stolen = plant.captain();

@@ -1,7 +1,7 @@
 //! A site's count of its bytes, held against the wire, and its monthly allowance.
 
 use serde_json::Value;
-use tests::net::{Network, Shape, Way, present};
+use tests::net::{Network, Shape, Way};
 use tests::{push, wait};
 
 use super::Site;
@@ -32,9 +32,6 @@ fn publish(hub: &Site, repository: &str) {
 
 #[test]
 fn the_count_matches_the_wire_and_leaves_out_the_lan() {
-    if !present() {
-        return;
-    }
     for has_udp in [true, false] {
         let network = Network::new(71);
         let (hub, host) = (Site::first(network.backbone_host()), network.host(Shape::delayed(5)));
@@ -59,9 +56,6 @@ fn the_count_matches_the_wire_and_leaves_out_the_lan() {
 
 #[test]
 fn an_allowance_stops_replication_but_not_records_or_pulls() {
-    if !present() {
-        return;
-    }
     let network = Network::new(72);
     let (hub, host) = (Site::first(network.backbone_host()), network.host_behind_symmetric_nat(Shape::delayed(5)));
     let mut ship = Site::joined(&hub, "ship", host, &["--label", "metered=true", "--label", "monthly-bytes=1kB"]);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use protocol::record::FormatLevel;
 use serde_json::{Value, json};
-use tests::net::{Network, Shape, present};
+use tests::net::{Network, Shape};
 use tests::node::{Setup, TestNode};
 use tests::push::PushedImage;
 use tests::web::Web;
@@ -69,9 +69,6 @@ fn previous() -> PathBuf {
 #[test]
 #[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
 fn a_node_and_the_version_before_it_are_one_mesh() {
-    if !present() {
-        return;
-    }
     for (seed, older_first) in [(31, true), (32, false)] {
         let network = Network::new(seed);
         let program = |is_older: bool| is_older.then(previous);

@@ -4,14 +4,11 @@ use serde_json::json;
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 
-use super::{address, current, has_provider, open_team, pulls, put};
+use super::{address, current, open_team, pulls, put};
 use crate::mesh_accounts::made;
 
 #[test]
 fn harbors_settings_groups_and_cli_secret_work_with_a_provider() {
-    if !has_provider() {
-        return;
-    }
     let node = TestNode::plain();
     let (admin, base) = (node.admin(), address(&node));
     let mut provider = TestProvider::start(std::slice::from_ref(&base));

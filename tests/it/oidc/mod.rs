@@ -13,19 +13,15 @@ use std::fs;
 
 use serde_json::{Value, json};
 use tests::node::TestNode;
-use tests::oidc::{Browser, CLIENT_SECRET, PROGRAM, TestProvider};
+use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 use tests::web::{Answer, Web};
-use tests::{push, tools};
+use tests::push;
 
 use crate::mesh::said;
 use crate::mesh_accounts::made;
 
 const MANIFEST: &str = "/v2/team/app/manifests/1";
 const AUDIENCE: &str = "registry.example";
-
-fn has_provider() -> bool {
-    tools::present(&[PROGRAM])
-}
 
 fn address(node: &TestNode) -> String {
     node.registry().address()

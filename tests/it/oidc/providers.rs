@@ -6,14 +6,11 @@ use serde_json::json;
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 
-use super::{address, connect, has_provider, logged_in, open_team, put};
+use super::{address, connect, logged_in, open_team, put};
 use crate::mesh_accounts::made;
 
 #[test]
 fn a_further_provider_has_its_own_redirect_uri_and_an_answer_counts_only_there() {
-    if !has_provider() {
-        return;
-    }
     let node = TestNode::plain();
     let (base, admin) = (address(&node), node.admin());
     let mut provider = TestProvider::start(std::slice::from_ref(&base));

@@ -7,9 +7,7 @@ use tests::node::TestNode;
 use tests::oidc::{Browser, TestProvider};
 use tests::wait;
 
-use super::{
-    address, connect, current, has_provider, logged_in, new_key, open_team, pod_claims, pulls, token, trust_cluster,
-};
+use super::{address, connect, current, logged_in, new_key, open_team, pod_claims, pulls, token, trust_cluster};
 use crate::mesh::{SOON, invite, said, setup};
 
 /// The most time from a refusal at the authority to its effect at every connected site.
@@ -17,9 +15,6 @@ const PROMISED: Duration = Duration::from_secs(5);
 
 #[test]
 fn a_key_and_a_service_account_work_at_a_cut_off_site_and_end_everywhere_within_five_seconds() {
-    if !has_provider() {
-        return;
-    }
     let mut hq = TestNode::with(setup(None));
     open_team(&hq);
     let [mut north, mut south] =

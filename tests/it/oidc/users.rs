@@ -8,7 +8,7 @@ use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 use tests::process::{self, Daemon, Signal};
 use tests::wait;
 
-use super::{address, connect, current, has_provider, logged_in, new_key, open_team, pulls, pulls_with, put, token};
+use super::{address, connect, current, logged_in, new_key, open_team, pulls, pulls_with, put, token};
 use crate::mesh::{SOON, said};
 use crate::mesh_accounts::enrol;
 
@@ -33,9 +33,6 @@ fn refusal(node: &TestNode, provider: &TestProvider, status: u16) -> String {
 
 #[test]
 fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
-    if !has_provider() {
-        return;
-    }
     let (mut node, mut provider, _) = start();
     let offered = node.web().get("/api/v2.0/identity/login-providers").expect(200).json();
     assert_eq!(offered, json!([{ "name": "corp", "label": "corp", "login_url": "/c/oidc/login?provider=corp" }]));
@@ -94,9 +91,6 @@ fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
 
 #[test]
 fn a_log_in_survives_new_keys_and_wrong_clocks_but_no_wrong_token_or_certificate() {
-    if !has_provider() {
-        return;
-    }
     let (node, mut provider, path) = start();
     let (base, admin) = (address(&node), node.admin());
     put(&admin, &path, &json!({ "refresh": "1h" })).expect(200);
@@ -192,9 +186,6 @@ pub(super) fn log_in_by_device(node: &TestNode, browser: &mut Browser) -> impl F
 
 #[test]
 fn the_device_flow_and_refusals_work_as_keycloak_and_entra_id_have_them() {
-    if !has_provider() {
-        return;
-    }
     let (node, mut provider, _) = start();
     provider.set("dialect", json!("keycloak"));
     let ada = log_in_by_device(&node, &mut Browser::new(&provider.root(), "u1", "any"));
@@ -207,9 +198,6 @@ fn the_device_flow_and_refusals_work_as_keycloak_and_entra_id_have_them() {
 
 #[test]
 fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
-    if !has_provider() {
-        return;
-    }
     let (node, provider, _) = start();
     let ada = log_in_by_device(&node, &mut Browser::new(&provider.root(), "u1", "any"));
     assert!(ada("repository list team").expect_success().stdout().contains("app"));
@@ -223,9 +211,6 @@ fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
 
 #[test]
 fn a_providers_administrator_ends_with_the_group_and_is_no_robots_to_change() {
-    if !has_provider() {
-        return;
-    }
     let (node, mut provider, path) = start();
     let admin = node.admin();
     provider.user("u1", "ada", &["root"]);

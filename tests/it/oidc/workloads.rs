@@ -7,14 +7,11 @@ use tests::node::{self, TestNode};
 use tests::oidc::TestProvider;
 use tests::{process, tools, wait};
 
-use super::{AUDIENCE, address, has_provider, open_team, pod_claims, pulls, pulls_with, token, trust_cluster};
+use super::{AUDIENCE, address, open_team, pod_claims, pulls, pulls_with, token, trust_cluster};
 use crate::mesh::{SOON, said};
 
 #[test]
 fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_exact_claims() {
-    if !has_provider() {
-        return;
-    }
     let (node, folder) = (TestNode::plain(), tempfile::tempdir().unwrap());
     let mut issuer = TestProvider::start(&[address(&node)]);
     let write = |name: &str, text: String| {

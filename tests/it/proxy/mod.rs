@@ -97,7 +97,7 @@ fn another_portolan_is_an_upstream_like_any_other() {
 
 #[test]
 fn a_registry_with_a_password_is_logged_in_at() {
-    let Some(upstream) = Upstream::start(true) else { return };
+    let upstream = Upstream::start(true);
     let image = tests::push::image(&upstream.web(), "library/app", "v1", "closed");
     let edge = Edge::with(Setup::default(), &upstream.url(), None, &[]);
     edge.web().get("/v2/hub/library/app/manifests/v1").expect(404);

@@ -6,7 +6,7 @@ use super::{Edge, Upstream, noise};
 
 #[test]
 fn what_is_here_is_served_while_the_upstream_is_gone_also_after_a_crash() {
-    let Some(mut upstream) = Upstream::start(false) else { return };
+    let mut upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let mut edge = Edge::of(&upstream, &[]);
     assert_eq!(edge.pull("hub/library/app", "v1"), image.digest);
@@ -31,7 +31,7 @@ fn what_is_here_is_served_while_the_upstream_is_gone_also_after_a_crash() {
 
 #[test]
 fn who_looks_a_tag_up_and_pulls_by_digest_leaves_the_tag_behind() {
-    let Some(mut upstream) = Upstream::start(false) else { return };
+    let mut upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let edge = Edge::of(&upstream, &["proxy_cache_freshness=ttl=10m"]);
     let tag = "/v2/hub/library/app/manifests/v1";
@@ -45,7 +45,7 @@ fn who_looks_a_tag_up_and_pulls_by_digest_leaves_the_tag_behind() {
 
 #[test]
 fn a_tag_the_upstream_deleted_is_gone_unless_the_project_keeps_it() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let edge = Edge::of(&upstream, &[]);
     edge.pull("hub/library/app", "v1");
@@ -60,7 +60,7 @@ fn a_tag_the_upstream_deleted_is_gone_unless_the_project_keeps_it() {
 
 #[test]
 fn a_download_that_a_crash_cut_goes_on_where_it_was() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let layer = noise(24 << 20, 3);
     let digest = push::blob(&upstream.web(), "library/big", &layer);
     push::blob(&upstream.web(), "library/big", b"{}");

@@ -10,7 +10,7 @@ const SOON: std::time::Duration = std::time::Duration::from_secs(60);
 
 #[test]
 fn an_image_comes_once_and_is_served_from_here() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let edge = Edge::of(&upstream, &["proxy_cache_freshness=ttl=10m"]);
     for _ in 0..3 {
@@ -26,7 +26,7 @@ fn an_image_comes_once_and_is_served_from_here() {
 
 #[test]
 fn thirty_two_clients_pull_a_cold_blob_and_the_upstream_sends_it_once() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let web = upstream.web();
     let layer = noise(64 << 20, 7);
     let (config, digest) = (b"{}".to_vec(), push::blob(&web, "library/big", &layer));
@@ -48,7 +48,7 @@ fn thirty_two_clients_pull_a_cold_blob_and_the_upstream_sends_it_once() {
 
 #[test]
 fn a_tag_that_moved_is_followed_and_one_that_never_moves_is_not_asked_for() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let first = push::image(&upstream.web(), "library/app", "latest", "one");
     push::image(&upstream.web(), "library/app", "1.0.0", "one");
     let edge = Edge::of(&upstream, &["proxy_cache_immutable_tags=*.*.*"]);
@@ -62,7 +62,7 @@ fn a_tag_that_moved_is_followed_and_one_that_never_moves_is_not_asked_for() {
 
 #[test]
 fn an_index_keeps_its_bytes_and_its_children_come_when_they_are_asked_for() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let web = upstream.web();
     let [one, two] = ["amd64", "arm64"].map(|seed| push::image(&web, "library/app", seed, seed));
     let index = push::index(&[&one.manifest, &two.manifest]).to_string().into_bytes();
@@ -79,7 +79,7 @@ fn an_index_keeps_its_bytes_and_its_children_come_when_they_are_asked_for() {
 
 #[test]
 fn a_cache_keeps_within_its_bytes_and_what_was_pushed_stays() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let layer = |seed: u8| noise(1 << 20, seed.into());
     let web = upstream.web();
     for seed in 1..=4 {

@@ -26,16 +26,14 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    /// Starts one; `None` where it is not installed. With `login` nobody pulls without a password.
-    pub(crate) fn start(login: bool) -> Option<Self> {
-        if !tools::present(&[PROGRAM]) {
-            return None;
-        }
+    /// Starts one. With `login` nobody pulls without a password.
+    pub(crate) fn start(login: bool) -> Self {
+        tools::need(&[PROGRAM]);
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut this = Self { daemon: None, folder, port: port::free(), login };
         this.write_config();
         this.come_back();
-        Some(this)
+        this
     }
 
     fn write_config(&self) {

@@ -9,7 +9,7 @@ use super::{Edge, Upstream};
 
 #[test]
 fn all_ways_share_one_cache_and_none_leads_to_local_projects() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let ns = upstream.url().replace("http://", "");
     let port = port::free();
@@ -41,7 +41,7 @@ fn all_ways_share_one_cache_and_none_leads_to_local_projects() {
 
 #[test]
 fn a_mirror_path_may_name_the_project() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let [nested, bare, owned] =
         ["library/app", "pause", "hub/pause"].map(|name| push::image(&upstream.web(), name, "v1", name).manifest);
     let (edge, ns) = (Edge::of(&upstream, &[]), upstream.url().replace("http://", ""));
@@ -59,7 +59,7 @@ fn a_mirror_path_may_name_the_project() {
 
 #[test]
 fn ollama_is_told_where_to_read_the_ranges_of_a_blob() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let weights = push::image(&upstream.web(), "library/model", "v1", "weights").layers.remove(0);
     let edge = Edge::of(&upstream, &[]);
     let blob = format!("/v2/hub/library/model/blobs/{}", tests::image::digest_of(&weights));
@@ -70,7 +70,7 @@ fn ollama_is_told_where_to_read_the_ranges_of_a_blob() {
 
 #[test]
 fn a_private_upstream_is_nobodys_mirror() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     push::image(&upstream.web(), "library/app", "v1", "one");
     let edge = Edge::of(&upstream, &[]);
     edge.cli(&["upstream", "edit", "there", "--public", "false"]);
@@ -86,7 +86,7 @@ fn a_private_upstream_is_nobodys_mirror() {
 
 #[test]
 fn what_is_fetched_ahead_is_served_without_the_upstream() {
-    let Some(mut upstream) = Upstream::start(false) else { return };
+    let mut upstream = Upstream::start(false);
     let image = push::image(&upstream.web(), "library/app", "v1", "one");
     let edge = Edge::of(&upstream, &["proxy_cache_freshness=pinned"]);
     edge.web().get("/v2/hub/library/app/manifests/v1").expect(404);
@@ -99,7 +99,7 @@ fn what_is_fetched_ahead_is_served_without_the_upstream() {
 
 #[test]
 fn a_machine_without_a_node_is_told_where_one_is() {
-    let Some(upstream) = Upstream::start(false) else { return };
+    let upstream = Upstream::start(false);
     let edge = Edge::of(&upstream, &[]);
     let machine = tempfile::tempdir().unwrap();
     let (root, server) = (machine.path().display().to_string(), edge.node.registry().address());

@@ -67,11 +67,8 @@ fn serve_tokens(listener: &TcpListener, certificate: &str, signer: &dyn Signer) 
 }
 
 impl Distribution {
-    /// `None` where it is not installed.
-    pub(super) fn start() -> Option<Self> {
-        if !tools::present(&[PROGRAM]) {
-            return None;
-        }
+    pub(super) fn start() -> Self {
+        tools::need(&[PROGRAM]);
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name).display().to_string();
         let (key, root) = (at("key"), at("root"));
@@ -102,7 +99,7 @@ impl Distribution {
         };
         let auth = json!({"realm": format!("http://{realm}/token"), "service": "there", "issuer": "tests", "rootcertbundle": root});
         let ((daemon, url, _), (door, _, web)) = (start("front", json!({"token": auth})), start("door", Value::Null));
-        Some(Self { _daemon: daemon, _door: door, folder, url, realm, web })
+        Self { _daemon: daemon, _door: door, folder, url, realm, web }
     }
 
     /// Counts the requests with this method and status whose line in the access log has all these words.

@@ -30,7 +30,7 @@ fn run_with_a_crash(node: &mut TestNode, rule: &str, line: &Line) -> (u64, Strin
 
 #[test]
 fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() {
-    let Some(there) = Distribution::start() else { return };
+    let there = Distribution::start();
     let (mut node, line, shared) = (TestNode::plain(), Line::to(&there.url), layer("base", LARGE as usize));
     add_upstream(&node, "there", ("docker-registry", &line.url()), LOGIN, &[&there.realm]);
     let admin = node.admin();

@@ -5,7 +5,7 @@ use std::fs;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use tests::net::{self, Space};
+use tests::net::Space;
 use tests::node::Setup;
 use tests::process;
 use tests::tls::Authority;
@@ -94,8 +94,8 @@ struct Cloud {
 }
 
 impl Cloud {
-    fn start() -> Option<Self> {
-        let space = net::present().then(|| Space::new().unwrap())?;
+    fn start() -> Self {
+        let space = Space::new().unwrap();
         space.inside(|| process::output("ip", &["address", "add", "169.254.169.254/32", "dev", "lo"]));
         let authority = Authority::vouching_for(&[ECR, OTHER_ECR, ECR_API, STS, HUB, HUB_API]);
         let internet = Imitation::at(Some(&space), "127.0.0.1:0", Some(&authority), internet);
@@ -104,7 +104,7 @@ impl Cloud {
         let config = format!("[proxy]\nthrough = {:?}\ncredentials = {:?}\n", internet.url(), logins.path());
         let environment = vec![("SSL_CERT_FILE".to_owned(), authority.root().display().to_string())];
         let node = TestNode::with(Setup { config, environment, space: Some(space), ..Setup::default() });
-        Some(Self { node, internet, metadata, authority, logins })
+        Self { node, internet, metadata, authority, logins }
     }
 
     /// Has a rule push a tag, and then delete it.
@@ -124,7 +124,7 @@ impl Cloud {
 
 #[test]
 fn an_access_key_is_exchanged_at_ecr_and_creates_and_deletes_there() {
-    let Some(cloud) = Cloud::start() else { return };
+    let cloud = Cloud::start();
     let (node, url) = (&cloud.node, format!("https://{ECR}"));
     add_upstream(node, "ecr", ("aws-ecr", &url), KEY, &[]);
     cloud.push_and_delete("ecr");
@@ -143,7 +143,7 @@ fn an_access_key_is_exchanged_at_ecr_and_creates_and_deletes_there() {
 
 #[test]
 fn the_machines_role_serves_only_the_registry_that_the_operator_names() {
-    let Some(mut cloud) = Cloud::start() else { return };
+    let mut cloud = Cloud::start();
     let (url, root) = (format!("https://{ECR}"), cloud.authority.root().display().to_string());
     let other = format!("https://{OTHER_ECR}");
     for name in ["ecr", "moved", "insecure", "own-ca"] {
@@ -185,7 +185,7 @@ fn the_machines_role_serves_only_the_registry_that_the_operator_names() {
 
 #[test]
 fn a_tag_at_docker_hub_is_deleted_by_its_own_api() {
-    let Some(cloud) = Cloud::start() else { return };
+    let cloud = Cloud::start();
     add_upstream(&cloud.node, "hub", ("docker-hub", "https://hub.docker.com"), ("ci", "token"), &[]);
     cloud.push_and_delete("hub");
 }

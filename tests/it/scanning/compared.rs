@@ -77,9 +77,7 @@ fn found_by_trivy(folder: &Path, config: &[u8], layer: &[u8]) -> BTreeSet<String
 
 #[test]
 fn a_verdict_has_the_findings_of_trivy_image_and_names_what_was_not_judged() {
-    if !tools::present(&["trivy"]) {
-        return;
-    }
+    tools::need(&["trivy"]);
     let (node, folder) = (TestNode::with(with_trivy(Setup::default())), tempfile::tempdir().unwrap());
     let unpack = r#"mkdir "$1/db" && gzip -dc "$0" >"$1/db/trivy.db" && echo '{"Version":2}' >"$1/db/metadata.json""#;
     let database = concat!(env!("CARGO_MANIFEST_DIR"), "/scanning/databases/first.db.gz");

@@ -111,12 +111,16 @@ pub fn client(registry: &Registry) -> Client {
     let client = client.leading(&["--cgroup-manager=cgroupfs", "--events-backend=none", &state]);
     // A machine's first podman creates the locks that all share, and a second one at that moment fails.
     static LOCKS: std::sync::Once = std::sync::Once::new();
-    LOCKS.call_once(|| drop(client.run(&["ps"])));
+    LOCKS.call_once(|| {
+        let _turn = std::fs::File::open(crate::tools::require(PROGRAM)).inspect(|file| drop(file.lock()));
+        drop(client.run(&["ps"]));
+    });
     client
 }
 
 /// A store inside the client's home. `vfs` needs no mounts, so nothing of it outlives the home.
 pub(super) fn store_options(client: Client) -> Client {
+    crate::tools::need_root();
     let root = format!("--root={}", client.file("store").display());
     let runroot = format!("--runroot={}", client.file("run").display());
     client.leading(&[&root, &runroot, "--storage-driver=vfs"])

@@ -32,14 +32,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a site. `None`: the calling test was reported as skipped, and should return.
-    pub fn start(nodes: usize) -> Option<Self> {
+    /// Starts a site.
+    pub fn start(nodes: usize) -> Self {
         Self::with(nodes, |_, _| {})
     }
 
     /// The same, with changes to the setup of each node.
-    pub fn with(nodes: usize, mut change: impl FnMut(usize, &mut Setup)) -> Option<Self> {
-        let space = super::space()?;
+    pub fn with(nodes: usize, mut change: impl FnMut(usize, &mut Setup)) -> Self {
+        let space = super::space();
         let folder = tempfile::tempdir().expect("a temporary directory");
         fs::write(folder.path().join("key"), "5e".repeat(32)).expect("the site's key is written");
         let (store, database) = (ObjectStore::start(&space), Database::start(&space));
@@ -48,7 +48,7 @@ impl Cluster {
             site.add(|setup| change(index, setup));
             site.leader();
         }
-        Some(site)
+        site
     }
 
     /// Starts a further node on an empty directory, restarts the balancer, and returns the node's index.

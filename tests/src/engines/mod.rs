@@ -21,12 +21,10 @@ use crate::tools;
 /// The timeout for a start or an election on a busy machine.
 const READY: Duration = Duration::from_secs(120);
 
-/// Creates the namespace. `None`: the calling test was reported as skipped, and should return.
-pub fn space() -> Option<Space> {
-    if !tools::present(&["weed", "pg_ctlcluster", "nginx", "nft", "curl"]) {
-        return None;
-    }
-    Space::new().inspect_err(|error| tools::skip(&error.to_string())).ok()
+/// Creates the namespace.
+pub fn space() -> Space {
+    tools::need(&["weed", "pg_ctlcluster", "nginx", "nft", "curl"]);
+    Space::new().expect("a network namespace")
 }
 
 fn words(line: &str) -> Vec<String> {

@@ -71,9 +71,6 @@ mod tests {
 
     #[test]
     fn what_comes_over_a_cable_is_counted() {
-        if !crate::net::present() {
-            return;
-        }
         let cable = Cable::new(Some(100_000));
         let listener = cable.far().inside(|| TcpListener::bind((Cable::FAR, 0))).unwrap();
         let port = listener.local_addr().unwrap().port();

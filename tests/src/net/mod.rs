@@ -65,18 +65,12 @@ const MIDDLE: &str = "table ip middle {
 /// A NAT's address on its LAN.
 const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
-/// Whether networks can be created here. If not, the calling test is reported as skipped and should return.
+/// Whether networks can be created here.
 #[must_use]
-pub fn present() -> bool {
-    if !tools::present(&PROGRAMS) {
-        return false;
-    }
-    let devices = File::options().read(true).write(true).open("/dev/net/tun");
-    let outcome = Space::new().and(devices);
-    if let Err(error) = &outcome {
-        tools::skip(&format!("no network namespaces with devices can be made here, which takes root: {error}"));
-    }
-    outcome.is_ok()
+pub fn is_possible() -> bool {
+    PROGRAMS.iter().all(|program| tools::locate(program).is_some())
+        && rustix::process::geteuid().is_root()
+        && File::options().read(true).write(true).open("/dev/net/tun").is_ok()
 }
 
 /// Runs `act` in a network if one is given, else in this machine's.

@@ -22,8 +22,11 @@ const HERE: &str = "/proc/thread-self/ns/net";
 pub struct Space(Arc<File>);
 
 impl Space {
-    /// Creates a network with its loopback up. Fails if this process may not.
+    /// Creates a network with its loopback up. Ends the test as not run where that is impossible.
     pub fn new() -> io::Result<Self> {
+        if !super::is_possible() {
+            tools::skip("it needs root, iproute2, nftables and /dev/net/tun");
+        }
         // A process creates the namespace, and stays until it is held open here too.
         let mut first = Command::new(tools::require("unshare"))
             .args(["--net", "cat"])

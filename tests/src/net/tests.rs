@@ -34,9 +34,6 @@ fn connects(from: &Host, to: &Host) -> bool {
 
 #[test]
 fn lines_delay_lose_count_and_are_cut() {
-    if !present() {
-        return;
-    }
     let network = Network::new(3);
     let (one, other) = (network.host(Shape::delayed(20)), network.host(Shape::delayed(20)));
     // From one host by the middle to the other and back: four times the delay.
@@ -69,9 +66,6 @@ fn lines_delay_lose_count_and_are_cut() {
 
 #[test]
 fn hosts_are_kept_apart_and_udp_is_dropped() {
-    if !present() {
-        return;
-    }
     let network = Network::new(4);
     let [a, b, c] = [(); 3].map(|()| network.host(Shape::default()));
     network.part(&[&[&a], &[&b, &c]]);
@@ -85,9 +79,6 @@ fn hosts_are_kept_apart_and_udp_is_dropped() {
 
 #[test]
 fn who_is_behind_a_nat_reaches_others_and_is_not_reached() {
-    if !present() {
-        return;
-    }
     let network = Network::new(5);
     let (inside, external) = (network.host_behind_nat(Shape::default()), network.host(Shape::default()));
     assert!(connects(&inside, &external));
@@ -97,9 +88,6 @@ fn who_is_behind_a_nat_reaches_others_and_is_not_reached() {
 
 #[test]
 fn the_backbone_has_no_link_and_its_tcp_can_be_dropped() {
-    if !present() {
-        return;
-    }
     let network = Network::new(7);
     let (hub, upstream, shop) = (network.backbone_host(), network.private_host(), network.host(Shape::line(10, 10)));
     assert!(connects(&shop, &hub) && connects(&hub, &shop) && connects(&shop, &upstream));
@@ -110,9 +98,6 @@ fn the_backbone_has_no_link_and_its_tcp_can_be_dropped() {
 
 #[test]
 fn a_lan_shares_one_link_and_gets_a_new_address() {
-    if !present() {
-        return;
-    }
     let network = Network::new(8);
     let (external, lan) = (network.backbone_host(), network.lan(Shape::line(10, 10)));
     let (one, other) = (lan.host(), lan.host());
@@ -143,9 +128,6 @@ fn a_lan_shares_one_link_and_gets_a_new_address() {
 
 #[test]
 fn the_kernel_holds_back_what_is_over_the_limit() {
-    if !present() {
-        return;
-    }
     let network = Network::new(6);
     let (one, other) = (network.host(Shape::default()), network.host(Shape::default()));
     // The burst and the queued packets get through. The rest is dropped.

@@ -1,7 +1,6 @@
 //! Exchanges over many rounds, in any order, and over long times.
 
 use serde_json::json;
-use tests::tools;
 
 use super::*;
 use crate::mesh::{tags, until_administered};
@@ -87,9 +86,6 @@ fn a_partitioned_site_follows_by_bundles_for_ten_rounds_with_conflicts() {
 
 #[test]
 fn bundles_keep_a_grant_alive_and_bring_back_one_that_has_lapsed() {
-    if !tools::can_skew() {
-        return;
-    }
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let mut ship = joined(&hq, "ship", &[]);
     let (hq_name, folder) = (name_of(&hq), folder.path());

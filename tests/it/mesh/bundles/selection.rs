@@ -79,9 +79,7 @@ fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {
 
 #[test]
 fn other_tools_read_a_bundle_and_gates_hold_where_it_is_imported() {
-    if !tools::present(&["skopeo", "oras", "cosign"]) {
-        return;
-    }
+    tools::need(&["skopeo", "oras", "cosign"]);
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let mut shop = joined(&hq, "shop", &[]);
     cut(&mut [&mut hq, &mut shop]);

@@ -138,9 +138,7 @@ fn restart(sites: &mut Sites) {
 }
 
 fn every_way_survives(event: fn(&mut Sites)) {
-    if !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let (mut sites, containerd) = (Sites::start(), Containerd::start());
     let images = WAYS.each_ref().map(|way| (way.arrive)(&Arrival { sites: &sites, way, containerd: &containerd }));
     sites.until_complete();

@@ -1,7 +1,7 @@
 //! Sites that are removed, revoked, copied or away for long.
 
 use tests::node::{Setup, TestNode};
-use tests::{process, tools, wait};
+use tests::{process, wait};
 
 use super::kit::{agree, authority, conflicts, pulls, put, two_sites, typed};
 use crate::mesh::{SOON, has_project, said, setup, site};
@@ -51,9 +51,6 @@ fn a_project_goes_and_returns_with_the_site_that_created_it() {
 
 #[test]
 fn a_site_is_warned_before_its_grant_lapses_and_catches_up_after_400_days() {
-    if !tools::can_skew() {
-        return;
-    }
     let start_on = |node: &mut TestNode, day: i64| {
         node.setup_mut().skew = day * DAY;
         node.restart();

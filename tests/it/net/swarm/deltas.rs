@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use tests::net::{Network, Shape, Way, present};
+use tests::net::{Network, Shape, Way};
 use tests::{push, tools, traces, upgrade, wait};
 
 use super::kit::*;
@@ -81,9 +81,6 @@ impl Two {
 
 #[test]
 fn pulls_and_policies_move_what_changed() {
-    if !present() {
-        return;
-    }
     let mut two = Two::new(70);
     two.moves_whole(&version("library/app", 1));
     // A newer layer of the same size is the shop's first guess, and the hub corrects it.
@@ -116,9 +113,6 @@ fn pulls_and_policies_move_what_changed() {
 
 #[test]
 fn a_wrong_recipe_or_a_damaged_base_costs_the_client_nothing() {
-    if !present() {
-        return;
-    }
     let two = Two::new(71);
     // The hub takes the new layer for the old one, so its recipe says that the second half has not changed.
     let [old, new] = plain("library/wrong", 40);
@@ -145,9 +139,6 @@ fn a_wrong_recipe_or_a_damaged_base_costs_the_client_nothing() {
 
 #[test]
 fn a_recipe_is_resumed_after_a_cut_and_a_restart_of_its_sender() {
-    if !present() {
-        return;
-    }
     let (mut two, [old, new]) = (Two::new(72), plain("library/app", 3));
     two.moves_whole(&old);
     release(&new, &two.hub, &[&two.shop]);
@@ -168,9 +159,6 @@ fn a_recipe_is_resumed_after_a_cut_and_a_restart_of_its_sender() {
 
 #[test]
 fn a_recipe_is_made_once_and_passed_on() {
-    if !present() {
-        return;
-    }
     let Two { network, mut hub, shop } = Two::new(73);
     let lan = network.lan(slow());
     let tills = ["one", "two"].map(|name| Site::joined(&hub, name, lan.host(), &["--label", "uplink=pier"]));
@@ -199,9 +187,6 @@ fn a_recipe_is_made_once_and_passed_on() {
 
 #[test]
 fn the_sites_of_a_region_get_the_delta_from_the_one_that_fetches() {
-    if !present() {
-        return;
-    }
     let network = Network::new(76);
     let hub = Site::first(network.backbone_host());
     let shops = ["one", "two"].map(|name| Site::joined(&hub, name, network.host(slow()), &["--label", "region=north"]));
@@ -221,9 +206,6 @@ fn the_sites_of_a_region_get_the_delta_from_the_one_that_fetches() {
 
 #[test]
 fn a_base_must_be_in_the_same_repository_at_both_ends() {
-    if !present() {
-        return;
-    }
     let network = Network::new(74);
     let hub = &Site::first(network.backbone_host());
     let shop = authority(hub, "depot", network.host(slow()), &["--label", "metered=true"]);
@@ -246,9 +228,7 @@ fn a_base_must_be_in_the_same_repository_at_both_ends() {
 
 #[test]
 fn a_proxy_cache_gets_a_delta_from_a_hub_that_has_the_base() {
-    if !present() || !tools::present(&[UPSTREAM]) {
-        return;
-    }
+    tools::need(&[UPSTREAM]);
     let Two { network, mut hub, shop } = Two::new(75);
     let upstream = Upstream::start(network.private_host());
     run(&hub.node, &format!("upstream create outside --url {} --public --private-address", upstream.url));

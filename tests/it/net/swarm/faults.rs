@@ -5,7 +5,7 @@
 
 use protocol::tree::GROUP;
 use serde_json::Value;
-use tests::net::{Lan, Network, Shape, present};
+use tests::net::{Lan, Network, Shape};
 use tests::{push, wait};
 
 use super::kit::*;
@@ -205,10 +205,8 @@ impl Table {
 }
 
 fn check_all(seed: u64, cases: impl IntoIterator<Item = (Role, Fault, Moment)>) {
-    if present() {
-        let mut table = Table::new(seed);
-        cases.into_iter().for_each(|(role, fault, moment)| table.check(role, fault, moment));
-    }
+    let mut table = Table::new(seed);
+    cases.into_iter().for_each(|(role, fault, moment)| table.check(role, fault, moment));
 }
 
 fn cases_of(role: Role) -> impl Iterator<Item = (Role, Fault, Moment)> {

@@ -1,7 +1,7 @@
 //! Two regional hubs, each with a shop that reaches no other site.
 
 use tests::dockerd::{Dockerd, PROGRAMS};
-use tests::net::{Network, present};
+use tests::net::Network;
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, tools, traces, wait};
 
@@ -20,9 +20,7 @@ struct Case {
 
 /// Pushes a private image at one shop, and pulls it with docker at the other, at the first attempt.
 fn pull_across_hubs(case: Case) {
-    if !present() || !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let network = Network::new(64);
     let mut north = Site::first(network.backbone_host());
     push::project(&north.node.admin(), "team", false);

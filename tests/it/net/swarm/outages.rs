@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::net::{Network, Way, present};
+use tests::net::{Network, Way};
 use tests::{push, wait};
 
 use super::kit::*;
@@ -39,9 +39,6 @@ fn keeps_waiting(shop: &Site, layer: &Layer, seconds: u64) {
 
 #[test]
 fn a_pull_survives_a_cut_and_a_restart_of_its_source() {
-    if !present() {
-        return;
-    }
     let network = Network::new(54);
     let ((mut hub, shop), layer) = (two_sites(&network), Layer::new("library/app"));
     interrupted(&mut hub, &shop, &layer, |hub| {
@@ -57,9 +54,6 @@ fn a_pull_survives_a_cut_and_a_restart_of_its_source() {
 #[test]
 #[ignore = "takes over a minute: tests/long swarm"]
 fn a_pull_survives_a_restart_alone_and_a_cut_of_a_minute() {
-    if !present() {
-        return;
-    }
     let network = Network::new(55);
     let (mut hub, shop) = two_sites(&network);
     interrupted(&mut hub, &shop, &Layer::new("library/killed"), |hub| {
@@ -81,9 +75,6 @@ fn a_pull_survives_a_restart_alone_and_a_cut_of_a_minute() {
 #[test]
 #[ignore = "the table has these faults with another holder: tests/long swarm"]
 fn without_a_sound_holder_the_client_gets_an_error() {
-    if !present() {
-        return;
-    }
     let network = Network::new(56);
     let (hub, shop) = two_sites(&network);
     let [damaged, revoked] = ["library/damaged", "library/revoked"].map(Layer::new);

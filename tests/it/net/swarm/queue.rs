@@ -1,6 +1,6 @@
 //! More pulls at once than a source has turns.
 
-use tests::net::{Network, Shape, present};
+use tests::net::{Network, Shape};
 
 use super::kit::*;
 use crate::net::Site;
@@ -8,9 +8,6 @@ use crate::net::Site;
 #[test]
 #[ignore = "waits for turns on a slow link: tests/long swarm"]
 fn queued_pulls_get_bytes_and_a_manifest_passes_before_any_layer_ends() {
-    if !present() {
-        return;
-    }
     let network = Network::new(65);
     let hub = Site::first(network.backbone_host());
     let shop = Site::joined(&hub, "shop", network.host(Shape::line(5, 10)), &[]);

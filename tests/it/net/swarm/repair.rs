@@ -1,6 +1,6 @@
 //! Parts of a blob: the repair of a damaged copy, and a range ahead of the download.
 
-use tests::net::{Network, Way, present};
+use tests::net::{Network, Way};
 use tests::{push, wait};
 
 use super::kit::*;
@@ -53,9 +53,6 @@ fn quarantine_stays_private(hub: &Site, shop: &Site) {
 
 #[test]
 fn only_the_damaged_or_the_wanted_part_of_a_blob_is_fetched() {
-    if !present() {
-        return;
-    }
     let network = Network::new(57);
     let hub = Site::first(network.backbone_host());
     let mut shop = authority(&hub, "shop", network.host(line()), &[]);

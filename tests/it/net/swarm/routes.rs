@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use tests::net::{Network, Shape, Way, present};
+use tests::net::{Network, Shape, Way};
 use tests::wait;
 
 use super::kit::*;
@@ -12,9 +12,6 @@ use crate::net::Site;
 #[test]
 #[ignore = "waits for dials to fail: tests/long swarm"]
 fn a_blob_passes_along_a_chain_of_four_sites() {
-    if !present() {
-        return;
-    }
     let network = Network::new(61);
     let [first, second, third, fourth] = [(); 4].map(|()| network.host(line()));
     for (one, other) in [(&first, &third), (&first, &fourth), (&second, &fourth)] {
@@ -40,9 +37,6 @@ fn a_blob_passes_along_a_chain_of_four_sites() {
 #[test]
 #[ignore = "waits for dials to fail: tests/long swarm"]
 fn orders_that_would_form_a_loop_end_in_an_error() {
-    if !present() {
-        return;
-    }
     let network = Network::new(62);
     let (mut holder, lan) = (Site::first(network.backbone_host()), network.lan(line()));
     let [one, two] = ["one", "two"].map(|name| authority(&holder, name, lan.host(), &["--label", "uplink=pier"]));
@@ -74,9 +68,6 @@ fn orders_that_would_form_a_loop_end_in_an_error() {
 #[test]
 #[ignore = "needs a source that is busy for seconds: tests/long swarm"]
 fn a_busy_source_refers_to_other_receivers_but_not_to_a_metered_one() {
-    if !present() {
-        return;
-    }
     let network = Network::new(63);
     let origin = Site::first(network.host(Shape::line(3, 10)));
     let ship = Site::joined(&origin, "ship", network.host(line()), &[]);

@@ -5,7 +5,7 @@ use std::{fs, thread};
 
 use tempfile::TempDir;
 use tests::dockerd::{Dockerd, PROGRAMS};
-use tests::net::{Host, Lan, Network, Way, present};
+use tests::net::{Host, Lan, Network, Way};
 use tests::process::{Daemon, Signal};
 use tests::web::Web;
 use tests::{push, tools, traces, wait};
@@ -134,9 +134,7 @@ impl Upstream {
 
 #[test]
 fn one_copy_crosses_the_uplink_within_the_limits_of_the_site_that_fetches() {
-    if !present() || !tools::present(&[UPSTREAM]) {
-        return;
-    }
+    tools::need(&[UPSTREAM]);
     let pier = Pier::new(58);
     pier.pulls_at_once();
     pier.pulls_through_a_cache();
@@ -146,9 +144,6 @@ fn one_copy_crosses_the_uplink_within_the_limits_of_the_site_that_fetches() {
 
 #[test]
 fn sites_that_may_not_hold_an_image_get_nothing_of_it_from_their_neighbour() {
-    if !present() {
-        return;
-    }
     let network = Network::new(59);
     let (hub, lan) = (Site::first(network.backbone_host()), network.lan(line()));
     push::project(&hub.node.admin(), "team", true);
@@ -193,9 +188,7 @@ fn sites_that_may_not_hold_an_image_get_nothing_of_it_from_their_neighbour() {
 #[test]
 #[ignore = "starts three engines: tests/long swarm"]
 fn docker_pulls_at_three_sites_at_once() {
-    if !present() || !tools::present(&PROGRAMS) {
-        return;
-    }
+    tools::need(&PROGRAMS);
     let pier = Pier::new(60);
     let layer = Layer::archive("library/app");
     layer.publish(&pier.hub, &[]);

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tests::net::{Network, present};
+use tests::net::Network;
 
 use super::deltas::{pull, release, version};
 use super::kit::*;
@@ -12,9 +12,6 @@ use crate::net::Site;
 #[test]
 #[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
 fn the_previous_version_sends_and_receives_large_blobs() {
-    if !present() {
-        return;
-    }
     let previous = PathBuf::from(std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary"));
     let stated = std::process::Command::new(&previous).arg("--version").output().unwrap().stdout;
     let has_deltas = !stated.starts_with(b"portolan 0.3.");

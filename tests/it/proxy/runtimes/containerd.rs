@@ -31,7 +31,7 @@ impl Runtime for Kubelet {
 #[test]
 fn real_client_over_a_cache_of_docker_hub() {
     let had = ("etc/containerd/certs.d/docker.io/hosts.toml", "server = \"https://registry-1.docker.io\"\n");
-    let Some(mut site) = Site::new(&[PROGRAMS[0], PROGRAMS[1], "curl"], &[had]) else { return };
+    let mut site = Site::new(&[PROGRAMS[0], PROGRAMS[1], "curl"], &[had]);
     site.set_up("containerd");
     let hosts = site.path("etc/containerd/certs.d").display().to_string();
     let there = said(LOOKS_THERE).replace("/etc/containerd/certs.d", &hosts);

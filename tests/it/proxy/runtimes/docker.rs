@@ -10,7 +10,7 @@ use super::{Docker, Site, story};
 #[test]
 fn real_client_over_a_cache_of_docker_hub() {
     let settings = ("etc/docker/daemon.json", "{ \"log-level\": \"warn\", \"max-download-attempts\": 1 }");
-    let Some(mut site) = Site::new(&PROGRAMS, &[settings]) else { return };
+    let mut site = Site::new(&PROGRAMS, &[settings]);
     let space = site.node.registry().space;
     let mut engine = Dockerd::configured(&site.path(settings.0), space.as_ref());
     let docker = engine.client();

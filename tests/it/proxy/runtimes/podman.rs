@@ -9,7 +9,7 @@ use super::{Docker, Site, story};
 
 #[test]
 fn real_client_over_a_cache_of_docker_hub() {
-    let Some(mut site) = Site::new(&[podman::PROGRAM], &[]) else { return };
+    let mut site = Site::new(&[podman::PROGRAM], &[]);
     site.set_up("podman");
     let client = podman::client(&site.node.registry());
     // Besides the machine's own folder it reads one in the home, but does not follow it when it is a link.

@@ -32,19 +32,11 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// A site whose machine has these files; `None` where the programs for it are missing.
-    pub(super) fn new(programs: &[&str], files: &[(&str, &str)]) -> Option<Self> {
-        if !tools::present(programs) {
-            return None;
-        }
-        let hub = Upstream::start(false)?;
-        let space = match Space::new() {
-            Ok(space) => space,
-            Err(error) => {
-                tools::skip(&format!("no network namespaces can be made here, which takes root: {error}"));
-                return None;
-            }
-        };
+    /// A site whose machine has these files.
+    pub(super) fn new(programs: &[&str], files: &[(&str, &str)]) -> Self {
+        tools::need(programs);
+        let hub = Upstream::start(false);
+        let space = Space::new().unwrap();
         let uplink = Uplink::new(&space, hub.port(), &["registry-1.docker.io"]);
         let config = format!("{}[proxy]\nthrough = \"{}\"\n", said(LISTENER), uplink.url());
         let node = TestNode::with(Setup { config, space: Some(space), ..Setup::default() });
@@ -59,7 +51,7 @@ impl Site {
         let root = site.uplink.root().display().to_string();
         site.printed("portolan upstream create --preset dockerhub --public", &["--certificates", &root]);
         site.printed("portolan project create hub --public --upstream dockerhub --freshness ttl=10m", &[]);
-        Some(site)
+        site
     }
 
     /// Runs a command as the how-to prints it, with more words behind it.
