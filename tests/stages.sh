@@ -57,7 +57,8 @@ stage_scenarios() {
     built && in_memory || return 1
     local names
     mapfile -t names < <(grep '^[^#]' tests/quick.txt)
-    cargo test --workspace --test it -- --test-threads 6 --exact "${names[@]}"
+    cargo test --workspace --test it -- --test-threads 6 --exact "${names[@]}" | tee "$scratch/scenarios" || return 1
+    grep -q "ok. ${#names[@]} passed" "$scratch/scenarios" || ! echo "error: a line of tests/quick.txt names no test that runs"
 }
 
 stage_units() { nextest units; }
@@ -179,7 +180,11 @@ built() {
 nextest() {
     built || return 1
     (($# > 1)) || set -- "$1" -E "not test(/$slow_pattern/)"
-    cargo nextest run --workspace --cargo-quiet --color never --final-status-level none --profile "$@" 2>&1 | awk -f tests/outcomes.awk
+    # mawk would buffer its input, and so lose the end of a stage that runs out of time.
+    local awk=(awk)
+    ! command -v mawk >/dev/null || awk=(mawk -W interactive)
+    cargo nextest run --workspace --cargo-quiet --color never --final-status-level none --profile "$@" 2>&1 |
+        (trap '' TERM && exec "${awk[@]}" -f tests/outcomes.awk)
     return "${PIPESTATUS[1]}"
 }
 

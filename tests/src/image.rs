@@ -92,8 +92,19 @@ impl Images {
 pub fn images() -> &'static Images {
     static IMAGES: OnceLock<Images> = OnceLock::new();
     IMAGES.get_or_init(|| {
-        let home = tools::directory().join(RECIPE);
-        if home.join("sources").exists() { load(&home) } else { load(&build()) }
+        // Each test has its own process. The lock's file names the last run that had to take stand-ins.
+        let (home, lock) = (tools::directory().join(RECIPE), tools::directory().join("images.lock"));
+        fs::create_dir_all(tools::directory()).expect("the cache folder");
+        let _turn = File::options().create(true).append(true).open(&lock).inspect(|file| drop(file.lock()));
+        let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+        if home.join("sources").exists() {
+            return load(&home);
+        } else if fs::read_to_string(&lock).is_ok_and(|last| last == run) {
+            return load(&tools::directory().join(STAND_INS));
+        }
+        let built = build();
+        fs::write(&lock, run).expect("the lock's file");
+        load(&built)
     })
 }
 

@@ -376,8 +376,8 @@ impl Connection {
                 speaks_no_tls(error).then(|| format!("http://{}", self.name()))
             }
             (Destination::Plain { .. }, OutboundError::Broken(error)) => {
-                let error = error.source()?.downcast_ref::<hyper::Error>()?;
-                error.is_parse().then(|| format!("https://{}", self.name()))
+                let error = error.downcast_ref::<base::os::http_pool::ExchangeError>()?;
+                error.is_not_http().then(|| format!("https://{}", self.name()))
             }
             (Destination::Socket(_) | Destination::Tls { .. } | Destination::Plain { .. }, _) => None,
         }

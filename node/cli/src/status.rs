@@ -3,7 +3,7 @@
 use api_types::Received;
 use api_types::images::{IncompleteImage, OutageStatus};
 use api_types::in_use::{ImageSets, InUseState};
-use api_types::node::{LastRun, NodeStatus};
+use api_types::node::{LastRun, NodeStatus, WorkerStatus};
 use api_types::sites::MeshOverview;
 use api_types::uplink::{AllowanceState, UplinkUsage};
 use protocol::Timestamp;
@@ -89,6 +89,7 @@ fn screen(
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
         row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
     ]);
+    rows.extend(status.workers.iter().filter_map(|status| worker(status, now)));
     rows.extend(status.uplink.iter().flat_map(uplink));
     rows.extend(super::doctor::storage::rows(status, mesh.has_other_sites(), now));
     rows.extend(held_text(&status.held).lines().map(|line| row("deleted", line.into())));
@@ -109,6 +110,16 @@ fn screen(
     }
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// The row of a worker that has panicked, or whose last round failed.
+fn worker(worker: &WorkerStatus, now: Timestamp) -> Option<Vec<String>> {
+    let failed = worker.last_error_time.filter(|at| worker.panics > 0 || Some(*at) > worker.last_success)?;
+    let success = worker.last_success.map(|at| format!(", last success {}", ago(now, at))).unwrap_or_default();
+    Some(row(
+        "worker",
+        format!("{}: failed {}{success}: {}", worker.name, ago(now, failed), worker.last_error.as_ref()?),
+    ))
 }
 
 /// The month's bytes, the allowance, and the classes that have any bytes.

@@ -21,7 +21,7 @@ use storage::error::InternalError;
 use crate::Placement;
 
 /// The timeout for one site, including the time to reach it.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
+pub const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The limits of a survey of the parts at other sites.
 pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };

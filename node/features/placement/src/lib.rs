@@ -57,7 +57,7 @@ use wiring::{Handles, Registrations};
 pub use bundle::BundleError;
 pub use bundle::format::BundleRefusal;
 pub use bundle::reader::BundleCheck;
-pub use holders::{Lack, Parts};
+pub use holders::{Lack, Parts, TIMEOUT};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::{PolicyChange, PolicyKind};

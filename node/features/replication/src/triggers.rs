@@ -204,7 +204,11 @@ impl Replication {
     async fn after_execution(&self, execution: u64, mut state: TriggerState) -> Result<TriggerState, MetaError> {
         let batch: BTreeSet<Change> = std::mem::take(&mut state.batch).into_iter().collect();
         let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
-        let tasks = self.stored_tasks(execution).await?;
+        let tasks = match self.stored_tasks(execution).await {
+            // The whole batch of a failed job is then tried again.
+            Err(MetaError::Damaged(_)) => Vec::new(),
+            tasks => tasks?,
+        };
         let left: BTreeSet<Change> = match job.map(|job| job.state) {
             Some(JobState::Succeeded | JobState::Stopped) => BTreeSet::new(),
             Some(JobState::Failed) if !tasks.is_empty() => {

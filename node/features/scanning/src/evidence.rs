@@ -174,11 +174,15 @@ impl Scanning {
     pub(super) async fn statement_key(&self) -> Result<StatementKey, InternalError> {
         let (meta, _keying) = (self.store.meta(), self.state.keying.lock().await);
         let no_key = || MetaError::Engine("the key for statements can't be made".into());
-        let kept = KEY_SEED.get(meta, "").await?.and_then(|sealed| meta.sealer().open(KEY_SEED.prefix, &sealed));
+        let stored = KEY_SEED.get(meta, "").await?;
+        let kept = stored.as_ref().and_then(|sealed| meta.sealer().open(KEY_SEED.prefix, sealed));
         let mut seed = [0; 32];
         if let Some(kept) = kept.and_then(|kept| kept.try_into().ok()) {
             seed = kept;
         } else {
+            if stored.is_some() {
+                tracing::warn!("the key for scan statements can't be unsealed, and is replaced by a new one");
+            }
             self.entropy.fill(&mut seed);
             let sealed = meta.sealer().seal(&*self.entropy, KEY_SEED.prefix, &seed).ok_or_else(no_key)?;
             KEY_SEED.put(meta, "", &sealed).await?;

@@ -20,8 +20,9 @@ use crate::queue::{DELIVERIES, FINISHED, HEADS, QueueHead, QueuedEvent, WebhookQ
 use crate::reader::{EventBatch, EventCursor, FoundEvent};
 use crate::{ALLOWED_NETWORKS, EACH_SITE, Webhooks};
 
-// It exists only while this site has a queue. If it is unreadable, events are sent again.
-local_table!(pub(super) CURSOR: EventCursor = "webhook-cursor", JSON, Assume(EventCursor { records: 0, audit: 0 }));
+// It exists only while this site has a queue. If it is unreadable, the latest events are sent again.
+local_table!(pub(super) CURSOR: EventCursor = "webhook-cursor", JSON, Assume(UNREADABLE));
+const UNREADABLE: EventCursor = EventCursor { records: u64::MAX, audit: u64::MAX };
 
 /// The pause between two rounds with webhooks, without any, and after a failure.
 const BUSY: Duration = Duration::from_millis(200);
@@ -143,17 +144,25 @@ impl Collector<'_> {
         // A restored back-up may have a shorter audit log than the cursor knows.
         let last = webhooks.audit.log().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
+        if self.saved.0 == Some(UNREADABLE) {
+            let records = webhooks.store.meta().last_cursor().await?.saturating_sub(LOOK_BACK);
+            self.cursor = Some(EventCursor { records, audit: last.saturating_sub(LOOK_BACK) });
+        }
         for (_, head) in HEADS.list(webhooks.store.meta(), "").await? {
-            let queue = WebhookQueue::new(head);
-            queue
-                .finished
-                .store(FINISHED.get(webhooks.store.meta(), &queue.name).await?.unwrap_or(0), Ordering::Release);
-            queues.push(queue);
+            queues.push(self.restore(head).await?);
         }
         // The senders outlive a panic of this worker.
         queues.retain(|queue| !webhooks.state.queues.lock().contains_key(&(queue.head().scope, queue.head().id)));
         queues.into_iter().for_each(|queue| self.start(queue));
         Ok(())
+    }
+
+    async fn restore(&self, head: QueueHead) -> Result<WebhookQueue, MetaError> {
+        let queue = WebhookQueue::new(head);
+        queue
+            .finished
+            .store(FINISHED.get(self.webhooks.store.meta(), &queue.name).await?.unwrap_or(0), Ordering::Release);
+        Ok(queue)
     }
 
     fn start(&self, queue: WebhookQueue) {
@@ -266,7 +275,11 @@ impl Collector<'_> {
             if !webhooks.state.queues.lock().contains_key(&(scope, id)) {
                 let since = (webhooks.place_of_webhook((scope, id)).await?, hook.updated);
                 let head = QueueHead { scope, id, created: hook.created, since, last: 0, dropped: 0 };
-                queues.push(WebhookQueue::new(head));
+                // A queue whose head was unreadable still has its deliveries.
+                let kept =
+                    DELIVERIES.keys(webhooks.store.meta(), &format!("{}.", WebhookQueue::new(head).name)).await?;
+                let last = kept.last().and_then(|number| number.parse().ok()).unwrap_or(0);
+                queues.push(self.restore(QueueHead { last, ..head }).await?);
             }
         }
         let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };

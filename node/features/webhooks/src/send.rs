@@ -123,7 +123,9 @@ impl Webhooks {
             let mut client = None;
             let deliver = async {
                 loop {
-                    if let Err(error) = Box::pin(webhooks.deliver_next(&queue, &*clock, &mut client)).await {
+                    let next = Box::pin(webhooks.deliver_next(&queue, &*clock, &mut client));
+                    let outcome = webhooks.scope.catch_panic("webhook", next).await;
+                    if let Err(error) = outcome.and_then(|sent| sent.map_err(|error| error.to_string())) {
                         tracing::warn!(%error, "the queue of a webhook can't be read; this is tried again");
                         webhooks.clock.sleep(STORE_PAUSE).await;
                     }

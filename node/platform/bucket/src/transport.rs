@@ -13,7 +13,7 @@ use base::egress::OutboundProxy;
 use base::os::outbound::{Destination, HttpClient, TrustedRoots};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderValue, Method, Response, StatusCode, Uri};
 use http_body::{Body, Frame};

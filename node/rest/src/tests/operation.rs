@@ -74,3 +74,15 @@ async fn the_operators_socket_needs_no_password() {
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(edge.dir.path("s")).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
 }
+
+#[tokio::test]
+async fn unreadable_image_set_is_stale_and_holds_back_removers_until_it_is_replaced() {
+    let (edge, path) = (Edge::start().await, "/mesh/node/image-sets/till");
+    edge.services.model.store().meta().put_locals(vec![("image-set till".into(), Some(b"?".into()))]).await.unwrap();
+    let scope = protocol::record::ScopeId::mesh_wide(edge.services.model.store().meta().trust().mesh());
+    let set = edge.admin("GET", &format!("/api/v2.0{path}"), "", b"").await.json();
+    assert!(set.to_string().contains(r#""stale":true"#), "{set}");
+    assert!(edge.services.placement.kept_versions(scope).await.is_err());
+    assert_eq!(edge.order("PUT", path, serde_json::json!({ "images": [] })).await.status, 200);
+    assert!(edge.services.placement.kept_versions(scope).await.is_ok());
+}

@@ -120,5 +120,9 @@ async fn connect(address: String, tls: Arc<ClientConfig>) -> io::Result<Box<dyn 
 
 /// Keeps the kind of a failed dial.
 pub(super) fn io_error(error: OutboundError) -> io::Error {
-    if let OutboundError::Connect(cause) = error { cause } else { io::Error::other(error) }
+    if let OutboundError::Connect(cause) = error {
+        cause
+    } else {
+        io::Error::other(std::error::Error::source(&error).unwrap_or(&error).to_string())
+    }
 }

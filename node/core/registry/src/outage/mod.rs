@@ -65,10 +65,10 @@ impl OutageState {
 impl Registry {
     /// Completes pulled images and reviews fallbacks, for as long as the node runs.
     pub async fn keep_images_whole(&self, fetcher: completion::ImageFetcher) {
-        report(
-            "the list of incomplete images can't be read",
-            self.load_completions().await.and(self.forget_old_platforms().await),
-        );
+        while report("the list of incomplete images can't be read", self.load_completions().await).is_none() {
+            self.clock.sleep(REVIEW).await;
+        }
+        report("old platforms of pulls can't be removed", self.forget_old_platforms().await);
         let mut next_review = self.clock.monotonic() + REVIEW;
         loop {
             let has_entries = self.start_due_completions(&fetcher);

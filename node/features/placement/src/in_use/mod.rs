@@ -89,6 +89,11 @@ impl Placement {
     /// The versions in a project that this site's sets protect now.
     pub async fn kept_versions(&self, project: ScopeId) -> Result<Vec<KeptVersion>, MetaError> {
         let sets = self.loaded_sets().await?;
+        if sets.values().any(|set| set.stored.is_damaged) {
+            return Err(MetaError::Damaged(
+                "a set of images in use can't be read: report it again, or delete it".into(),
+            ));
+        }
         Ok(sets.values().flat_map(|set| &set.stored.kept).filter(|it| it.scope == project).cloned().collect())
     }
 
@@ -113,7 +118,10 @@ impl Placement {
         for version in sets.values().flat_map(|set| &set.stored.kept) {
             pins.entry(version.scope).or_default().insert(version.digest);
         }
-        self.cache.set_images_in_use(pins);
+        // The cache evicts nothing until it has its first pins.
+        if sets.values().all(|set| !set.stored.is_damaged) {
+            self.cache.set_images_in_use(pins);
+        }
         self.in_use.fetches.lock().replace(sets.values().flat_map(|set| &set.to_fetch));
         self.in_use.fetch.notify_one();
         let before = self.in_use_figures();

@@ -19,7 +19,7 @@ use super::review::ReviewedSet;
 use super::{KeptVersion, Sets};
 use crate::Placement;
 
-local_table!(SETS: StoredSet = "image-set ", JSON, Fail);
+local_table!(SETS: StoredSet = "image-set ", JSON, Assume(StoredSet::damaged()));
 
 /// The most sets of a site, and the most entries in all of them.
 const MAX_SETS: usize = 256;
@@ -37,7 +37,7 @@ const MISSED_REPORTS: u64 = 3;
 const SAVE_EVERY: Duration = Duration::from_secs(600);
 
 /// A set as it is stored.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StoredSet {
     /// The robot whose rights apply; `None` for an administrator's.
     robot: Option<u32>,
@@ -48,9 +48,17 @@ pub(super) struct StoredSet {
     /// The time of the report on the disk; `None` if the set has changed since.
     #[serde(skip)]
     pub(super) saved: Option<Timestamp>,
+    #[serde(skip)]
+    pub(super) is_damaged: bool,
 }
 
 impl StoredSet {
+    /// Stands in for an unreadable set. It is stale, and holds back every remover until a report replaces it or an
+    /// administrator deletes it.
+    fn damaged() -> Self {
+        Self { reporter: "unknown (the stored report can't be read)".into(), is_damaged: true, ..Self::default() }
+    }
+
     pub(super) fn rights(&self) -> PrincipalKind {
         self.robot.map_or(PrincipalKind::Operator, PrincipalKind::Robot)
     }
@@ -58,7 +66,8 @@ impl StoredSet {
     pub(super) fn is_stale(&self, now: Timestamp) -> bool {
         // A clock that was set back must not keep a set fresh.
         let age = now.0.abs_diff(self.reported.0) / 1000;
-        self.report.interval_seconds.is_some_and(|interval| age >= MISSED_REPORTS * u64::from(interval))
+        self.is_damaged
+            || self.report.interval_seconds.is_some_and(|interval| age >= MISSED_REPORTS * u64::from(interval))
     }
 
     fn is_open_to(&self, permit: &SystemPermit) -> bool {
@@ -151,11 +160,11 @@ impl Placement {
     ) -> Result<ImageSet, ModelError> {
         let mut report = checked(name, report).map_err(ModelError::Invalid)?;
         report.hosts.extend(host.map(str::to_owned));
-        self.load_to_replace(name).await?;
+        self.loaded_sets().await?;
         let _turn = self.in_use.turn.lock().await;
         let (mut sets, robot, now) = (self.in_use.sets(), robot_of(permit), self.clock.now());
         let old = sets.remove(name);
-        let old = old.as_ref().map(|set| &set.stored);
+        let old = old.as_ref().map(|set| &set.stored).filter(|set| !set.is_damaged);
         let entries = sets.values().map(|set| set.stored.report.images.len()).sum::<usize>() + report.images.len();
         if old.is_some_and(|old| !old.is_open_to(permit)) {
             return Err(ModelError::Exists(format!("another account's set {name}")));
@@ -167,7 +176,9 @@ impl Placement {
         let saved = old.filter(|old| old.robot == robot && old.report == report).and_then(|old| old.saved);
         let saved = saved.filter(|at| now.since(*at) < SAVE_EVERY);
         let (reporter, kept) = (permit.actor().name.to_string(), old.map(|old| old.kept.clone()).unwrap_or_default());
-        let mut set = Box::pin(self.review(StoredSet { robot, reporter, reported: now, report, kept, saved })).await;
+        let mut set =
+            Box::pin(self.review(StoredSet { robot, reporter, reported: now, report, kept, saved, is_damaged: false }))
+                .await;
         self.save_set(name, &mut set.stored).await?;
         if old.is_none_or(|old| old.robot != robot) {
             self.log_set(permit, Operation::Create, name, request);
@@ -197,7 +208,7 @@ impl Placement {
         name: &str,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
-        self.load_to_replace(name).await?;
+        self.loaded_sets().await?;
         let _turn = self.in_use.turn.lock().await;
         let mut sets = self.in_use.sets();
         sets.remove(name).filter(|set| set.stored.is_open_to(permit)).ok_or(ModelError::Absent("set"))?;
@@ -205,16 +216,6 @@ impl Placement {
         self.log_set(permit, Operation::Delete, name, request);
         self.publish_sets(sets);
         Ok(())
-    }
-
-    /// An unreadable set stops all eviction, until it is reported again or deleted.
-    async fn load_to_replace(&self, name: &str) -> Result<(), MetaError> {
-        if self.loaded_sets().await.is_err()
-            && matches!(SETS.get(self.store.meta(), name).await, Err(MetaError::Damaged(_)))
-        {
-            SETS.remove(self.store.meta(), name).await?;
-        }
-        self.loaded_sets().await.map(drop)
     }
 
     /// Checks all sets against the disk now.
@@ -280,7 +281,7 @@ impl Placement {
     }
 
     async fn save_set(&self, name: &str, set: &mut StoredSet) -> Result<(), MetaError> {
-        if set.saved.is_none() {
+        if set.saved.is_none() && !set.is_damaged {
             SETS.put(self.store.meta(), name, set).await?;
             set.saved = Some(set.reported);
         }

@@ -14,7 +14,6 @@ use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{AdminPermit, ProjectPermit};
 use base::workers::report;
-use futures::StreamExt as _;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;

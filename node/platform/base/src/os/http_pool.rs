@@ -17,9 +17,10 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::rt::{Executor, Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::client::legacy::connect::{CaptureConnection, Connected, Connection, capture_connection};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneSyncService;
 
 use super::outbound::OutboundError;
@@ -59,7 +60,8 @@ impl HttpPool {
             let dialling = dial();
             async move {
                 let stream = dialling.await.map_err(|error| DialError(Mutex::new(Some(error))))?;
-                Ok(Socket { io: TokioIo::new(stream), is_proxy })
+                let cut = CancellationToken::new();
+                Ok(Socket { io: TokioIo::new(stream), is_proxy, is_cut: Box::pin(cut.clone().cancelled_owned()), cut })
             }
         });
         let mut builder = Client::builder(Spawner(spawn));
@@ -76,9 +78,12 @@ impl HttpPool {
                 // The library wants a host as the key of its pool, and does not send it.
                 *request.uri_mut() = format!("http://pool{}", request.uri()).parse().map_err(OutboundError::broken)?;
             }
-            client.request(request).await.map_err(|error| {
+            let mut unanswered = CutOnDrop(Some(capture_connection(&mut request)));
+            let response = client.request(request).await;
+            unanswered.0 = None;
+            response.map_err(|error| {
                 let dial = error.source().and_then(|source| source.downcast_ref::<DialError>()?.0.lock().take());
-                dial.unwrap_or_else(|| OutboundError::broken(error))
+                dial.unwrap_or_else(|| OutboundError::broken(ExchangeError(error)))
             })
         })
     }
@@ -111,6 +116,35 @@ impl Body for Chunks {
     }
 }
 
+/// Shows the cause in place of the library's name for the step that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.source().unwrap_or(.0))]
+pub struct ExchangeError(hyper_util::client::legacy::Error);
+
+impl ExchangeError {
+    /// Whether the server answered in another protocol.
+    #[must_use]
+    pub fn is_not_http(&self) -> bool {
+        self.0.source().and_then(|source| source.downcast_ref()).is_some_and(hyper::Error::is_parse)
+    }
+}
+
+/// Ends the writes of an abandoned request. The library would wait until the server has read what is buffered.
+struct CutOnDrop(Option<CaptureConnection>);
+
+impl Drop for CutOnDrop {
+    fn drop(&mut self) {
+        let mut extras = http::Extensions::new();
+        if let Some(capture) = &self.0
+            && let Some(connected) = &*capture.connection_metadata()
+        {
+            connected.poison();
+            connected.get_extras(&mut extras);
+        }
+        extras.get().into_iter().for_each(CancellationToken::cancel);
+    }
+}
+
 /// Carries an error through the library, which only lends it back.
 #[derive(Debug, thiserror::Error)]
 #[error("can't connect")]
@@ -128,11 +162,26 @@ impl Executor<BoxFuture<()>> for Spawner {
 struct Socket {
     io: TokioIo<Box<dyn Duplex>>,
     is_proxy: bool,
+    cut: CancellationToken,
+    is_cut: BoxFuture<()>,
+}
+
+impl Socket {
+    fn unless_cut<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut TokioIo<Box<dyn Duplex>>>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        match write(Pin::new(&mut self.io), cx) {
+            Poll::Pending => self.is_cut.as_mut().poll(cx).map(|()| Err(io::ErrorKind::ConnectionAborted.into())),
+            ready @ Poll::Ready(_) => ready,
+        }
+    }
 }
 
 impl Connection for Socket {
     fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_proxy)
+        Connected::new().proxy(self.is_proxy).extra(self.cut.clone())
     }
 }
 
@@ -144,7 +193,7 @@ impl Read for Socket {
 
 impl Write for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes)
+        self.unless_cut(cx, |io, cx| io.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -152,7 +201,7 @@ impl Write for Socket {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+        self.unless_cut(cx, |io, cx| io.poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -160,12 +209,35 @@ impl Write for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
+        self.unless_cut(cx, |io, cx| io.poll_flush(cx))
     }
 
-    /// Does not wait, or a server that reads nothing would keep the task of an abandoned upload alive.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let _ = Pin::new(&mut self.io).poll_shutdown(cx);
-        Poll::Ready(Ok(()))
+        self.unless_cut(cx, |io, cx| io.poll_shutdown(cx))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+    use crate::workers::TaskScope;
+
+    #[tokio::test]
+    async fn abandoned_upload_closes_its_connection_although_the_server_reads_nothing() {
+        let ((near, mut far), scope) = (tokio::io::duplex(64), TaskScope::new());
+        let (near, tasks) = (Mutex::new(Some(Box::new(near) as Box<dyn Duplex>)), scope.clone());
+        let pool = HttpPool::new(PoolSettings {
+            dial: Arc::new(move || Box::pin(std::future::ready(Ok(near.lock().take().unwrap())))),
+            spawn: Arc::new(move |task| tasks.spawn("connection", task)),
+            idle: Duration::from_secs(60),
+            is_proxy: false,
+        });
+        tokio::select! {
+            _ = pool.send(Request::put("/").body(whole_body(vec![0; 4096].into())).unwrap()) => unreachable!(),
+            _ = far.read_u8() => {}
+        }
+        assert_eq!(scope.stop(Duration::from_secs(20)).await, 0);
     }
 }

@@ -172,7 +172,7 @@ struct DestinationPool {
     /// The proxy that forwards plain HTTP.
     forwarder: Option<ProxyServer>,
     connections: HttpPool,
-    created: Instant,
+    expiry: Instant,
 }
 
 impl HttpClient {
@@ -238,12 +238,14 @@ impl HttpClient {
 
     async fn pool(&self, to: &Destination, timeout: Duration) -> Result<Arc<DestinationPool>, OutboundError> {
         let key = (to.clone(), timeout);
-        self.pools.lock().retain(|pool| pool.created.elapsed() < POOL_LIFETIME);
+        self.pools.lock().retain(|pool| Instant::now() < pool.expiry);
         if let Some(pool) = self.pools.lock().iter().find(|pool| pool.key == key) {
             return Ok(Arc::clone(pool));
         }
         let tls = matches!(to, Destination::Tls { .. }).then(|| self.tls()).transpose()?;
         let proxy = self.proxy_for(to).await.cloned();
+        // The choice of the proxy may rest on a lookup that failed.
+        let expiry = Instant::now() + if proxy.is_some() && self.private_is_direct { IDLE } else { POOL_LIFETIME };
         let (forwarder, to, scope) = (proxy.clone().filter(|_| tls.is_none()), to.clone(), TaskScope::new());
         let connections = HttpPool::new(PoolSettings {
             dial: Arc::new(move || Box::pin(dial(to.clone(), proxy.clone(), tls.clone(), timeout))),
@@ -251,7 +253,7 @@ impl HttpClient {
             idle: IDLE,
             is_proxy: forwarder.is_some(),
         });
-        let pool = Arc::new(DestinationPool { key, forwarder, connections, created: Instant::now() });
+        let pool = Arc::new(DestinationPool { key, forwarder, connections, expiry });
         self.pools.lock().push(Arc::clone(&pool));
         Ok(pool)
     }
@@ -267,10 +269,6 @@ impl HttpClient {
         request.headers_mut().entry(HOST).or_insert_with(|| host_header(to));
         pool.forwarder.iter().for_each(|proxy| proxy.forward(&mut request));
         let response = pool.connections.send(request).await;
-        if self.proxy.is_some() && !response.as_ref().is_ok_and(|response| !response.status().is_server_error()) {
-            // The choice of the proxy may rest on a lookup that failed.
-            self.pools.lock().retain(|other| other.key != pool.key);
-        }
         if let (Some(proxy), Ok(response)) = (&pool.forwarder, &response) {
             proxy.check_login(response.status()).map_err(OutboundError::Connect)?;
         }

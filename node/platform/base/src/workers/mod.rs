@@ -74,7 +74,7 @@ impl TaskScope {
 
     /// Returns the text of a panic. The task is not polled again, so its half-finished work is visible only through
     /// shared state.
-    async fn catch_panic<F: Future + Unpin>(&self, name: &'static str, mut task: F) -> Result<F::Output, String> {
+    pub async fn catch_panic<F: Future + Unpin>(&self, name: &'static str, mut task: F) -> Result<F::Output, String> {
         poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut task).poll(cx))) {
             Ok(polled) => polled.map(Ok),
             Err(what) => Poll::Ready(Err(self.panicked(name, &*what))),
