@@ -61,7 +61,7 @@ stage_scenarios() {
     grep -q "ok. ${#names[@]} passed" "$scratch/scenarios" || ! echo "error: a line of tests/quick.txt names no test that runs"
 }
 
-stage_units() { nextest units; }
+stage_units() { PORTOLAN_WHOLE_MATRIX=1 nextest units; }
 
 stage_simulate() { nextest simulate; }
 

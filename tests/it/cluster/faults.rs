@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use tests::engines::{Cluster, DATABASE_PASSWORD, Fault, FaultProxy, SECRET_KEY};
-use tests::web::Web;
 use tests::wait;
+use tests::web::Web;
 
 use super::history::History;
 use super::{RECOVERY, beside};

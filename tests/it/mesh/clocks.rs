@@ -2,7 +2,6 @@
 
 use std::time::UNIX_EPOCH;
 
-
 use super::*;
 
 const DAY: i64 = 24 * 60 * 60;

@@ -14,8 +14,8 @@ use std::fs;
 use serde_json::{Value, json};
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
-use tests::web::{Answer, Web};
 use tests::push;
+use tests::web::{Answer, Web};
 
 use crate::mesh::said;
 use crate::mesh_accounts::made;

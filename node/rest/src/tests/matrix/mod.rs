@@ -200,7 +200,9 @@ async fn who_may_do_what_in_every_way_on_everything() {
         let _ = writeln!(table, "# {:>2} {title}", at + 1);
     }
     let (mut cases, mut wrong) = (0, Vec::new());
-    for row in rows() {
+    // `tests/run` asks for all rows. The step is prime, so that the sample has every kind of object.
+    let is_whole = ["PORTOLAN_WHOLE_MATRIX", "PORTOLAN_REWRITE_DOCS"].iter().any(|it| std::env::var_os(it).is_some());
+    for row in rows().into_iter().step_by(if is_whole { 1 } else { 7 }) {
         world.renew_logins().await;
         let changes = !matches!(row.method, "GET" | "HEAD");
         let is_of_row = |route: &&Route| (route.method, route.path) == (row.method, &*row.title);
@@ -242,11 +244,14 @@ async fn who_may_do_what_in_every_way_on_everything() {
         let _ = writeln!(table, "{} {} [{}]: {}", row.method, row.title, row.object.title(), statuses.join(" "));
     }
     assert!(wrong.is_empty(), "{} answers that the roles do not allow:\n{}", wrong.len(), wrong.join("\n"));
-    assert!(cases >= 5_000, "only {cases} cases");
+    assert!(cases >= if is_whole { 25_000 } else { 3_500 }, "only {cases} cases");
     if std::env::var_os("PORTOLAN_REWRITE_DOCS").is_some() {
         std::fs::write(FILE, &table).unwrap();
     }
     let kept = std::fs::read_to_string(FILE).unwrap_or_default();
     let differs = table.lines().filter(|line| !kept.lines().any(|other| other == *line)).collect::<Vec<_>>();
-    assert_eq!(kept, table, "the matrix changed; lines that are not in matrix.txt: {differs:#?}");
+    assert!(
+        differs.is_empty() && (!is_whole || kept == table),
+        "the matrix changed; lines that are not in matrix.txt: {differs:#?}"
+    );
 }
