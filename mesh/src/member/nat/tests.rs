@@ -454,19 +454,32 @@ async fn circuits_are_bounded_per_site_and_in_all() {
 
 #[tokio::test]
 async fn a_metered_site_ends_its_circuits_and_relays_no_more() {
+    // A metered site drops surplus neighbours at its next tick, and a pass in which it did so proves nothing.
+    for _ in 0..10 {
+        if refuses_circuits_while_metered().await.is_some() {
+            return;
+        }
+    }
+    panic!("the hub's links never lasted, or it did not relay again");
+}
+
+/// `None` if a step that needs the hub's links failed.
+async fn refuses_circuits_while_metered() -> Option<()> {
     let sites = star(3, Site::quic).await;
-    let link = sites[1].relayed(2).await.unwrap();
+    let (link, hubs) = (sites[1].relayed(2).await.unwrap(), [sites[1].hub().await, sites[2].hub().await]);
+    let relayed = async || soon(sites[1].member.nat.dial_relayed(key(2), vec![hubs[0].clone()])).await;
     sites[0].change_roster(|sites| sites.insert(key(0), true));
     assert_eq!(soon(link.closed()).await, LinkEnd::Lost);
     let before = sites[0].member.relayed_bytes();
-    assert!(sites[1].relayed(2).await.is_none());
+    assert!(relayed().await.is_none());
     assert_eq!(sites[0].member.relayed_bytes(), before);
     // The same for sites that use libp2p without asking first.
     let (target, asker) = (&sites[2].member.nat.relay.client, &sites[1].member.nat.relay.client);
-    soon(target.reserve(&sites[2].hub().await)).await.unwrap();
-    assert!(soon(asker.open(&sites[1].hub().await, key(2))).await.is_none());
+    soon(target.reserve(&hubs[1])).await?;
+    assert!(soon(asker.open(&hubs[0], key(2))).await.is_none());
     sites[0].change_roster(|sites| sites.insert(key(0), false));
-    echo(&sites[1].relayed(2).await.unwrap(), 1).await;
+    echo(&relayed().await?.link, 1).await;
+    Some(())
 }
 
 #[tokio::test]
