@@ -107,9 +107,8 @@ impl Beacon {
             let at = if self.endpoint.ip().is_unspecified() { IpAddr::V4(*from) } else { self.endpoint.ip() };
             let said = say(&secret, Place { mesh, at: SocketAddr::new(at, self.endpoint.port()) });
             let _ = socket.send_to(&said, self.group).await;
-            tokio::select! {
-                () = listen(socket, &mut pace, &*clock, &hear, &tell) => return,
-                () = clock.sleep(EVERY) => {}
+            if clock.within(EVERY, listen(socket, &mut pace, &*clock, &hear, &tell)).await.is_some() {
+                return;
             }
         }
     }

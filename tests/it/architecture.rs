@@ -32,6 +32,7 @@ const PROTOCOL_TREE: [&str; 46] = [
     "hybrid-array",
     "itoa",
     "memchr",
+    "pin-project-lite",
     "postcard",
     "proc-macro2",
     "protocol",

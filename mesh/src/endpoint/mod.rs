@@ -311,10 +311,7 @@ impl Endpoint {
             setting.tasks.ended().await;
             quic.wait_idle().await;
         };
-        tokio::select! {
-            () = farewell => {}
-            () = setting.clock.sleep(FAREWELL_TIME) => {}
-        }
+        setting.clock.within(FAREWELL_TIME, farewell).await;
         setting.tasks.end();
         setting.tasks.ended().await;
     }

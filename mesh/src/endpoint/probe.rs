@@ -152,11 +152,7 @@ impl Endpoint {
         for address in addresses.iter().copied() {
             attempts.push(attempt(address).map(move |answer| answer.map(|()| address).ok_or(())).boxed());
         }
-        tokio::select! {
-            biased;
-            answered = select_ok(attempts) => answered.ok().map(|(address, _)| address),
-            () = clock.sleep(timeout) => None,
-        }
+        clock.within(timeout, select_ok(attempts)).await.and_then(|answered| answered.ok().map(|(address, _)| address))
     }
 
     async fn probe_from_own_port(&self, peer: NodeKey, local: IpAddr, to: SocketAddr) -> Option<()> {

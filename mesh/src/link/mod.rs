@@ -261,10 +261,7 @@ impl Link {
     /// arrive before its close code, so a reset waits for that.
     pub(crate) async fn close_after(&self, error: StreamError) {
         if error == StreamError::Reset {
-            tokio::select! {
-                _ = self.closed() => {}
-                () = self.0.terms.clock.sleep(tcp::LINGER) => {}
-            }
+            self.0.terms.clock.within(tcp::LINGER, self.closed()).await;
         }
         self.close(error.code());
     }

@@ -201,10 +201,7 @@ impl Recv {
             }
             if self.early.is_some() {
                 let Some(wait) = self.terms.frame_wait() else { return Ok(self.early.take()) };
-                tokio::select! {
-                    _ = self.terms.ended() => {}
-                    () = self.terms.clock.sleep(wait) => {}
-                }
+                self.terms.clock.within(wait, self.terms.ended()).await;
                 continue;
             }
             let piece = tokio::select! {

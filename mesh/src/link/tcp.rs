@@ -411,10 +411,7 @@ async fn drive(
             }
         }
     }
-    tokio::select! {
-        _ = connection => {}
-        () = terms.clock.sleep(LINGER) => {}
-    }
+    terms.clock.within(LINGER, connection).await;
 }
 
 /// The state of the accepting side's connection.

@@ -161,12 +161,9 @@ impl Carrier {
             } else {
                 services.serve(peer, terms, exchange)
             };
-            tokio::select! {
-                outcome = span.context().around(service) => if let Err(error) = outcome {
-                    span.fail("stream", error.kind());
-                    tracing::debug!(?peer, %error, "a service to a peer ended early");
-                },
-                () = clock.sleep(SERVE_TIME) => {}
+            if let Some(Err(error)) = clock.within(SERVE_TIME, span.context().around(service)).await {
+                span.fail("stream", error.kind());
+                tracing::debug!(?peer, %error, "a service to a peer ended early");
             }
             drop(place);
         });
@@ -212,10 +209,7 @@ impl Carrier {
                 let carrier = self.clone();
                 let seen = link.remote().filter(|_| link.path() != LinkTransport::Tcp);
                 self.tasks.spawn("question about the way", async move {
-                    tokio::select! {
-                        () = carrier.answer(question, peer, seen, exchange) => {}
-                        () = carrier.clock.sleep(ASK_TIME) => {}
-                    }
+                    carrier.clock.within(ASK_TIME, carrier.answer(question, peer, seen, exchange)).await;
                     drop(place);
                 });
             } else if let Some(request) = NatRequest::of(&head) {

@@ -155,9 +155,6 @@ impl MeshMember {
             let theirs = recv.next_within(wire::MAX_WAY).await.ok()??;
             Some(*theirs == self.ask(Command::TrustRoot).await?.0)
         };
-        tokio::select! {
-            is_same = compare => is_same == Some(true),
-            () = self.clock.sleep(COMPARE_TIME) => false,
-        }
+        self.clock.within(COMPARE_TIME, compare).await.flatten() == Some(true)
     }
 }

@@ -383,16 +383,10 @@ impl MeshMember {
 
     /// Notifies the peers, then stops sending and receiving.
     pub async fn stop(&self) {
-        tokio::select! {
-            _ = self.ask(Command::Farewell) => {}
-            () = self.clock.sleep(FAREWELL) => {}
-        }
+        self.clock.within(FAREWELL, self.ask(Command::Farewell)).await;
         self.tasks.end();
         self.links.clear();
-        tokio::select! {
-            () = self.tasks.ended() => {}
-            () = self.clock.sleep(FAREWELL) => {}
-        }
+        self.clock.within(FAREWELL, self.tasks.ended()).await;
     }
 
     async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {

@@ -273,10 +273,8 @@ impl Actor {
         let (way, guide) = (self.way(&peer), self.carrier.guide());
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
         self.carrier.tasks.spawn("dial of a peer whose link broke", async move {
-            let outcome = tokio::select! {
-                outcome = guide.reach(&*network, peer, way, Lane::Control) => outcome,
-                () = guide.clock.sleep(SOUND) => Err(HelloError::NotReached),
-            };
+            let dial = guide.reach(&*network, peer, way, Lane::Control);
+            let outcome = guide.clock.within(SOUND, dial).await.unwrap_or(Err(HelloError::NotReached));
             drop(events.send(Event::Sounded(peer, outcome)).await);
         });
     }

@@ -202,10 +202,7 @@ impl Guide {
             let frame = recv.next_within(wire::MAX_WAY).await.ok()??;
             canonical::decode::<Vec<PeerAddress>>(&frame).ok()
         };
-        let mut said = tokio::select! {
-            said = asked => said.unwrap_or_default(),
-            () = self.clock.sleep(ASK_TIME) => Vec::new(),
-        };
+        let mut said = self.clock.within(ASK_TIME, asked).await.flatten().unwrap_or_default();
         said.truncate(MAX_TRIED);
         said
     }
@@ -265,10 +262,7 @@ impl Carrier {
                     let _ = send.finish().await;
                 }
             };
-            tokio::select! {
-                () = telling => {}
-                () = clock.sleep(ASK_TIME) => {}
-            }
+            clock.within(ASK_TIME, telling).await;
         });
     }
 }

@@ -195,13 +195,9 @@ impl RecordIngest {
     pub(super) async fn run<E: From<Outcome>>(mut self, tell: mpsc::Sender<E>) {
         loop {
             let wait = self.next_due();
-            let job = tokio::select! {
-                biased;
-                job = self.jobs.recv() => match job {
-                    Some(job) => Some(job),
-                    None => return,
-                },
-                () = self.clock.sleep(wait) => None,
+            let job = match self.clock.within(wait, self.jobs.recv()).await {
+                Some(None) => return,
+                job => job.flatten(),
             };
             let mut checked = match job {
                 Some(job) => Some(self.check(job).await),

@@ -188,10 +188,7 @@ pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Res
                 call.app.clock().sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::select! {
-            () = received => {}
-            () = call.app.clock().sleep(HEARD) => {}
-        }
+        call.app.clock().within(HEARD, received).await;
     }
     Ok(repeated(answered))
 }

@@ -116,10 +116,8 @@ impl EmptyNode<'_> {
             return Err("the name has no address".into());
         }
         // The root's signature on the grant proves the peer.
-        let link = tokio::select! {
-            link = self.endpoint.dial_to_join(ExpectedPeer::Anyone, &addresses) => link.map_err(|why| why.to_string())?,
-            () = clock.sleep(PEER_TIME) => return Err("nobody answers".into()),
-        };
+        let link = clock.within(PEER_TIME, self.endpoint.dial_to_join(ExpectedPeer::Anyone, &addresses)).await;
+        let link = link.ok_or("nobody answers")?.map_err(|why| why.to_string())?;
         let inviter = link.peer();
         if met.contains(&inviter) {
             link.close(CloseCode::DONE);
@@ -127,10 +125,8 @@ impl EmptyNode<'_> {
         }
         met.push(inviter);
         let secret = self.founders.proof(self.founders.group.position, self.me, inviter);
-        let answer = tokio::select! {
-            answer = join::ask(&link, secret, root, self.me) => answer,
-            () = clock.sleep(JOIN_TIME) => Err(MeshJoinError::Malformed("the request timed out")),
-        };
+        let answer = clock.within(JOIN_TIME, join::ask(&link, secret, root, self.me)).await;
+        let answer = answer.unwrap_or(Err(MeshJoinError::Malformed("the request timed out")));
         link.close(CloseCode::DONE);
         match answer {
             Ok((chain, others)) => {
@@ -157,10 +153,7 @@ impl EmptyNode<'_> {
                 // The peer ends the link when it has read the answer.
                 Some(link.closed().await)
             };
-            tokio::select! {
-                _ = answer => {}
-                () = self.env.clock.sleep(PEER_TIME) => {}
-            }
+            self.env.clock.within(PEER_TIME, answer).await;
             link.close(CloseCode::DONE);
         }
     }

@@ -203,9 +203,8 @@ impl<'a> Builder<'a> {
                 }
                 outcome => return outcome.map(Some),
             }
-            tokio::select! {
-                () = self.storage.env.clock.sleep(RETRY) => {}
-                () = signals.next() => return Ok(None),
+            if self.storage.env.clock.within(RETRY, signals.next()).await.is_some() {
+                return Ok(None);
             }
         }
     }

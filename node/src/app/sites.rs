@@ -254,10 +254,7 @@ async fn ask(
         let _ = env.fs.remove_file(&marker);
     }
     // Nobody reuses its port, so there is no need to wait for the last packet; only the close message has to be sent.
-    tokio::select! {
-        () = endpoint.shut() => {}
-        () = env.clock.sleep(LAST_WORDS) => {}
-    }
+    env.clock.within(LAST_WORDS, endpoint.shut()).await;
     outcome
 }
 

@@ -7,5 +7,5 @@
 mod clock;
 mod disk;
 
-pub use clock::{Clock, Entropy, Sleep};
+pub use clock::{Clock, Entropy, Sleep, Timeout};
 pub use disk::{Access, DirEntry, EntryKind, File, FileSystem, Space};

@@ -150,10 +150,7 @@ impl Nat {
     }
 
     async fn within<T>(&self, time: Duration, work: impl Future<Output = Option<T>>) -> Option<T> {
-        tokio::select! {
-            outcome = work => outcome,
-            () = self.clock.sleep(time) => None,
-        }
+        self.clock.within(time, work).await.flatten()
     }
 }
 

@@ -102,9 +102,8 @@ impl<'a> JobReporter<'a> {
                         return ended;
                     }
                 }
-                tokio::select! {
-                    ended = &mut work => return ended,
-                    () = self.clock.sleep(REPORT_PERIOD / 4) => {}
+                if let Some(ended) = self.clock.within(REPORT_PERIOD / 4, &mut work).await {
+                    return ended;
                 }
             }
             Err(Failure::new(Code::Refused, "an administrator stopped this import").next(AGAIN))

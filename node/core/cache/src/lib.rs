@@ -429,10 +429,8 @@ impl ProxyCache {
         if host.parse::<IpAddr>().is_ok() {
             return false;
         }
-        let found = tokio::select! {
-            found = self.0.parts.network.resolve(host) => found.unwrap_or_default(),
-            () = self.0.parts.clock.sleep(PATIENCE) => Vec::new(),
-        };
+        let found = self.0.parts.clock.within(PATIENCE, self.0.parts.network.resolve(host)).await;
+        let found = found.and_then(Result::ok).unwrap_or_default();
         !found.is_empty() && found.into_iter().all(base::egress::cidr::is_private)
     }
 

@@ -91,9 +91,9 @@ impl ProxyCache {
         copy: StoredManifest,
     ) -> Result<Served, CacheError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
-        let said = tokio::select! {
-            said = inner.fetch(proxied, &reference, Some(copy.digest)) => said,
-            () = inner.parts.clock.sleep(PATIENCE) => return inner.stale(copy, "does not answer in time", proxied, tag),
+        let Some(said) = inner.parts.clock.within(PATIENCE, inner.fetch(proxied, &reference, Some(copy.digest))).await
+        else {
+            return inner.stale(copy, "does not answer in time", proxied, tag);
         };
         inner.received(proxied, tag, &said);
         let bindings = match said {

@@ -173,10 +173,7 @@ impl Content {
         let Some(TagMode::Home(home)) = mode else { return None };
         let reach = async { self.site.member()?.link(self.site.node_let_in(&home)?).await.ok() };
         let is_reached = home == self.site.name()
-            || tokio::select! {
-                link = Box::pin(reach) => link.is_some(),
-                () = self.clock.sleep(REACH) => false,
-            };
+            || self.clock.within(REACH, Box::pin(reach)).await.is_some_and(|link| link.is_some());
         (!is_reached).then(|| home.clone())
     }
 

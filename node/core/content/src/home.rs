@@ -112,10 +112,7 @@ impl Content {
                 ) => return Err(ManifestError::HomeOffline(home)),
             }
         }
-        tokio::select! {
-            received = self.learns_of(&tagging) => received,
-            () = self.clock.sleep(HEARD) => Ok(()),
-        }
+        self.clock.within(HEARD, self.learns_of(&tagging)).await.unwrap_or(Ok(()))
     }
 
     /// Waits until the tags here point to the same digest as at the home.

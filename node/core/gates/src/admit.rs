@@ -219,10 +219,7 @@ impl Gates {
         let is_missing = facts.attachments.iter().any(|attachment| attachment.checked.is_none());
         if is_missing || (at.proxy.is_some() && at.rules.reads_signatures()) {
             let bounded = async {
-                tokio::select! {
-                    () = Box::pin(fetch) => {}
-                    () = self.clock.sleep(wait) => {}
-                }
+                self.clock.within(wait, Box::pin(fetch)).await;
             };
             // If too many requests are waiting, the signatures stay missing.
             let _ = base::workers::slot_pools::without_slot(Box::pin(bounded)).await;

@@ -38,11 +38,8 @@ impl JobHandle {
                 Some(JobOutcome::Failed(error)) => return Err(error),
                 None => {}
             }
-            tokio::select! {
-                _ = reports.changed() => {}
-                () = self.0.clock.sleep(SILENCE) => {
-                    return Err(format!("the command sent no report for {} s", SILENCE.as_secs()));
-                }
+            if self.0.clock.within(SILENCE, reports.changed()).await.is_none() {
+                return Err(format!("the command sent no report for {} s", SILENCE.as_secs()));
             }
         }
     }

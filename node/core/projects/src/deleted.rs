@@ -26,10 +26,7 @@ impl Projects {
                 }
             }
         };
-        tokio::select! {
-            () = gone => {}
-            () = self.clock.sleep(HEARD) => {}
-        }
+        self.clock.within(HEARD, gone).await;
     }
 }
 

@@ -344,16 +344,13 @@ impl Copying<'_> {
                 self.states.entry(site.name_of(&peer)).or_insert_with(|| "no answer".into());
                 running.push(async move { (peer, Box::pin(site.ask_to_take(peer, request, &received)).await) });
             }
-            let ended = tokio::select! {
-                ended = running.next() => ended,
-                () = clock.sleep(HEDGE) => {
-                    expected.retain(|_, received| received.load(Ordering::Relaxed) != NO_ANSWER);
-                    for (peer, received) in &expected {
-                        let mib = received.load(Ordering::Relaxed) >> 20;
-                        self.states.insert(site.name_of(peer), format!("receiving, {mib} MiB so far"));
-                    }
-                    continue;
+            let Some(ended) = clock.within(HEDGE, running.next()).await else {
+                expected.retain(|_, received| received.load(Ordering::Relaxed) != NO_ANSWER);
+                for (peer, received) in &expected {
+                    let mib = received.load(Ordering::Relaxed) >> 20;
+                    self.states.insert(site.name_of(peer), format!("receiving, {mib} MiB so far"));
                 }
+                continue;
             };
             let Some((peer, outcome)) = ended else { return };
             expected.remove(&peer);

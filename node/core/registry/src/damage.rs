@@ -66,9 +66,6 @@ impl Registry {
     pub async fn is_found_damaged(&self, digest: Digest) -> bool {
         let checks = Arc::clone(&self.damage.checks);
         let check = self.scope.run("check of a blob", async move { checks.check(digest).await });
-        tokio::select! {
-            is_damaged = check => is_damaged.ok().flatten() == Some(true),
-            () = self.clock.sleep(CHECK_WAIT) => false,
-        }
+        self.clock.within(CHECK_WAIT, check).await.is_some_and(|is_damaged| is_damaged.ok().flatten() == Some(true))
     }
 }

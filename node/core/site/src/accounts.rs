@@ -136,11 +136,8 @@ impl VerifierExchange {
                 lacking = report("password verifiers could not be stored", left).unwrap_or(1);
                 (looked, round) = (Some((roster, last)), round + 1);
             }
-            tokio::select! {
-                changed = changes.changed() => if changed.is_err() {
-                    return;
-                },
-                () = self.clock.sleep(if lacking > 0 { again } else { LOOK }) => {}
+            if let Some(Err(_)) = self.clock.within(if lacking > 0 { again } else { LOOK }, changes.changed()).await {
+                return;
             }
             self.clock.sleep(SETTLE).await;
         }

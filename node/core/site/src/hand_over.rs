@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::timeout::within;
 use protocol::identity::NodeKey;
 use protocol::record::{RecordId, ScopeId};
 use protocol::roster::Roster as _;
@@ -87,7 +86,7 @@ impl Site {
             call.set_timeout(HAND_OVER.timeout);
             let reply = call.reply().await.ok()?;
             // Marks the link as in use, so that it is kept during a long transfer.
-            drop(within(&**clock, HAND_OVER.timeout, Box::pin(member.link(peer))).await);
+            drop(clock.within(HAND_OVER.timeout, Box::pin(member.link(peer))).await);
             match reply {
                 Reply::Whole => return Some(Ok(())),
                 Reply::Failed(reason) => return Some(Err(reason.chars().take(MAX_REASON).collect())),
@@ -128,9 +127,8 @@ pub async fn serve(
         let received = Arc::new(AtomicU64::new(0));
         let mut taking = keeper.take_over(request, Arc::clone(&received));
         loop {
-            tokio::select! {
-                outcome = &mut taking => break outcome,
-                () = site.clock().sleep(REPORT_EVERY) => {}
+            if let Some(outcome) = site.clock().within(REPORT_EVERY, &mut taking).await {
+                break outcome;
             }
             responder.send(&Reply::Received(received.load(Ordering::Relaxed))).await?;
         }

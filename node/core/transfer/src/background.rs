@@ -42,11 +42,8 @@ impl Transfers {
                 };
                 report("the list of missing manifests can't be read", self.start_due(all, &slots).await);
             }
-            tokio::select! {
-                changed = commits.changed() => if changed.is_err() {
-                    return;
-                },
-                () = self.0.parts.clock.sleep(LOOK) => {}
+            if let Some(Err(_)) = self.0.parts.clock.within(LOOK, commits.changed()).await {
+                return;
             }
         }
     }

@@ -257,10 +257,8 @@ impl Transfers {
         let download = self.join(wanted, sources.clone(), watch::Sender::new(None));
         let mut left = begins;
         let reader = loop {
-            tokio::select! {
-                biased;
-                reader = DownloadReader::begin(download.clone()) => break reader?,
-                () = clock.sleep(EARLY.min(left)) => {}
+            if let Some(reader) = clock.within(EARLY.min(left), DownloadReader::begin(download.clone())).await {
+                break reader?;
             }
             // Clients wait much longer for the body than for the response headers. But another site that is being asked
             // soon reports whether it has the blob, and then an error is more useful than a truncated body.

@@ -116,10 +116,7 @@ impl Transfers {
                 }
                 outcome.wait_for(Option::is_some).await.ok()?.clone()
             };
-            let outcome = tokio::select! {
-                outcome = arrival => outcome,
-                () = self.0.parts.clock.sleep(BEGINS) => None,
-            };
+            let outcome = self.0.parts.clock.within(BEGINS, arrival).await.flatten();
             if outcome.ok_or_else(|| FetchError::Unreachable("the manifest did not arrive in time".into()))?? {
                 return Ok(true);
             }

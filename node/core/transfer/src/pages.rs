@@ -83,12 +83,7 @@ impl Transfers {
         if !member.picture().await.is_some_and(|picture| picture.sites.iter().any(|site| site.link.is_some())) {
             return false;
         }
-        let bounded = async {
-            tokio::select! {
-                () = work => true,
-                () = self.0.parts.clock.sleep(longest) => false,
-            }
-        };
+        let bounded = async { self.0.parts.clock.within(longest, work).await.is_some() };
         without_slot(bounded).await.unwrap_or(false)
     }
 }

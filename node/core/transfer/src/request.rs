@@ -83,10 +83,8 @@ impl PeerSource {
                 () = scope.stopping() => Err("this node is stopping".into()),
             }
         });
-        let reached = tokio::select! {
-            reached = dial => reached.unwrap_or_else(|lost| Err(lost.to_string())),
-            () = self.fetch.0.parts.clock.sleep(REACH) => Err("it does not answer".into()),
-        };
+        let reached = self.fetch.0.parts.clock.within(REACH, dial).await.ok_or("it does not answer".to_owned());
+        let reached = reached.and_then(|reached| reached.map_err(|lost| lost.to_string())?);
         reached.map_err(|why| RequestError::Unreachable(format!("{} can't be reached: {why}", self.name)))
     }
 

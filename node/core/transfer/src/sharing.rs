@@ -91,9 +91,8 @@ impl DownloadPace for DemandPace {
         Box::pin(async move {
             let mut limit = self.limit.subscribe();
             while *limit.borrow_and_update() <= range.start {
-                tokio::select! {
-                    _ = limit.changed() => {}
-                    () = self.clock.sleep(DEMAND_LASTS) => return Err(SourceError::Unreachable("no site asks for it any more".into())),
+                if self.clock.within(DEMAND_LASTS, limit.changed()).await.is_none() {
+                    return Err(SourceError::Unreachable("no site asks for it any more".into()));
                 }
             }
             self.policy.allow(range).await

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use api_types::images::{ImageHolder, ImageHolders};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
-use base::timeout::within;
 use base::workers::slots::WorkSlot;
 use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, proven};
 use mesh::exchange::{MAX_ASKED, have};
@@ -243,7 +242,7 @@ impl Placement {
             }
             Ok(had)
         });
-        Box::pin(async move { within(&*self.clock, TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+        Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
     }
 
     /// The platforms to which a site's policies limit a repository; none means all.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::placement::HeldState;
-use base::timeout::within;
 use base::workers::slot_pools::without_slot;
 use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
@@ -180,7 +179,7 @@ impl PartLedger {
                 }
                 Ok(held)
             };
-            Box::pin(async move { within(&*placement.clock, TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+            Box::pin(async move { placement.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
         });
         // If too many lists are waiting already, the other sites count as away.
         let responses = without_slot(survey).await.unwrap_or_default();

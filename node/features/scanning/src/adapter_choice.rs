@@ -70,9 +70,8 @@ impl Scanning {
         if self.uses_adapter(&scanner) && !is_recent {
             // Recorded first, so that concurrent requests do not contact it as well.
             self.record_contact(&scanner, last.and_then(|last| last.metadata).as_deref());
-            tokio::select! {
-                _ = Box::pin(self.contact(&scanner)) => {}
-                () = self.clock.sleep(CONTACT_WAIT) => self.record_contact(&scanner, None),
+            if self.clock.within(CONTACT_WAIT, Box::pin(self.contact(&scanner))).await.is_none() {
+                self.record_contact(&scanner, None);
             }
         }
         self.scanner_for_members(&scanner).await

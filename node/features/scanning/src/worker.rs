@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
-use base::timeout::within;
 use gates::{ContentClass, why_unscannable};
 use protocol::Reference;
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
@@ -53,10 +52,7 @@ impl Scanning {
         loop {
             let wait = self.scan_queue().next_due().map_or(IDLE, |due| due.saturating_sub(self.clock.monotonic()));
             if !wait.is_zero() || self.model.is_read_only() {
-                tokio::select! {
-                    () = self.state.queued.notified() => {}
-                    () = self.clock.sleep(wait.clamp(TICK, IDLE)) => {}
-                }
+                self.clock.within(wait.clamp(TICK, IDLE), self.state.queued.notified()).await;
                 continue;
             }
             let Ok(turn) = Arc::clone(&setup.turns).acquire_owned().await else { return };
@@ -212,7 +208,7 @@ impl Scanning {
         time: Duration,
         work: impl Future<Output = Result<T, ScanFailure>>,
     ) -> Result<T, ScanFailure> {
-        within(&*self.clock, time, work).await.ok_or_else(|| failure(TrivyError::TooSlow(time)))?
+        self.clock.within(time, work).await.ok_or_else(|| failure(TrivyError::TooSlow(time)))?
     }
 
     /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not report

@@ -145,10 +145,8 @@ impl Webhooks {
         }
         let allowed = self.model.read(|snapshot| snapshot.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let (url, allowed) = (ReceiverUrl::parse(&hook.url)?, networks(&allowed).unwrap_or_default());
-        let is_closed = tokio::select! {
-            is_closed = self.cache.is_receiver_closed(&url, &allowed) => is_closed,
-            () = self.clock.sleep(LOOK_UP) => false,
-        };
+        let is_closed =
+            self.clock.within(LOOK_UP, self.cache.is_receiver_closed(&url, &allowed)).await.unwrap_or(false);
         is_closed.then(|| {
             format!(
                 "the receiver has no public address; a system administrator can allow its network with `portolan \

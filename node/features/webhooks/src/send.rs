@@ -168,10 +168,7 @@ impl Webhooks {
         };
         if let Some(due) = delivery.next_attempt {
             *client = None;
-            tokio::select! {
-                () = clock.sleep(due.since(clock.now()).min(LONGEST_ASKED)) => {}
-                () = queue.retry.notified() => {}
-            }
+            clock.within(due.since(clock.now()).min(LONGEST_ASKED), queue.retry.notified()).await;
         }
         let Some(_slot) = self.place_of_delivery(queue, client).await else { return Ok(()) };
         let Some(hook) = self.active_webhook(queue) else { return Ok(()) };

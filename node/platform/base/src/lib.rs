@@ -8,7 +8,6 @@ pub mod egress;
 pub mod os;
 pub mod redact;
 pub mod telemetry;
-pub mod timeout;
 pub mod workers;
 
 pub use os::FastMap;

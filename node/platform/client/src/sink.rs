@@ -195,10 +195,6 @@ impl LogConnection {
                 }
             }
         };
-        tokio::select! {
-            biased;
-            error = closed => Err(unreachable(origin, error)),
-            () = io.clock.sleep(time) => Ok(()),
-        }
+        io.clock.within(time, closed).await.map_or(Ok(()), |error| Err(unreachable(origin, error)))
     }
 }

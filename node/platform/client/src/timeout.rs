@@ -15,6 +15,6 @@ pub(super) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = T>,
 ) -> Result<T, UpstreamError> {
-    let done = base::timeout::within(clock, limit, work).await;
+    let done = clock.within(limit, work).await;
     done.ok_or_else(|| UpstreamError::Late { host: who.host().into(), stage, limit })
 }

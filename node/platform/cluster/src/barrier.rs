@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::timeout::within;
 use storage::meta::MetaStore;
 use storage::meta::redb::{LogPosition, ReplicaState};
 use tokio::sync::{Notify, oneshot};
@@ -81,7 +80,7 @@ impl Node {
             return Freshness::Current;
         }
         self.wake_follower.notify_one();
-        let applied = within(&*self.clock, PATIENCE, async { state.wait_for(has_head).await.is_ok() }).await;
+        let applied = self.clock.within(PATIENCE, async { state.wait_for(has_head).await.is_ok() }).await;
         if applied == Some(true) { Freshness::Current } else { Freshness::Behind }
     }
 

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::timeout::within;
 use storage::meta::redb::{LogPosition, MetadataCopy};
 use storage::meta::{MetaError, MetaStore};
 use tokio::runtime::Handle;
@@ -83,7 +82,7 @@ impl Node {
                     break;
                 }
                 tracing::info!("the cluster's log can't be truncated while another session reads it");
-                runtime.block_on(within(&*node.clock, WHILE_LOCKED, node.scope.stopping()));
+                runtime.block_on(node.clock.within(WHILE_LOCKED, node.scope.stopping()));
                 node.check_running()?;
             }
             tracing::info!(entry = position.seq, chunks, "wrote a checkpoint of the cluster's log");

@@ -7,7 +7,6 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::timeout::within;
 use base::workers::TaskScope;
 use protocol::io::Clock;
 use tokio::sync::oneshot;
@@ -80,7 +79,7 @@ impl Database {
         work: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ClusterError> {
         let late = || ClusterError::Database(format!("no answer within {} s", limit.as_secs()));
-        Ok(within(&*self.clock, limit, work).await.ok_or_else(late)??)
+        Ok(self.clock.within(limit, work).await.ok_or_else(late)??)
     }
 }
 

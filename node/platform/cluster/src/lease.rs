@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use base::timeout::within;
 use storage::meta::redb::LogPosition;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -131,7 +130,7 @@ impl Node {
         let mut expires = self.clock.monotonic() + LEASE - TICK;
         loop {
             let sent = self.clock.monotonic();
-            let outcome = within(&*self.clock, expires.saturating_sub(sent), self.renew(connection, term)).await;
+            let outcome = self.clock.within(expires.saturating_sub(sent), self.renew(connection, term)).await;
             let Some(outcome) = outcome else { return ClusterError::Database("the lease has expired".into()) };
             let next = sent + if outcome.is_ok() { TICK } else { RETRY };
             match &outcome {
@@ -170,6 +169,6 @@ impl Node {
                 .query(SHORT, statement, &[(&self.id.as_slice(), Type::BYTEA), (&term.cast_signed(), Type::INT8)])
                 .await
         };
-        within(&*self.clock, SHORT, release).await;
+        self.clock.within(SHORT, release).await;
     }
 }

@@ -27,7 +27,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::timeout::within;
 use base::workers::TaskScope;
 use protocol::identity::NodeSecret;
 use protocol::io::Clock;
@@ -277,21 +276,21 @@ impl Cluster {
     /// Gives the lease up for good, so that another node takes it at once. This node goes on following.
     pub async fn resign(&self) {
         let (clock, mut role) = (&*self.node.clock, self.role());
-        within(clock, TICK, self.share_files()).await;
+        clock.within(TICK, self.share_files()).await;
         self.node.ambition.send_replace(Ambition::Follow);
-        within(clock, LEASE, async { role.wait_for(|role| matches!(role, Role::Follower { .. })).await.is_ok() }).await;
+        clock.within(LEASE, async { role.wait_for(|role| matches!(role, Role::Follower { .. })).await.is_ok() }).await;
     }
 
     /// Resigns, syncs the metadata and leaves the list of nodes. The last node to stop may later start alone.
     pub async fn stop(&self) {
         let node = &self.node;
         self.resign().await;
-        within(&*node.clock, SHORT, self.barrier()).await;
+        node.clock.within(SHORT, self.barrier()).await;
         node.scope.stop(SHORT).await;
         node.barrier.give_up();
         let Some(meta) = self.meta.get() else { return };
         self.share_files().await;
-        let is_last = matches!(within(&*node.clock, SHORT, Box::pin(node.sign_off(meta))).await, Some(Ok(true)));
+        let is_last = matches!(node.clock.within(SHORT, Box::pin(node.sign_off(meta))).await, Some(Ok(true)));
         let synced = node.blocking("sync", meta, move |node, meta| {
             meta.sync_replica()?;
             if is_last {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::timeout::within;
 use storage::meta::redb::LogPosition;
 use storage::meta::{MetaError, MetaStore};
 
@@ -42,7 +41,7 @@ impl Replication {
         loop {
             match term {
                 Ok(Some(term)) => self.lead(term).await,
-                Ok(None) => drop(within(&*node.clock, POLL, node.wake_follower.notified()).await),
+                Ok(None) => drop(node.clock.within(POLL, node.wake_follower.notified()).await),
                 Err(ClusterError::Database(_)) => node.clock.sleep(RETRY).await,
                 Err(_) => node.clock.sleep(TICK).await,
             }

@@ -16,10 +16,7 @@ impl Node {
     pub(crate) async fn send_heartbeats(self: Arc<Self>, mut connection: Connection, meta: MetaStore) {
         let mut role = self.role.subscribe();
         loop {
-            tokio::select! {
-                () = self.clock.sleep(TICK) => {}
-                _ = role.changed() => {}
-            }
+            self.clock.within(TICK, role.changed()).await;
             // The main loop reports a database that is away.
             if let Err(error) = self.heartbeat(&mut connection, &meta).await {
                 tracing::debug!(%error, "no heartbeat was sent");

@@ -278,11 +278,7 @@ impl Scrub {
             return !self.scope.is_stopping();
         }
         let wait = std::mem::take(&mut self.ahead);
-        tokio::select! {
-            biased;
-            () = self.scope.stopping() => false,
-            () = self.clock.sleep(wait) => true,
-        }
+        self.clock.within(wait, self.scope.stopping()).await.is_none()
     }
 
     /// Quarantines a blob unless it was repaired or removed meanwhile.

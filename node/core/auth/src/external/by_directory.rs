@@ -153,12 +153,9 @@ impl Authenticator {
     ) -> Option<(SourceId, DirectoryAnswer)> {
         // A first log-in needs an authority anyway.
         let directory = login.model.filter(|_| login.user.is_some() && !self.parts.model.may_govern())?;
-        tokio::select! {
-            answer = self.ask_directories(Some(directory), &login.login, password, tenant, DIRECTORY_PATIENCE) => {
-                answer.ok().map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
-            }
-            () = self.parts.clock.sleep(DIRECTORY_PATIENCE / 2) => None,
-        }
+        let asked = self.ask_directories(Some(directory), &login.login, password, tenant, DIRECTORY_PATIENCE);
+        let answer = self.parts.clock.within(DIRECTORY_PATIENCE / 2, asked).await.and_then(Result::ok);
+        answer.map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
     }
 
     /// Returns the account of a source's user, if they may log in at this site.
@@ -266,10 +263,9 @@ impl Authenticator {
                 // The previous holder of the name has left or was renamed; their id shows which.
                 let had: Vec<_> =
                     self.parts.model.read(|snapshot| snapshot.users_called(source, login).cloned().collect());
-                let written = tokio::select! {
-                    written = Box::pin(self.refresh_users(&directory, had)) => written.map(drop),
-                    () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => Ok(()),
-                };
+                let refresh =
+                    self.parts.clock.within(DIRECTORY_PATIENCE, Box::pin(self.refresh_users(&directory, had)));
+                let written = refresh.await.transpose().map(drop);
                 ("nobody has this name".into(), written)
             }
         };

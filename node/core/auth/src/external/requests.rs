@@ -94,11 +94,7 @@ impl Authenticator {
         let Evidence::Password { directory: model, login, .. } = evidence;
         let contacts = &self.reach()?.contacts;
         let places = if self.has_account(*model, login) { &contacts.known_on_link } else { &contacts.new_on_link };
-        let place = tokio::select! {
-            biased;
-            place = places.take(tenant_of(tenant)) => place.ok(),
-            () = self.parts.clock.sleep(patience) => None,
-        };
+        let place = self.parts.clock.within(patience, places.take(tenant_of(tenant))).await.and_then(Result::ok);
         place.ok_or_else(|| LoginFailure::Unavailable(CROWDED.into()))
     }
 
@@ -110,12 +106,8 @@ impl Authenticator {
         tenant: Option<IpAddr>,
         limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
-        tokio::select! {
-            outcome = Box::pin(self.check_evidence(evidence, tenant, limit)) => outcome,
-            () = self.parts.clock.sleep(limit + WRITING) => {
-                Err(LoginFailure::Unavailable("the check did not end in time".into()))
-            }
-        }
+        let check = self.parts.clock.within(limit + WRITING, Box::pin(self.check_evidence(evidence, tenant, limit)));
+        check.await.unwrap_or_else(|| Err(LoginFailure::Unavailable("the check did not end in time".into())))
     }
 
     /// Sends evidence to the authorities. `failure` is the reason this site could not check it itself.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::os::Network;
-use base::timeout::within;
 use base::workers::TaskScope;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions, SearchResult, StdStream,
@@ -73,7 +72,7 @@ impl LdapAccess {
         step: impl Future<Output = Result<T, LdapError>>,
     ) -> Result<T, LdapFailure> {
         let late = || LdapFailure(format!("{server} did not answer within {} s", self.patience.as_secs_f32()));
-        let outcome = within(&*self.transport.clock, self.patience, step).await.ok_or_else(late)?;
+        let outcome = self.transport.clock.within(self.patience, step).await.ok_or_else(late)?;
         outcome.map_err(|error| LdapFailure(format!("{server}: {}", explained(&error))))
     }
 

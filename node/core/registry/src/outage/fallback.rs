@@ -205,17 +205,13 @@ impl Registry {
             let (this, name, platforms) = (self.clone(), name.clone(), fallback.platforms.clone());
             let cache = self.content.proxied_for(request.permit).map(ProxiedRepository::uncounted);
             async move {
-                tokio::select! {
-                    found = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms)) => found,
-                    () = this.clock.sleep(PATIENCE) => false,
-                }
+                let probe = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms));
+                this.clock.within(PATIENCE, probe).await.unwrap_or(false)
             }
         };
         let patience = self.patience(name, request.tag).await;
-        tokio::select! {
-            found = self.outage.probes.ask(&self.scope, (name.clone(), newest), probe) => found.unwrap_or(false),
-            () = self.clock.sleep(patience) => false,
-        }
+        let shared = self.outage.probes.ask(&self.scope, (name.clone(), newest), probe);
+        self.clock.within(patience, shared).await.is_some_and(|found| found.unwrap_or(false))
     }
 
     async fn probe(

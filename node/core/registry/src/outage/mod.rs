@@ -77,9 +77,9 @@ impl Registry {
                 Box::pin(self.review_fallbacks(None)).await;
                 next_review = self.clock.monotonic() + REVIEW;
             }
-            tokio::select! {
-                () = self.outage.wake.notified() => self.clock.sleep(TICK).await,
-                () = self.clock.sleep(if has_entries { TICK } else { next_review.saturating_sub(self.clock.monotonic()) }) => {}
+            let wait = if has_entries { TICK } else { next_review.saturating_sub(self.clock.monotonic()) };
+            if self.clock.within(wait, self.outage.wake.notified()).await.is_some() {
+                self.clock.sleep(TICK).await;
             }
         }
     }

@@ -54,11 +54,8 @@ impl Site {
                 patience = AGAIN.after(patience);
                 wait
             };
-            tokio::select! {
-                () = self.clock.sleep(wait) => {}
-                // Its names may have changed.
-                () = self.trust_changed(&trust) => {}
-            }
+            // With the trust, its names may have changed.
+            self.clock.within(wait, self.trust_changed(&trust)).await;
         }
     }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use base::timeout::within;
 use mesh::hello::HelloError;
 use mesh::link::{CloseCode, LinkEnd, StreamError};
 use protocol::broadcast::EncodedRecord;
@@ -185,7 +184,7 @@ impl Site {
                         Err(_) => None,
                     }
                 };
-                let answer = within(&*self.clock, LEAVE.timeout, Box::pin(asked)).await.flatten();
+                let answer = self.clock.within(LEAVE.timeout, Box::pin(asked)).await.flatten();
                 // The revocation itself may have arrived first.
                 let is_out = || meta.trust().sound_grants(&me).next().is_none();
                 if answer == Some(Answer::Out) || is_out() {

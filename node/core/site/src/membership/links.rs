@@ -119,10 +119,7 @@ impl Site {
         let is_metered = present.get(&me).is_some_and(|site| site.metered);
         let intervals = present.iter().filter_map(|(key, site)| Some((*key, interval(site, is_metered)?))).collect();
         let mut round = self.join_round(&intervals, scope);
-        tokio::select! {
-            _ = round.changed() => {}
-            () = self.clock.sleep(WAIT) => {}
-        }
+        self.clock.within(WAIT, round.changed()).await;
         let own = self.own_report().await;
         let state = self.link_reports.state();
         let reports = state.asked.iter().filter_map(|(site, asked)| Some((*site, asked.report.as_ref()?)));

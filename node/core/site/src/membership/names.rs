@@ -72,10 +72,7 @@ fn words(names: &[HostName]) -> Vec<String> {
 
 /// Looks a host up. `None`: no name server answered.
 async fn look_up(network: &dyn Network, clock: &dyn Clock, host: &str) -> Option<Vec<IpAddr>> {
-    let found = tokio::select! {
-        found = network.resolve(host) => found,
-        () = clock.sleep(WITHIN) => return None,
-    };
+    let found = clock.within(WITHIN, network.resolve(host)).await?;
     match found {
         Ok(found) => Some(found.into_iter().take(MOST_MEANT).collect()),
         Err(error) => {
@@ -198,10 +195,7 @@ impl Site {
                 };
                 let Some(peer) = peer.filter(|_| site.link.is_none()) else { continue };
                 member.is_at(site.key, resolve(network, &*self.clock, peer).await).await;
-                tokio::select! {
-                    _ = Box::pin(member.link(site.key)) => {}
-                    () = self.clock.sleep(WITHIN) => {}
-                }
+                self.clock.within(WITHIN, Box::pin(member.link(site.key))).await;
             }
         }
     }

@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use api_types::sites::SitePing;
-use base::timeout::within;
 use mesh::link::LinkTransport;
 
 use super::{MeshError, Site};
@@ -55,7 +54,7 @@ impl Site {
             }
             Ok(SitePing { site: site.into(), path: word(link.path()).into(), remote: link.remote(), microseconds })
         };
-        let outcome = within(&*self.clock, PING.timeout, asked).await.unwrap_or(Err(CallError::TimedOut));
+        let outcome = self.clock.within(PING.timeout, asked).await.unwrap_or(Err(CallError::TimedOut));
         outcome.map_err(|why| MeshError::Unreached(format!("{site:?} was not reached: {why}")))
     }
 }

@@ -86,10 +86,7 @@ impl Site {
     pub(super) async fn is_running(&self, node: NodeKey) -> bool {
         let key = node.to_string();
         node == self.store.meta().author()
-            || tokio::select! {
-                ping = self.ping(&key) => ping.is_ok(),
-                () = self.clock.sleep(ANSWER) => false,
-            }
+            || self.clock.within(ANSWER, self.ping(&key)).await.is_some_and(|ping| ping.is_ok())
     }
 
     /// Withdraws the unused invitation of a site, if there is one.

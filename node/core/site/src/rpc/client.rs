@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::timeout::within;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use mesh::hello::HelloError;
@@ -221,5 +220,5 @@ async fn until<T>(
     step: impl Future<Output = Result<T, CallError>>,
 ) -> Result<T, CallError> {
     let left = deadline.checked_sub(clock.monotonic()).ok_or(CallError::TimedOut)?;
-    within(clock, left, step).await.unwrap_or(Err(CallError::TimedOut))
+    clock.within(left, step).await.unwrap_or(Err(CallError::TimedOut))
 }

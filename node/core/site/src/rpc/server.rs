@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use base::timeout::within;
 use bytes::Bytes;
 use mesh::link::Exchange;
 use mesh::ports::{PeerTerms, PortFuture};
@@ -105,7 +104,7 @@ impl PeerProtocols {
             send(&mut exchange, vec![1]).await?;
         }
         if request.max_frame > 0 {
-            let read = within(&**site.clock(), REQUEST_TIMEOUT, exchange.recv.next_within(request.max_frame)).await;
+            let read = site.clock().within(REQUEST_TIMEOUT, exchange.recv.next_within(request.max_frame)).await;
             frame = read.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?.ok_or(ErrorKind::UnexpectedEof)?;
         }
         handler(peer, &frame, exchange).ok_or(ErrorKind::InvalidData)?.await

@@ -64,10 +64,8 @@ impl Transfers {
         let mut writer = self.0.parts.store.uploads().begin_unlisted(digest.algorithm()).map_err(io::Error::other)?;
         let mut pieces = self.decode(recipe, TransferClass::Pull);
         loop {
-            let piece = tokio::select! {
-                piece = pieces.recv() => piece.transpose()?,
-                () = self.0.parts.clock.sleep(patience(size, METERED)) => return Err(io::ErrorKind::TimedOut.into()),
-            };
+            let piece = self.0.parts.clock.within(patience(size, METERED), pieces.recv()).await;
+            let piece = piece.ok_or(io::ErrorKind::TimedOut)?.transpose()?;
             let Some((bytes, _)) = piece else { return writer.finish(digest).await.map_err(io::Error::other) };
             writer.append(bytes).await.map_err(io::Error::other)?;
         }

@@ -199,10 +199,8 @@ impl Delta {
     }
 
     async fn next_reply(&self, recv: &mut Recv) -> Result<Option<(Reply, Bytes)>, PeerBlobError> {
-        let frame = tokio::select! {
-            frame = recv.next_within(MAX_DATA + 1) => frame?,
-            () = self.peers.fetch.0.parts.clock.sleep(PIECE_TIME) => return Err(PeerBlobError::Slow),
-        };
+        let clock = &self.peers.fetch.0.parts.clock;
+        let frame = clock.within(PIECE_TIME, recv.next_within(MAX_DATA + 1)).await.ok_or(PeerBlobError::Slow)??;
         let Some(frame) = frame else { return Ok(None) };
         let (reply, data) =
             canonical::take(&frame).map_err(|_| PeerBlobError::Malformed("a reply can't be decoded"))?;

@@ -107,10 +107,7 @@ impl Transfers {
         let (mut at, end) = (request.offset, request.offset.saturating_add(request.length));
         let (name, deadline) = (parts.site.name_of(peer), parts.clock.monotonic() + ANSWER_LASTS);
         while at < end && parts.clock.monotonic() < deadline {
-            let len = tokio::select! {
-                len = recipe.beyond(at) => len,
-                () = parts.clock.sleep(ARRIVAL_WAIT) => break,
-            };
+            let Some(len) = parts.clock.within(ARRIVAL_WAIT, recipe.beyond(at)).await else { break };
             if len <= at {
                 let last = if recipe.stage() == Stage::Complete { Reply::End } else { Reply::Refused };
                 return reply(to, last, &[]).await;

@@ -96,10 +96,8 @@ impl Peers {
         for hub in if bases.is_empty() { Vec::new() } else { self.hubs(search.wanted).await } {
             let source = self.source(hub, Supply::Stored);
             let delta = Delta::new(self, search, Arc::clone(&source), bases.clone(), rate);
-            let reply = tokio::select! {
-                reply = delta.ask() => reply.unwrap_or(Reply::Refused),
-                () = self.fetch.0.parts.clock.sleep(HUB_ANSWERS) => Reply::Refused,
-            };
+            let reply = self.fetch.0.parts.clock.within(HUB_ANSWERS, delta.ask()).await;
+            let reply = reply.map_or(Reply::Refused, |reply| reply.unwrap_or(Reply::Refused));
             if matches!(reply, Reply::Offer(..) | Reply::Pending) {
                 search.trail.consider(&source.name, SourceGround::HasBase, SourceReply::Sends);
                 return Some(delta.stream(None));

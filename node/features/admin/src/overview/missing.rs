@@ -6,7 +6,6 @@ use std::time::Duration;
 use api_types::overview::{MissingImage, MissingImages, MissingState};
 use api_types::sites::SiteOverview;
 use auth::policy::{AdminPermit, ProjectPermit};
-use base::timeout::within;
 use placement::{Lack, Parts};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -52,7 +51,7 @@ impl Admin {
         let site = SiteOverview { here: node == self.store.meta().author(), ..site.unwrap_or_default() };
         let is_for_site = |image: &&TaggedImage| site.here || roster.may_hold(&node, &image.scope);
         let held = Box::pin(self.held_at(node, &site, newest.images.iter().filter(is_for_site)));
-        let held = within(&*self.clock, placement::TIMEOUT, held).await.transpose()?.flatten();
+        let held = self.clock.within(placement::TIMEOUT, held).await.transpose()?.flatten();
         let claimed = match self.site.member().filter(|_| held.is_none()) {
             Some(member) => {
                 let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));

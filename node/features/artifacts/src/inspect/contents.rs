@@ -78,11 +78,8 @@ impl Artifacts {
     /// Tries to fetch an image's configuration to this site, with a timeout.
     pub async fn fetch_config(&self, permit: &Permit<PullRight>, image: &InspectedImage) {
         let Some(config) = image.config() else { return };
-        tokio::select! {
-            fetched = self.fetch_json(permit, config, MAX_CONFIG) => if let Err(why) = fetched {
-                tracing::debug!(digest = %config.digest, %why, "the configuration of an image can't be shown");
-            },
-            () = self.clock.sleep(CONFIG_WAIT) => {}
+        if let Some(Err(why)) = self.clock.within(CONFIG_WAIT, self.fetch_json(permit, config, MAX_CONFIG)).await {
+            tracing::debug!(digest = %config.digest, %why, "the configuration of an image can't be shown");
         }
     }
 

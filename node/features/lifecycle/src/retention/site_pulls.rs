@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::timeout;
 use base::workers::slot_pools::without_slot;
 use base::workers::yield_now;
 use model::ProjectEntry;
@@ -180,7 +179,7 @@ impl Lifecycle {
         question: Question,
         merged: &Mutex<SitePulls>,
     ) -> Result<[u8; 32], CallError> {
-        let call = timeout::within(&*self.clock, CONNECT, self.site.call_stream(&PULLS, site, &question)).await;
+        let call = self.clock.within(CONNECT, self.site.call_stream(&PULLS, site, &question)).await;
         let (mut call, mut pulls) = (call.ok_or(CallError::TimedOut)??, Vec::new());
         loop {
             match call.reply().await? {

@@ -115,9 +115,8 @@ impl HandOver<'_> {
                 let outcome = loop {
                     let (name, mib) = (&image.shown.image, received.load(Ordering::Relaxed) >> 20);
                     self.job.progress(done, Some(total), &format!("{name} to {site}, {mib} MiB so far; images"));
-                    tokio::select! {
-                        outcome = &mut offer => break outcome,
-                        () = placement.clock.sleep(UPDATE) => {}
+                    if let Some(outcome) = placement.clock.within(UPDATE, &mut offer).await {
+                        break outcome;
                     }
                 };
                 match outcome {

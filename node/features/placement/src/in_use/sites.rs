@@ -163,10 +163,7 @@ impl Placement {
     pub(super) async fn send_figures(&self) {
         let mut sent = BTreeMap::new();
         loop {
-            tokio::select! {
-                () = self.in_use.send.notified() => {}
-                () = self.clock.sleep(REPEAT) => {}
-            }
+            self.clock.within(REPEAT, self.in_use.send.notified()).await;
             report("the figures of images in use were not sent", Box::pin(self.send_due_figures(&mut sent)).await);
             self.clock.sleep(PAUSE).await;
         }

@@ -62,10 +62,8 @@ impl Placement {
         let mut asked = BTreeMap::new();
         loop {
             let sites = self.site.records().present().count();
-            let is_watched = tokio::select! {
-                () = self.clock.sleep(ROUTINE.max(Duration::from_secs(sites as u64))) => false,
-                () = self.sync.collect.notified() => true,
-            };
+            let wait = ROUTINE.max(Duration::from_secs(sites as u64));
+            let is_watched = self.clock.within(wait, self.sync.collect.notified()).await.is_some();
             let (roster, policies) = (self.site.records().present(), self.policies_named(None, None));
             let is_authority = roster.administers(&self.store.meta().author());
             if (is_watched || is_authority && roster.count() > 1) && !policies.is_empty() {
@@ -87,10 +85,7 @@ impl Placement {
         self.sync.collect.notify_one();
         if !is_recent && self.site.records().present().count() > 1 {
             let round = async {
-                tokio::select! {
-                    _ = collected.changed() => {}
-                    () = self.clock.sleep(PATIENCE) => {}
-                }
+                self.clock.within(PATIENCE, collected.changed()).await;
             };
             let _ = without_slot(round).await;
         }

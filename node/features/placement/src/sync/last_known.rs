@@ -327,10 +327,7 @@ impl Placement {
         if silent.is_empty() {
             return Some(BTreeMap::new());
         }
-        tokio::select! {
-            tallies = Box::pin(self.tally_silent_sites(view, silent, reports)) => tallies.ok(),
-            () = self.clock.sleep(WALK) => None,
-        }
+        self.clock.within(WALK, Box::pin(self.tally_silent_sites(view, silent, reports))).await?.ok()
     }
 
     async fn tally_silent_sites(

@@ -88,10 +88,7 @@ impl Placement {
         let ticket = self.sync.asked.fetch_add(1, Ordering::AcqRel) + 1;
         let mut answered = self.sync.answered.subscribe();
         self.sync.wake.notify_one();
-        tokio::select! {
-            done = async { answered.wait_for(|done| *done >= ticket).await.is_ok() } => done,
-            () = self.clock.sleep(CATCH_UP) => false,
-        }
+        matches!(self.clock.within(CATCH_UP, answered.wait_for(|done| *done >= ticket)).await, Some(Ok(_)))
     }
 
     /// The repositories of which policies send images, the one with the newest such image first.

@@ -45,9 +45,8 @@ impl Placement {
         let barrier = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
         let mut attempt = Box::pin(self.fetch_image(&claim, &pace));
         let outcome = loop {
-            tokio::select! {
-                outcome = &mut attempt => break outcome,
-                () = self.clock.sleep(TICK) => {}
+            if let Some(outcome) = self.clock.within(TICK, &mut attempt).await {
+                break outcome;
             }
             // Ranges already charged to the budget are not interrupted.
             if let Some(barrier) = barrier().filter(|barrier| *barrier != State::BudgetUsed) {

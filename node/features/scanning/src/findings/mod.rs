@@ -45,9 +45,8 @@ impl Scanning {
         deadline: Duration,
     ) -> Option<ScanReport> {
         let (left, repository) = (deadline.checked_sub(self.clock.monotonic())?, self.gates.recorded_name(repository));
-        tokio::select! {
-            report = Box::pin(self.full_report(scope, &repository, verdict)) => return report,
-            () = self.clock.sleep(left) => {}
+        if let Some(report) = self.clock.within(left, Box::pin(self.full_report(scope, &repository, verdict))).await {
+            return report;
         }
         // The interrupted wait had released the list query's slot.
         let _ = base::workers::slot_pools::without_slot(std::future::ready(())).await;

@@ -127,10 +127,8 @@ impl Audit {
     /// not block the reader: it then sees only the entries already written.
     pub async fn flush(self: &Arc<Self>) -> u64 {
         // A drain that is under way has emptied the queues before its entries are in the index.
-        tokio::select! {
-            biased;
-            log = self.log.lock() => drop(log),
-            () = self.clock.sleep(FLUSH_PATIENCE) => return 0,
+        if self.clock.within(FLUSH_PATIENCE, self.log.lock()).await.is_none() {
+            return 0;
         }
         if self.is_failing() || (self.is_idle().await && self.log.try_lock().is_ok()) {
             return 0;

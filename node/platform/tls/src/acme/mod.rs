@@ -120,10 +120,8 @@ impl AcmeClient {
         let (names, directory) = (self.settings.subject.names.join(","), &self.settings.subject.directory);
         tracing::info!(names, directory, "asking for an HTTPS certificate by ACME");
         let transport = Transport::new(Arc::clone(&self.settings.client), Arc::clone(&self.clock));
-        let outcome = tokio::select! {
-            outcome = Box::pin(self.obtain(&transport)) => outcome,
-            () = self.clock.sleep(ATTEMPT) => Err(instant_acme::Error::Timeout(None).into()),
-        };
+        let outcome = self.clock.within(ATTEMPT, Box::pin(self.obtain(&transport))).await;
+        let outcome = outcome.unwrap_or_else(|| Err(instant_acme::Error::Timeout(None).into()));
         self.challenges.clear();
         match outcome {
             Ok(validity) => {
