@@ -22,6 +22,7 @@ use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
 use site::Site;
 use storage::Store;
+use storage::meta::local_table::Unreadable;
 use storage::meta::{ActorOrigin, AdoptManifest, AuditContext, MetaError, RecordAt};
 
 use crate::Admin;
@@ -217,8 +218,7 @@ impl DuplicateProjects {
     }
 
     async fn done(&self) -> Result<BTreeSet<Pair>, MetaError> {
-        let kept = self.store.meta().setting(DONE).await?;
-        Ok(kept.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+        Ok(self.store.meta().setting_as(DONE, Unreadable::Fail).await?.unwrap_or_default())
     }
 
     async fn keep(&self, done: &BTreeSet<Pair>) -> Result<(), MetaError> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::jobs::JobState;
+use base::backoff::Backoff;
 use base::workers::report;
 use jobs::{JobKind, JobTiming};
 use model::StoredItem;
@@ -34,8 +35,7 @@ const PAGES: usize = 32;
 const UNSAVED_PLACES: u64 = 1000;
 
 /// A change that failed is tried again after pauses that double, until it is too old or too many others wait.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+const BACKOFF: Backoff = Backoff::seconds(10, 3600);
 const GIVE_UP: Duration = Duration::from_secs(3 * 24 * 3600);
 const MAX_FAILED: usize = 10_000;
 
@@ -222,11 +222,7 @@ impl Replication {
         for change in left {
             let since = since.get(&change).copied().unwrap_or(now);
             if now.since(since) < GIVE_UP && failed.len() < MAX_FAILED {
-                failed.push(FailedChange {
-                    change,
-                    since,
-                    due: now.plus(now.since(since).clamp(FIRST_PAUSE, LONGEST_PAUSE)),
-                });
+                failed.push(FailedChange { change, since, due: now.plus(BACKOFF.after(now.since(since) / 2)) });
             } else {
                 tracing::warn!(execution, "a change is no longer tried; run its replication rule by hand");
             }

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use base::config::Config;
 use base::os::outbound::OutboundError;
 use base::workers::TaskScope;
@@ -133,7 +134,7 @@ impl LeaderClient {
                     Ok(_) => failures = 0,
                     Err(error) => {
                         failures = failures.saturating_add(1);
-                        pause = pause.min(RETRY * failures);
+                        pause = Backoff { first: RETRY, max: pause, factor: 2 }.delay(failures);
                         if failures == 1 {
                             tracing::warn!(leader = link.address, %error, "the leader can't be reached at its cluster.advertise");
                         }

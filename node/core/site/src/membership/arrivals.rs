@@ -6,6 +6,7 @@ use std::time::Duration;
 use base::workers::report;
 use protocol::Timestamp;
 use storage::meta::MetaError;
+use storage::meta::local_table::Unreadable;
 
 use super::{MeshError, Site};
 
@@ -126,8 +127,8 @@ impl Site {
     }
 
     async fn arrivals(&self) -> Result<Marks, MetaError> {
-        let bytes = self.store.meta().setting(ARRIVALS).await?;
-        Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+        // Without marks, no record counts as having arrived in time.
+        Ok(self.store.meta().setting_as(ARRIVALS, Unreadable::Discard).await?.unwrap_or_default())
     }
 
     /// The sequence number up to which all records are known to have arrived by that moment.

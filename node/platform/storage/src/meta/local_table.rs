@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use serde::{Serialize, de::DeserializeOwned};
+
 pub use base::codec::Codec;
 #[doc(hidden)]
 pub use inventory;
@@ -107,6 +109,18 @@ impl<V> LocalTable<V> {
             Unreadable::Assume(value) => Ok(Some(value())),
             Unreadable::Discard => Ok(None),
         }
+    }
+}
+
+impl MetaStore {
+    /// Reads a setting in postcard. Settings predate the tables, and have names of their own.
+    pub async fn setting_as<V: Serialize + DeserializeOwned>(
+        &self,
+        name: &'static str,
+        unreadable: Unreadable<V>,
+    ) -> Result<Option<V>, MetaError> {
+        let table = LocalTable { prefix: name, codec: Codec::POSTCARD, unreadable };
+        self.setting(name).await?.map_or(Ok(None), |bytes| table.decode("", &bytes))
     }
 }
 

@@ -13,6 +13,7 @@ use protocol::{ProjectName, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::holds::ManifestHold;
+use crate::meta::local_table::Unreadable;
 use crate::meta::{Candidate, GcDecision, MetaError};
 
 /// Holds read at once.
@@ -65,7 +66,7 @@ impl Store {
     }
 
     async fn ended_early(&self) -> Result<Option<HoldsEndedEarly>, StoreError> {
-        let noted = self.meta().setting(ENDED_EARLY).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        let noted = self.meta().setting_as(ENDED_EARLY, Unreadable::Discard).await?;
         Ok(noted.filter(|noted: &HoldsEndedEarly| noted.at.plus(self.leases.hold) > self.now()))
     }
 

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::{BucketBlobs, PAGE, failure};
 use crate::blobs::object::{FOLDER, OWNER_SETTING, StoredObject};
+use crate::meta::local_table::Unreadable;
 use crate::store::{Store, StoreError};
 
 /// The longest wait for another task's check, and for the bucket at a start.
@@ -160,7 +161,7 @@ impl BucketBlobs {
     }
 
     async fn read_owner_row(&self) -> Result<Option<OwnerRow>, StoreError> {
-        Ok(self.engines.meta.setting(OWNER_SETTING).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
+        Ok(self.engines.meta.setting_as(OWNER_SETTING, Unreadable::Fail).await?)
     }
 
     /// Compares the rows with a listing of the bucket, in eight bytes of memory for each object.
