@@ -1,6 +1,7 @@
 //! Test support: a manual clock, seeds, a mesh with its grants, and waits with timeouts.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use protocol::identity::{NodeKey, NodeSecret};
@@ -86,8 +87,17 @@ pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
 
 /// Yields until all other tasks are idle. Only valid where no I/O is awaited.
 pub(crate) async fn settled() {
-    for _ in 0..1000 {
+    for _ in 0..125 {
         tokio::task::yield_now().await;
+        // Further turns for the other tasks, without the runtime's system call.
+        let mut turns = 0..7;
+        std::future::poll_fn(|context| {
+            turns.next().map_or(Poll::Ready(()), |_| {
+                context.waker().wake_by_ref();
+                Poll::Pending
+            })
+        })
+        .await;
     }
 }
 

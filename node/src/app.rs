@@ -36,7 +36,8 @@ use audit::AuditTrail;
 use auth::{AuthError, AuthRules, Authenticator, ClientSecret, OpenAuth};
 use base::config::{self, Config};
 use base::cost::Mutex;
-use base::os::{CorrectedClock, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
+use base::os::intercepted::{Intercepted, NoSync};
+use base::os::{CorrectedClock, RealClock, RealDisk, RealEntropy, RealNetwork};
 use base::telemetry;
 use base::telemetry::Metrics;
 use base::workers::TaskScope;
@@ -223,7 +224,7 @@ fn world_for(config: &Config, env: &Environment) -> Environment {
         config::Sync::On => env.clone(),
         config::Sync::Off => {
             tracing::warn!("storage.sync is off: a power cut loses acknowledged pushes");
-            Environment { fs: Arc::new(NoSync::<dyn FileSystem>::new(Arc::clone(&env.fs))), ..env.clone() }
+            Environment { fs: Arc::new(Intercepted(NoSync, Arc::clone(&env.fs))), ..env.clone() }
         }
     }
 }

@@ -47,7 +47,9 @@ pub trait Roster {
     fn nth(&self, number: usize) -> Option<NodeKey>;
 
     /// The narrow audiences of the scopes this site holds, each once.
-    fn audiences(&self) -> &[Audience];
+    fn audiences(&self) -> &[Audience] {
+        &[]
+    }
 
     /// Returns the id of a scope's audience, equal for scopes with the same members. 0 is every site. The id is local
     /// to this site. A roster that does not distinguish audiences only makes narrow scopes slower.

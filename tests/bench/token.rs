@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use base::codec::url_encoded;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -64,7 +65,7 @@ impl Bearer {
             .ok_or_else(|| io::Error::other(format!("no Bearer challenge at /v2/ (status {})", head.status)))?;
         let realm = parameter(challenge, "realm").ok_or_else(|| io::Error::other("a challenge without realm"))?;
         let service = parameter(challenge, "service").unwrap_or_default();
-        let target = format!("{}?service={}&scope={}", path_of(realm), escaped(service), escaped(&self.scope));
+        let target = format!("{}?service={}&scope={}", path_of(realm), url_encoded(service), url_encoded(&self.scope));
         let head = connection.request("GET", &target, &[("Authorization", &self.basic)], &[])?;
         let body = connection.body(&head, 64 * 1024)?;
         if head.status != 200 {
@@ -93,19 +94,6 @@ pub(crate) fn path_of(url: &str) -> &str {
     }
 }
 
-/// Percent-encoding of a query's value.
-fn escaped(value: &str) -> String {
-    let mut out = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~:/,".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,7 +102,7 @@ mod tests {
     fn a_challenge_and_its_urls_are_read() {
         let challenge = r#"Bearer realm="http://a:1/service/token",service="portolan a""#;
         assert_eq!(path_of(parameter(challenge, "realm").unwrap()), "/service/token");
-        assert_eq!(escaped(parameter(challenge, "service").unwrap()), "portolan%20a");
+        assert_eq!(url_encoded(parameter(challenge, "service").unwrap()), "portolan%20a");
         assert_eq!((path_of("/v2/x?y"), path_of("http://a")), ("/v2/x?y", "/"));
     }
 }

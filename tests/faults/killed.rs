@@ -9,31 +9,32 @@
 //! program.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use base::os::intercepted::{Call, Intercepted, Interceptor};
 use node::app::Environment;
-use protocol::io::{Access, DirEntry, File, FileSystem, Space};
+use protocol::io::Access;
 
 fn main() -> ExitCode {
     let world = Environment::real();
     let world = match std::env::var("PORTOLAN_KILL_AT") {
-        Ok(at) => Environment { fs: Arc::new(KillingDisk::new(Arc::clone(&world.fs), &at)), ..world },
+        Ok(at) => Environment { fs: Arc::new(Intercepted(Trigger::parse(&at), Arc::clone(&world.fs))), ..world },
         Err(_) => world,
     };
     cli::main(&node::app::host(world))
 }
 
 /// The change at which to kill the process.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Trigger {
     what: String,
     nth: u64,
     after: bool,
-    counted: AtomicU64,
-    armed: AtomicBool,
+    counted: Arc<AtomicU64>,
+    armed: Arc<AtomicBool>,
 }
 
 impl Trigger {
@@ -48,11 +49,30 @@ impl Trigger {
         };
         let (what, nth) = text.rsplit_once(':').unwrap_or((text, "1"));
         let nth = nth.parse().unwrap_or(1);
-        Self { what: what.to_owned(), nth, after, counted: AtomicU64::new(0), armed: AtomicBool::new(armed) }
+        Self { what: what.to_owned(), nth, after, counted: Arc::default(), armed: Arc::new(armed.into()) }
+    }
+}
+
+impl Interceptor for Trigger {
+    /// A killed process leaves torn writes too.
+    fn tears_writes(&self) -> bool {
+        true
     }
 
     /// Runs one change, and kills the process before or after it if it is the selected one.
-    fn around<T>(&self, kind: &str, path: &Path, change: impl FnOnce() -> T) -> T {
+    fn around<T>(&self, call: Call, path: &Path, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let kind = match call {
+            Call::Read | Call::Open(Access::Read | Access::Write) => return change(),
+            Call::Open(_) => "open",
+            Call::CreateDir => "mkdir",
+            Call::Rename => "rename",
+            Call::Remove => "remove",
+            Call::SyncDir => "sync_dir",
+            Call::Write => "write",
+            Call::SetLen => "set_len",
+            Call::Sync => "sync",
+            Call::Allocate => "allocate",
+        };
         let area = area(path);
         let counts = self.armed.load(Ordering::SeqCst) && (self.what == "any" || self.what == format!("{kind} {area}"));
         let turn = counts && self.counted.fetch_add(1, Ordering::SeqCst) + 1 == self.nth;
@@ -88,112 +108,4 @@ fn area(path: &Path) -> &'static str {
         .into_iter()
         .find(|area| text.contains(&format!("/{area}/")) || text.ends_with(&format!("/{area}")))
         .unwrap_or(if text.contains("meta.redb") { "meta" } else { "data" })
-}
-
-#[derive(Debug)]
-struct KillingDisk {
-    inner: Arc<dyn FileSystem>,
-    trigger: Arc<Trigger>,
-}
-
-impl KillingDisk {
-    fn new(inner: Arc<dyn FileSystem>, at: &str) -> Self {
-        Self { inner, trigger: Arc::new(Trigger::parse(at)) }
-    }
-
-    fn wrap(&self, path: &Path, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(KillingFile { inner: file, path: path.to_owned(), trigger: Arc::clone(&self.trigger) })
-    }
-}
-
-impl FileSystem for KillingDisk {
-    fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        let open = || self.inner.open(path, access);
-        let file = match access {
-            Access::Read | Access::Write => open(),
-            Access::Create | Access::CreateNew => self.trigger.around("open", path, open),
-        }?;
-        Ok(self.wrap(path, file))
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.trigger.around("mkdir", path, || self.inner.create_dir_all(path))
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.trigger.around("rename", to, || self.inner.rename(from, to))
-    }
-
-    fn rename_no_replace(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.trigger.around("rename", to, || self.inner.rename_no_replace(from, to))
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.trigger.around("remove", path, || self.inner.remove_file(path))
-    }
-
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.trigger.around("sync_dir", path, || self.inner.sync_dir(path))
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.inner.list(path)
-    }
-
-    fn file_len(&self, path: &Path) -> io::Result<Option<u64>> {
-        self.inner.file_len(path)
-    }
-
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        self.inner.space(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.inner.lock(path)
-    }
-}
-
-#[derive(Debug)]
-struct KillingFile {
-    inner: Arc<dyn File>,
-    path: PathBuf,
-    trigger: Arc<Trigger>,
-}
-
-impl File for KillingFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_at(buf, offset)
-    }
-
-    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_cached_at(buf, offset)
-    }
-
-    fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        // Half of it reaches the page cache: a killed process leaves torn writes too.
-        let half = buf.len() / 2;
-        self.inner.write_all_at(&buf[..half], offset)?;
-        let rest = || self.inner.write_all_at(&buf[half..], offset + half as u64);
-        self.trigger.around("write", &self.path, rest)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.trigger.around("set_len", &self.path, || self.inner.set_len(len))
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.trigger.around("sync", &self.path, || self.inner.sync())
-    }
-
-    fn start_writeback(&self, offset: u64, len: u64) {
-        self.inner.start_writeback(offset, len);
-    }
-
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.trigger.around("allocate", &self.path, || self.inner.allocate(len))
-    }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Every crate that `protocol` may be built from, so that adding one is deliberate.
-const PROTOCOL_TREE: [&str; 46] = [
+const PROTOCOL_TREE: [&str; 47] = [
     "allocator-api2",
     "arrayvec",
     "blake3",

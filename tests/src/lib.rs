@@ -23,6 +23,7 @@ pub mod port;
 pub mod process;
 pub mod push;
 pub mod scanning;
+pub mod server;
 pub mod slapd;
 pub mod tls;
 pub mod tools;

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::codec::url_encoded;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -118,10 +119,6 @@ fn attribute(tag: &str, name: &str) -> Option<String> {
     Some(tag.split_once(&format!(" {name}=\""))?.1.split('"').next()?.replace("&amp;", "&"))
 }
 
-fn escaped(text: &str) -> String {
-    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
-}
-
 impl Browser {
     /// Creates the browser of a user with this login, at a provider with a certificate by `root`.
     pub fn new(root: &Path, login: &str, password: &str) -> Self {
@@ -191,7 +188,7 @@ impl Browser {
                 "password" => self.login[1].clone(),
                 _ => attribute(tag, "value")?,
             };
-            Some(format!("{name}={}", escaped(&value)))
+            Some(format!("{name}={}", url_encoded(&value)))
         };
         let fields: Vec<_> = form.split("<input").skip(1).filter_map(field).collect();
         Some((attribute(form.split('>').next()?, "action"), fields.join("&")))

@@ -1,10 +1,13 @@
 //! A certificate authority for one test, and server certificates by it. Owns a temporary directory.
 
+use std::sync::Arc;
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
+use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tempfile::TempDir;
 
 use crate::process;
@@ -77,6 +80,14 @@ impl Authority {
 
     fn file(&self, name: &str) -> PathBuf {
         Path::join(self.folder.path(), name)
+    }
+
+    /// The settings of a server with its certificate.
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        let chain = CertificateDer::pem_file_iter(self.certificate()).unwrap().map(Result::unwrap).collect();
+        let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        Arc::new(builder.with_single_cert(chain, PrivateKeyDer::from_pem_file(self.key()).unwrap()).unwrap())
     }
 }
 

@@ -4,6 +4,7 @@
 //! test authority, so a node reaches "Docker Hub" by its real name. It listens in the site's network and connects from
 //! this machine's. Its thread ends with it.
 
+use std::fmt;
 use std::io::{self, Error};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -11,12 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
-use std::{fmt, fs};
 
-use rustls::ServerConfig;
-use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime;
@@ -85,7 +81,7 @@ impl Uplink {
         let port = listener.local_addr().expect("a socket knows its port").port();
         let end = Arc::new(End {
             registry: (Ipv4Addr::LOCALHOST, registry).into(),
-            tls: tls(&authority),
+            tls: authority.server_config().into(),
             came_down: AtomicU64::new(0),
             to_refuse: AtomicU32::new(0),
         });
@@ -137,19 +133,6 @@ impl Drop for Uplink {
             let _ = thread.join();
         }
     }
-}
-
-fn tls(authority: &Authority) -> TlsAcceptor {
-    let pem = |file: PathBuf| fs::read(file).expect("the authority has its files");
-    let chain = CertificateDer::pem_slice_iter(&pem(authority.certificate())).collect::<Result<Vec<_>, _>>();
-    let key = PrivateKeyDer::from_pem_slice(&pem(authority.key()));
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("the provider knows TLS")
-        .with_no_client_auth()
-        .with_single_cert(chain.expect("certificates"), key.expect("a key"))
-        .expect("the key belongs to the certificate");
-    TlsAcceptor::from(Arc::new(config))
 }
 
 /// Serves the site until the line's owner is gone.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::io::Entropy;
+
 use rustls::client::ResolvesClientCert;
 use rustls::server::ServerConnection;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -12,6 +12,7 @@ use rustls::{ClientConfig, ClientConnection, Error, RootCertStore, SignatureSche
 use rustls_pki_types::ServerName;
 
 use super::*;
+use crate::test_support::Fixed;
 
 /// Test vectors from the libp2p specification: an ed25519 node, an ECDSA node, and a node that signed a different key.
 const ED25519_NODE: &str = "308201ae30820156a0030201020204499602d2300a06082a8648ce3d040302302031123010060355040a13096c69627032702e696f310a\
@@ -42,15 +43,6 @@ const MISSIGNED: &str = "308201f73082019da0030201020204499602d2300a06082a8648ce3
      e72802206de96e2a5be9b6202adba24ee0362e490641ac45c240db71fe955f2c5cf8df6e300a06082a8648ce3d04030203480030450221\
      00e847f267f43717358f850355bdcabbefb2cfbf8a3c043b203a14788a092fe8db022027c1d04a2d41fd6b57a7e8b3989e470325de4406\
      e52e084e34a3fd56eef0d0df";
-
-#[derive(Debug)]
-struct Fixed(u8);
-
-impl Entropy for Fixed {
-    fn fill(&self, out: &mut [u8]) {
-        out.fill(self.0);
-    }
-}
 
 fn hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()

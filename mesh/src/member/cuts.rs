@@ -150,7 +150,7 @@ impl MeshMember {
         let compare = async {
             let (_send, mut recv) = match self.connected(peer).await {
                 Some(link) => link.open(wire::TRUST).await.ok()?,
-                None => self.open(peer, wire::TRUST).await.ok()?,
+                None => self.link(peer).await.ok()?.open(wire::TRUST).await.ok()?,
             };
             let theirs = recv.next_within(wire::MAX_WAY).await.ok()??;
             Some(*theirs == self.ask(Command::TrustRoot).await?.0)

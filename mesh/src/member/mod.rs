@@ -499,15 +499,6 @@ impl MeshMember {
             outcome => outcome,
         }
     }
-
-    /// Opens an exchange with a peer's service, named by `head`, over a separate link.
-    ///
-    /// # Errors
-    /// No link could be established, or it broke.
-    pub async fn open(&self, peer: NodeKey, head: &[u8]) -> io::Result<(crate::link::Send, crate::link::Recv)> {
-        let link = self.link(peer).await.map_err(|why| io::Error::new(io::ErrorKind::HostUnreachable, why))?;
-        link.open(head).await.map_err(io::Error::other)
-    }
 }
 
 impl Drop for MeshMember {

@@ -880,7 +880,8 @@ async fn a_second_stream_of_a_kind_or_a_word_nobody_knows_ends_the_link() {
 #[tokio::test]
 async fn a_service_is_asked_over_a_link_of_its_own() {
     let scene = Scene::new(2, 0).await;
-    let (mut send, mut recv) = scene.members[0].as_ref().unwrap().open(key(1), b"echo").await.unwrap();
+    let link = scene.members[0].as_ref().unwrap().link(key(1)).await.unwrap();
+    let (mut send, mut recv) = link.open(b"echo").await.unwrap();
     send.send(Bytes::from_static(b"word")).await.unwrap();
     send.finish().await.unwrap();
     assert_eq!(recv.next().await.unwrap(), Some(Bytes::from_static(b"word")));

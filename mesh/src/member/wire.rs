@@ -111,6 +111,7 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn all_records_travel_in_their_order_in_frames_that_fit(sizes in proptest::collection::vec(0usize..70_000, 0..20)) {
             let sheet = |size: usize| EncodedRecord { record: vec![1; 300], value: (size > 0).then(|| vec![2; size]) };

@@ -1,33 +1,14 @@
 //! Tests of the whole command line: parsing and exit codes.
 
-use std::time::Duration;
-
 use clap::CommandFactory;
-use protocol::Timestamp;
-use protocol::io::Sleep;
 
 use super::doctor::probe::tests::Names;
 use super::terminal::tests::{Written, captured};
 use super::*;
 
-#[derive(Debug)]
-struct Noon;
-
-impl Clock for Noon {
-    fn now(&self) -> Timestamp {
-        Timestamp(1_795_000_000_000)
-    }
-    fn monotonic(&self) -> Duration {
-        Duration::ZERO
-    }
-    fn sleep(&self, _: Duration) -> Sleep {
-        Box::pin(std::future::ready(()))
-    }
-}
-
 fn host() -> CommandHost {
     CommandHost {
-        clock: Arc::new(Noon),
+        clock: Arc::new(base::os::stepped::Stepped::default()),
         file_system: Arc::new(Names::default()),
         serve: Arc::new(|config| if config.http.listen == "127.0.0.1:1" { Err("taken".into()) } else { Ok(()) }),
         rebuild_index: Arc::new(|config| Ok(format!("rebuilt {}", config.storage.data.display()))),

@@ -2,6 +2,7 @@
 //!
 //! Objects are shown as the node sends them: `--output json` omits nothing.
 
+pub(super) use base::codec::url_encoded as segment;
 use serde_json::Value;
 
 use super::Session;
@@ -13,19 +14,6 @@ use super::readable::{lines, readable};
 
 /// The base path of the administration API.
 pub(super) const API: &str = "/api/v2.0";
-
-/// Percent-encodes a path segment or query value.
-pub(super) fn segment(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
-}
 
 /// The path of a project.
 pub(super) fn project(name: &str) -> String {

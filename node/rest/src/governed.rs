@@ -3,6 +3,7 @@
 use auth::policy::Verb;
 use features::{KindVisitor, ListedKind, visit_kinds};
 use http::StatusCode;
+use model::StoredItem as _;
 use resources::{GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, ListFilters};
 use scanning::ScannerKind;
 use server::Response;
@@ -142,7 +143,12 @@ fn project_id(permit: &GovernedPermit) -> Option<u32> {
 }
 
 fn field<'a, K: ListedKind>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
-    Some(match K::property(item, key)? {
+    let property = match key {
+        "id" => ItemProperty::Number(item.id().into()),
+        "name" => ItemProperty::Text(item.name()),
+        _ => K::property(item, key)?,
+    };
+    Some(match property {
         ItemProperty::Text(text) => Field::Text(text),
         ItemProperty::Number(number) => Field::Number(number),
         ItemProperty::Flag(flag) => Field::Flag(flag),

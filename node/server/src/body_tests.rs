@@ -19,20 +19,10 @@ impl File for MemoryFile {
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         if self.cold { Err(io::ErrorKind::WouldBlock.into()) } else { self.read_at(buf, offset) }
     }
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
     fn len(&self) -> io::Result<u64> {
         Ok(self.bytes.len() as u64)
     }
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
     fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
-    fn start_writeback(&self, _: u64, _: u64) {}
-    fn allocate(&self, _: u64) -> io::Result<()> {
         Ok(())
     }
 }

@@ -179,42 +179,26 @@ impl Drop for Exchange {
 
 #[cfg(test)]
 mod tests {
-
-    use protocol::Timestamp;
-    use protocol::io::Sleep;
+    use base::os::stepped::Stepped;
 
     use super::*;
 
-    #[derive(Debug, Default)]
-    struct Hand(AtomicU64);
-    impl Clock for Hand {
-        fn now(&self) -> Timestamp {
-            Timestamp(0)
-        }
-        fn monotonic(&self) -> Duration {
-            Duration::from_millis(self.0.load(Ordering::Relaxed))
-        }
-        fn sleep(&self, _: Duration) -> Sleep {
-            Box::pin(std::future::ready(()))
-        }
-    }
-
     #[test]
     fn an_answer_nobody_reads_shows() {
-        let clock = Arc::new(Hand::default());
-        let traffic = Traffic::new(Arc::<Hand>::clone(&clock));
+        let clock = Stepped::default();
+        let traffic = Traffic::new(Arc::new(clock.clone()));
         let metrics = Arc::new(Metrics::new());
         let mut exchange = traffic.begin(&metrics, &"r".into());
         assert_eq!(traffic.look(), Look { moved: 0, requests: 1, active: 1, unread: Duration::ZERO });
         exchange.watch();
-        clock.0.store(5000, Ordering::Relaxed);
+        clock.step(Duration::from_secs(5));
         assert_eq!(traffic.look().unread, Duration::from_secs(5));
         exchange.owes();
-        clock.0.store(7000, Ordering::Relaxed);
+        clock.step(Duration::from_secs(2));
         assert_eq!(traffic.look().unread, Duration::ZERO, "it is we who are waited for");
         exchange.sent(10);
         assert_eq!(traffic.look().unread, Duration::ZERO);
-        clock.0.store(9000, Ordering::Relaxed);
+        clock.step(Duration::from_secs(2));
         drop(exchange);
         assert_eq!(traffic.look(), Look { moved: 0, requests: 1, active: 0, unread: Duration::ZERO });
     }

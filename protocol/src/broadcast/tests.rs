@@ -11,7 +11,7 @@ use crate::Timestamp;
 use crate::identity::NodeSecret;
 use crate::record::{HybridTime, Incarnation, Position, Record, RecordDraft, RecordKey, RecordKind};
 use crate::rng::SeededRandom;
-use crate::roster::{Audience, Roster, SitePlacement};
+use crate::roster::{Roster, SitePlacement};
 
 const OPEN: ScopeId = ScopeId([1; 32]);
 const CLOSED: ScopeId = ScopeId([2; 32]);
@@ -49,10 +49,6 @@ impl Roster for Grants {
 
     fn nth(&self, number: usize) -> Option<NodeKey> {
         u8::try_from(number).ok().map(key)
-    }
-
-    fn audiences(&self) -> &[Audience] {
-        &[]
     }
 
     fn audience_of(&self, scope: &ScopeId) -> u64 {

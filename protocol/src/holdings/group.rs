@@ -5,41 +5,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::Timestamp;
-use crate::roster::{Audience, SitePlacement};
-
-/// The test roster.
-#[derive(Clone)]
-pub(super) struct Members {
-    me: NodeKey,
-    pub(super) places: Arc<BTreeMap<NodeKey, SitePlacement>>,
-    pub(super) may: Arc<BTreeSet<(NodeKey, ScopeId)>>,
-}
-
-impl Roster for Members {
-    fn me(&self) -> NodeKey {
-        self.me
-    }
-
-    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
-        self.places.get(site).cloned()
-    }
-
-    fn count(&self) -> usize {
-        self.places.len()
-    }
-
-    fn nth(&self, number: usize) -> Option<NodeKey> {
-        self.places.keys().nth(number).copied()
-    }
-
-    fn audiences(&self) -> &[Audience] {
-        &[]
-    }
-
-    fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool {
-        self.may.contains(&(*site, *scope))
-    }
-}
+use crate::presence::group::Members;
+use crate::roster::SitePlacement;
 
 pub(super) fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -93,7 +60,12 @@ impl Group {
         let places = keys.iter().enumerate().map(|(n, key)| (*key, place(n))).collect();
         let mut group = Self {
             sites: (0..keys.len()).map(|n| Holdings::new(secret(n), life(1000), [n as u8; 32])).collect(),
-            members: Members { me: keys[0], places: Arc::new(places), may: Arc::new(may) },
+            members: Members {
+                me: keys[0],
+                places: Arc::new(places),
+                order: Arc::new(keys.clone()),
+                may: Some(Arc::new(may)),
+            },
             links: vec![BTreeSet::new(); keys.len()],
             keys,
             now: Duration::ZERO,

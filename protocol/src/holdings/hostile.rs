@@ -160,9 +160,9 @@ fn what_is_fetched_is_bounded_however_much_is_announced() {
     let version = Version { life: life(u64::MAX), number: 1 };
     for scope in 0..200_u8 {
         let scope = ScopeId([scope; 32]);
-        let mut may = (*group.members.may).clone();
+        let mut may = group.members.may.as_deref().unwrap().clone();
         may.extend(group.keys.iter().map(|key| (*key, scope)));
-        group.members.may = std::sync::Arc::new(may);
+        group.members.may = Some(may.into());
         let whose = Whose { scope, site: group.keys[2] };
         say(&mut group, 1, &Message::Have(vec![(whose, version)]));
     }

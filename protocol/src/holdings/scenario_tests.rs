@@ -56,8 +56,7 @@ fn nothing_is_said_of_a_scope_to_one_that_may_not_hold_it() {
 fn what_is_said_of_a_scope_that_was_taken_away_is_dropped_and_forgotten() {
     let mut group = settled(0, true);
     let taken = group.keys[4];
-    let may = group.members.may.iter().copied().filter(|(site, scope)| (*site, *scope) != (taken, EVEN));
-    group.members.may = std::sync::Arc::new(may.collect());
+    std::sync::Arc::make_mut(group.members.may.as_mut().unwrap()).remove(&(taken, EVEN));
     assert_eq!(group.candidates(2, EVEN, image(4)), Vec::<usize>::new());
     group.sites[4].hold(EVEN, image(777), Some(HoldingState::Complete));
     group.run(2 * REMIND);

@@ -54,7 +54,7 @@ pub struct Space {
     pub available: u64,
 }
 
-/// An open file. All access is positioned: no cursor is shared between tasks.
+/// An open file. All access is positioned: no cursor is shared between tasks. By default it is read-only.
 pub trait File: Debug + Send + Sync + 'static {
     /// Reads at `offset`. Returns 0 only at the end. May block on the disk.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
@@ -81,7 +81,7 @@ pub trait File: Debug + Send + Sync + 'static {
     /// `WouldBlock` if the read would wait for the disk, or any other I/O error.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// The descriptor from which the kernel may send the file's bytes; `None` for a file that is simulated or watched.
+    /// The descriptor from which the kernel may send the file's bytes; `None` for a file that is simulated.
     fn descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
         None
     }
@@ -90,7 +90,9 @@ pub trait File: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// Any I/O error. Part of `buf` may have been written.
-    fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
+    fn write_all_at(&self, _buf: &[u8], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
 
     /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -101,7 +103,9 @@ pub trait File: Debug + Send + Sync + 'static {
     }
 
     /// Truncates the file, or extends it with zeros.
-    fn set_len(&self, len: u64) -> io::Result<()>;
+    fn set_len(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
 
     /// Returns once content and length survive a power cut. The name needs [`FileSystem::sync_dir`].
     ///
@@ -110,13 +114,15 @@ pub trait File: Debug + Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
 
     /// Asks the kernel to start writing this part back, without waiting. A hint: no promise, no error.
-    fn start_writeback(&self, offset: u64, len: u64);
+    fn start_writeback(&self, _offset: u64, _len: u64) {}
 
     /// Reserves disk blocks for the first `len` bytes.
     ///
     /// # Errors
     /// `StorageFull` if there is not enough space.
-    fn allocate(&self, len: u64) -> io::Result<()>;
+    fn allocate(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
 }
 
 /// A file system, as far as Portolan uses one.
@@ -188,26 +194,12 @@ mod tests {
             self.read_at(buf, offset)
         }
 
-        fn write_all_at(&self, _buf: &[u8], _offset: u64) -> io::Result<()> {
-            Err(io::ErrorKind::PermissionDenied.into())
-        }
-
         fn len(&self) -> io::Result<u64> {
             Ok(DIGITS.len() as u64)
         }
 
-        fn set_len(&self, _len: u64) -> io::Result<()> {
-            Err(io::ErrorKind::PermissionDenied.into())
-        }
-
         fn sync(&self) -> io::Result<()> {
             Ok(())
-        }
-
-        fn start_writeback(&self, _offset: u64, _len: u64) {}
-
-        fn allocate(&self, _len: u64) -> io::Result<()> {
-            Err(io::ErrorKind::PermissionDenied.into())
         }
     }
 

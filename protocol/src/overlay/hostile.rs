@@ -103,6 +103,7 @@ impl Attack {
 }
 
 #[test]
+#[ignore = "slow: tests/long slow"]
 fn captured_sites_that_ask_each_second_cut_off_nobody() {
     Attack::FULL.fails(30 * MINUTE, 20);
 }

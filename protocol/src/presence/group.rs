@@ -1,18 +1,20 @@
 //! Sites in a virtual network that loses messages, for the tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::*;
 use crate::record::ScopeId;
-use crate::roster::{Audience, SitePlacement};
+use crate::roster::SitePlacement;
 
 /// The roster all sites of a group share; `me` differs.
 #[derive(Clone)]
-pub(super) struct Members {
-    pub(super) me: NodeKey,
-    pub(super) places: Arc<BTreeMap<NodeKey, SitePlacement>>,
-    pub(super) order: Arc<Vec<NodeKey>>,
+pub(crate) struct Members {
+    pub(crate) me: NodeKey,
+    pub(crate) places: Arc<BTreeMap<NodeKey, SitePlacement>>,
+    pub(crate) order: Arc<Vec<NodeKey>>,
+    /// The scopes of each site; `None`: all.
+    pub(crate) may: Option<Arc<BTreeSet<(NodeKey, ScopeId)>>>,
 }
 
 impl Roster for Members {
@@ -32,12 +34,8 @@ impl Roster for Members {
         self.order.get(number).copied()
     }
 
-    fn audiences(&self) -> &[Audience] {
-        &[]
-    }
-
-    fn may_hold(&self, _: &NodeKey, _: &ScopeId) -> bool {
-        true
+    fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool {
+        self.may.as_ref().is_none_or(|may| may.contains(&(*site, *scope)))
     }
 }
 
@@ -99,7 +97,7 @@ impl Group {
         };
         let places = keys.iter().copied().zip(places.iter().map(place)).collect::<BTreeMap<_, _>>();
         let order = Arc::new(places.keys().copied().collect());
-        let members = Members { me: keys[0], places: Arc::new(places), order };
+        let members = Members { me: keys[0], places: Arc::new(places), order, may: None };
         let site = |n: usize| Presence::new(secret(n), PresencePlan::default(), [n as u8; 32]);
         Self {
             sites: (0..keys.len()).map(site).collect(),

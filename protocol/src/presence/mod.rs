@@ -20,7 +20,7 @@
 #[cfg(test)]
 mod costs;
 #[cfg(test)]
-mod group;
+pub(crate) mod group;
 #[cfg(test)]
 mod hostile;
 mod intervals;

@@ -12,7 +12,7 @@ use protocol::presence::{self, Presence, ProcessLife};
 use protocol::reconcile::Nonce;
 use protocol::reconcile::overview::{self, Roots};
 use protocol::record::ScopeId;
-use protocol::roster::{Audience, Roster, SitePlacement};
+use protocol::roster::{Roster, SitePlacement};
 
 const SECRET: ScopeId = ScopeId([0xa5; 32]);
 
@@ -36,10 +36,6 @@ impl Roster for Sites {
 
     fn nth(&self, number: usize) -> Option<NodeKey> {
         self.0.get(number).copied()
-    }
-
-    fn audiences(&self) -> &[Audience] {
-        &[]
     }
 
     fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool {

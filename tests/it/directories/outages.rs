@@ -1,8 +1,6 @@
 //! Outages of the directory or headquarters: cached passwords stay valid for a time, and a rejection invalidates them
 //! everywhere.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 use tests::port;
@@ -12,6 +10,7 @@ use tests::slapd::{group, user};
 use super::*;
 use crate::mesh::{invite, setup};
 use crate::mesh_accounts::{knows_password, robot};
+use crate::replication::line::Line;
 
 fn site(join: Option<String>) -> TestNode {
     let setup = setup(join);
@@ -24,36 +23,12 @@ fn time_of_log_in(node: &TestNode, name: &str, password: &str) -> Duration {
     wait::timed(|| assert!(account(node, name, password).is_some(), "{}", node.log()))
 }
 
-/// The URL of a relay to a plain LDAP server, which delays each request.
-#[expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
-fn distant(url: &str, delay: Duration) -> String {
-    let (listener, server) = (TcpListener::bind("127.0.0.1:0").unwrap(), url.replace("ldap://", ""));
-    let url = format!("ldap://{}", listener.local_addr().unwrap());
-    let carry = |from: &TcpStream, to: &TcpStream, delay| {
-        let (mut from, mut to, mut bytes) = (from.try_clone().unwrap(), to.try_clone().unwrap(), [0; 8192]);
-        std::thread::spawn(move || {
-            while let Ok(read @ 1..) = from.read(&mut bytes) {
-                std::thread::sleep(delay);
-                let _ = to.write_all(&bytes[..read]);
-            }
-            to.shutdown(Shutdown::Both)
-        });
-    };
-    std::thread::spawn(move || {
-        for near in listener.incoming().flatten() {
-            let Ok(far) = TcpStream::connect(&server) else { return };
-            carry(&near, &far, delay);
-            carry(&far, &near, Duration::ZERO);
-        }
-    });
-    url
-}
-
 #[test]
 fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
     let ldap = directory();
     let hq = site(None);
-    let url = distant(&ldap.url(), Duration::from_millis(350));
+    let line = Line::delaying_requests(&ldap.url().replace("ldap://", ""), Duration::from_millis(350));
+    let url = line.url().replace("http", "ldap");
     connect(&hq, "corp", &ldap, &format!("--url {url} --plain true --refresh 1h"));
     map(&hq, "devs", "team", "developer");
     let shop = site(Some(invite(&hq, "shop", &["--project", "team"])));

@@ -2,55 +2,45 @@
 
 mod syslog;
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use tests::node::{ADMIN, PASSWORD, TestNode};
+use tests::server::{Request, Server};
 use tests::{push, wait};
 
 use crate::mesh::{SOON, has_project, invite, said, setup, tags};
 use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 
-/// A request, with the status that it got and its head in lower case.
+/// A request, with the status that it got.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     status: u16,
-    head: String,
+    request: Request,
     pub(crate) body: Value,
 }
 
 /// A receiver on loopback.
 pub(crate) struct Receiver {
     pub(crate) url: String,
+    _server: Server,
     status: Arc<AtomicU16>,
     received: Arc<Mutex<Vec<Delivery>>>,
 }
 
 impl Receiver {
     /// Starts a receiver that this node may reach.
-    #[expect(clippy::disallowed_methods, reason = "a server of the test runs on a thread beside it")]
     pub(crate) fn for_node(node: &TestNode) -> Self {
         node.cli(&["settings", "set", "webhook_allowed_networks=127.0.0.1"]).expect_success();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/in", listener.local_addr().unwrap());
         let (status, received) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
-        let receiver = Self { url, status: Arc::clone(&status), received: Arc::clone(&received) };
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let (mut reader, mut head) = (BufReader::new(&stream), String::new());
-                while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head).is_ok_and(|read| read > 0) {}
-                let head = head.to_lowercase();
-                let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-                let Ok(body) = serde_json::from_reader(reader.take(length.unwrap_or(0))) else { continue };
-                let status = status.load(Ordering::SeqCst);
-                received.lock().unwrap().push(Delivery { status, head, body });
-                let _ = write!(&stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-            }
+        let (next, log) = (Arc::clone(&status), Arc::clone(&received));
+        let server = Server::start(move |stream| {
+            let (request, status) = (Request::read(&stream)?, next.load(Ordering::SeqCst));
+            log.lock().unwrap().push(Delivery { status, body: request.json(), request: request.clone() });
+            request.respond(stream, status, "", &[])
         });
-        receiver
+        Self { url: format!("{}/in", server.url()), _server: server, status, received }
     }
 
     /// Waits for `count` deliveries that got this status, and returns them.
@@ -93,15 +83,15 @@ fn events_wait_for_their_receiver_across_a_crash() {
     push::image(&node.admin(), "library/app", "3", "3");
     let taken = receiver.until(200, 3);
     assert_eq!(pushed_tags(&taken), ["1", "2", "3"]);
-    let id = |it: &Delivery| it.head.lines().find(|line| line.starts_with("webhook-id:")).unwrap().to_owned();
+    let id = |it: &Delivery| it.request.header("webhook-id").to_owned();
     assert_eq!(id(&refused[0]), id(&taken[0]));
-    assert!(taken[0].head.contains("webhook-signature: v1,"), "{taken:?}");
+    assert!(taken[0].request.header("webhook-signature").starts_with("v1,"), "{taken:?}");
     assert_eq!(taken[2].body["event_data"]["resources"][0]["resource_url"], node.registry().reference("library/app:3"));
 
     let listed =
         node.cli(&["events", "--project", "library", "--type", "push", "-o", "json"]).expect_success().stdout();
     let events: Vec<Value> = listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(format!("webhook-id: {}", events[0]["id"].as_str().unwrap()), id(&taken[0]));
+    assert_eq!(events[0]["id"], id(&taken[0]));
     let rest = node.cli(&["events", "--since", events[1]["cursor"].as_str().unwrap()]).expect_success().stdout();
     assert!(rest.lines().count() == 1 && rest.contains("library/app:3"), "{rest}");
     let log = node.cli(&["project", "webhook", "library", "log", "ci"]).expect_success().stdout();
@@ -143,7 +133,7 @@ fn a_push_at_a_shop_that_was_cut_off_is_sent_once_by_the_site_with_the_secret() 
     assert_eq!(pushed_tags(&each.until(200, 3)), ["offline", "hub", "last"]);
     let sent = central.until(200, 3);
     assert_eq!(pushed_tags(&sent), ["offline", "hub", "last"]);
-    assert!(sent.iter().all(|it| it.head.contains("authorization: bearer hq")), "{sent:?}");
+    assert!(sent.iter().all(|it| it.request.header("authorization") == "Bearer hq"), "{sent:?}");
     assert_eq!(sent[0].body["event_data"]["custom_attributes"]["site"], "shop");
 }
 

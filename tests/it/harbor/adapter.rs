@@ -1,12 +1,11 @@
 //! A scanner adapter on the loopback. It pulls each image with the credential that it is given, as a real one does, and
 //! finds one vulnerability in it.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::{self, JoinHandle};
 
 use serde_json::{Value, json};
+use tests::server::{Request, Server};
 use tests::{image::digest_of, push, web::Web};
 
 /// The token that the adapter expects in `Authorization: Bearer`.
@@ -31,31 +30,22 @@ pub(super) struct Conduct {
     pub(super) scans: Vec<Value>,
     /// The target of each request.
     pub(super) asked: Vec<String>,
-    is_stopped: bool,
 }
 
 pub(super) struct Adapter {
-    address: SocketAddr,
+    server: Server,
     conduct: Arc<Mutex<Conduct>>,
-    thread: Option<JoinHandle<()>>,
 }
 
 impl Adapter {
     pub(super) fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, conduct) = (listener.local_addr().unwrap(), Arc::<Mutex<Conduct>>::default());
+        let conduct = Arc::<Mutex<Conduct>>::default();
         let shared = Arc::clone(&conduct);
-        let thread = thread::Builder::new().spawn(move || {
-            for stream in listener.incoming().flatten().take_while(|_| !shared.lock().unwrap().is_stopped) {
-                // The node may hang up at any time.
-                let _ = serve(&stream, &shared);
-            }
-        });
-        Self { address, conduct, thread: Some(thread.unwrap()) }
+        Self { server: Server::start(move |stream| serve(&stream, &shared)), conduct }
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}/adapter", self.address)
+        format!("http://{}/adapter", self.server.address)
     }
 
     pub(super) fn conduct(&self) -> MutexGuard<'_, Conduct> {
@@ -68,30 +58,16 @@ impl Adapter {
     }
 }
 
-impl Drop for Adapter {
-    fn drop(&mut self) {
-        if let Ok(mut conduct) = self.conduct.lock() {
-            conduct.is_stopped = true;
-        }
-        let _ = TcpStream::connect(self.address);
-        let _ = self.thread.take().map(JoinHandle::join);
-    }
-}
-
-fn serve(mut stream: &TcpStream, conduct: &Mutex<Conduct>) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or("");
-    let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
-    reader.read_exact(&mut body)?;
-    let target = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+fn serve(stream: &TcpStream, conduct: &Mutex<Conduct>) -> std::io::Result<()> {
+    let request = Request::read(stream)?;
+    let (target, header) = (request.target.as_str(), |name| request.header(name));
     let mut conduct = conduct.lock().unwrap();
     conduct.asked.push(target.to_owned());
     let (status, headers, body) = match target.strip_prefix("/adapter/api/v1/") {
         _ if header("authorization") != format!("Bearer {SECRET}") => refusal(401, "wrong credentials"),
         Some("metadata") => (200, String::new(), metadata(&conduct).to_string()),
         Some("scan") => {
-            let request = serde_json::from_slice(&body)?;
+            let request = request.json();
             pull(&request).map_or_else(
                 || refusal(500, "the image can't be pulled"),
                 |()| {
@@ -104,7 +80,7 @@ fn serve(mut stream: &TcpStream, conduct: &Mutex<Conduct>) -> std::io::Result<()
         Some(_) | None => refusal(404, "no such path"),
     };
     drop(conduct);
-    write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n{body}", body.len())
+    request.respond(stream, status, &headers, body.as_bytes())
 }
 
 pub(super) fn refusal(status: u16, message: &str) -> Reply {

@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use tests::image::digest_of;
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::push;
+use tests::server::Request;
 
-use super::there::{Answer, Asked, There};
+use super::there::{Answer, There};
 use super::{about, assert_whole, import, secret};
 use crate::proxy::upstream::Upstream;
 
@@ -118,7 +119,7 @@ fn the_newest_images_are_still_the_newest() {
 const BANNER: &str = r#"{"closable":true,"message":"We move on Friday","type":"warning"}"#;
 
 /// Responds to an administrator as Harbor 2.13 does, with a project `harbourside` that holds `artifacts`.
-fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
+fn harbor(asked: &Request, artifacts: &Value) -> Option<Answer> {
     let path = asked.target.strip_prefix("/api/v2.0")?;
     let time = "2025-11-02T09:21:37.000Z";
     let project = json!({

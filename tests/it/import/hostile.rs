@@ -6,8 +6,9 @@ use serde_json::json;
 use tests::image::digest_of;
 use tests::node::TestNode;
 use tests::push;
+use tests::server::Request;
 
-use super::there::{Answer, Asked, There};
+use super::there::{Answer, There};
 use super::{assert_whole, import};
 
 /// The content of one repository, by the end of its path: `manifests/v1`, `blobs/sha256:…`.
@@ -29,13 +30,13 @@ fn image(content: &mut Content, tag: &str, size: usize) -> (Vec<u8>, String) {
     (manifest, digest_of(&layer))
 }
 
-fn answer(content: &Content, asked: &Asked) -> Answer {
+fn answer(content: &Content, asked: &Request) -> Answer {
     let path = asked.target.split('?').next().unwrap_or_default();
     let Some(name) = path.strip_prefix("/v2/shop/till/") else {
         return Answer::new(if path == "/v2/" { 200 } else { 404 }, &[], "{}");
     };
     let Some(bytes) = content.get(name) else { return Answer::new(404, &[], "{}") };
-    match asked.range.and_then(|from| usize::try_from(from).ok()) {
+    match asked.range().and_then(|from| usize::try_from(from).ok()) {
         Some(from) => {
             let range = format!("bytes {from}-{}/{}", bytes.len() - 1, bytes.len());
             Answer::new(206, &[("Content-Range", &range)], &bytes[from..])
@@ -82,7 +83,7 @@ fn what_breaks_off_is_gone_on_with_and_what_lies_is_told() {
         _ if asked.target.starts_with("/v2/shop/till/tags/list") => {
             Answer::json(&json!({ "tags": ["large", "lying", "other", "short"] }))
         }
-        _ if asked.target.ends_with(&slippery) && asked.range.is_none() => {
+        _ if asked.target.ends_with(&slippery) && asked.range().is_none() => {
             Answer { cut: Some(6_000_000), ..answer(&content, asked) }
         }
         _ => answer(&content, asked),
@@ -104,6 +105,6 @@ fn what_breaks_off_is_gone_on_with_and_what_lies_is_told() {
         node.admin().get(&format!("/v2/shop/till/manifests/{tag}")).expect(404);
     }
     let asked = there.asked();
-    assert!(asked.iter().any(|asked| asked.range == Some(6_000_000)), "the rest was asked for, and no more");
+    assert!(asked.iter().any(|asked| asked.range() == Some(6_000_000)), "the rest was asked for, and no more");
     assert!(asked.iter().all(|asked| !asked.target.contains("..") && !asked.target.contains("%2e")), "{asked:?}");
 }

@@ -1,19 +1,9 @@
-//! A scripted server, for behaviour that no real registry or only Harbor has. Its thread ends with it.
+//! A scripted server, for behaviour that no real registry or only Harbor has.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::Write as _;
 use std::sync::{Arc, Mutex};
-use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
 
-/// A request: method, path with query, and its `Range`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Asked {
-    pub(super) method: String,
-    pub(super) target: String,
-    pub(super) range: Option<u64>,
-}
+use tests::server::{Request, Server};
 
 /// A response. With `cut`, the connection closes after that many bytes of the body.
 #[derive(Clone, Debug, Default)]
@@ -35,89 +25,32 @@ impl Answer {
     }
 }
 
-type Play = Box<dyn Fn(&Asked) -> Answer + Send>;
-
-/// The server.
 pub(super) struct There {
-    address: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
-    ends: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    server: Server,
+    asked: Arc<Mutex<Vec<Request>>>,
 }
 
 impl There {
-    pub(super) fn new(play: impl Fn(&Asked) -> Answer + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port on loopback");
-        let address = listener.local_addr().expect("its address").to_string();
-        let (asked, ends) = (Arc::new(Mutex::default()), Arc::new(AtomicBool::new(false)));
-        let (noted, stop, play): (_, _, Play) = (Arc::clone(&asked), Arc::clone(&ends), Box::new(play));
-        let serve = move || {
-            for stream in listener.incoming() {
-                if stop.load(Ordering::SeqCst) {
-                    return;
-                }
-                // An aborted request is the client's doing.
-                let _ = stream.and_then(|stream| answer(stream, &noted, &play));
-            }
-        };
-        let thread = Builder::new().name("there".into()).spawn(serve).expect("a thread");
-        Self { address, asked, ends, thread: Some(thread) }
+    pub(super) fn new(play: impl Fn(&Request) -> Answer + Send + 'static) -> Self {
+        let (asked, play) = (Arc::new(Mutex::new(Vec::new())), Mutex::new(play));
+        let noted = Arc::clone(&asked);
+        let server = Server::start(move |mut stream| {
+            let (request, mut response) = (Request::read(&stream)?, Vec::new());
+            noted.lock().unwrap().push(request.clone());
+            let Answer { status, headers, body, cut } = play.lock().unwrap()(&request);
+            let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+            request.respond(&mut response, status, &headers, &body)?;
+            let lost = cut.filter(|_| request.method != "HEAD").map_or(0, |cut| body.len() - cut);
+            stream.write_all(&response[..response.len() - lost])
+        });
+        Self { server, asked }
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.server.url()
     }
 
-    pub(super) fn asked(&self) -> Vec<Asked> {
+    pub(super) fn asked(&self) -> Vec<Request> {
         self.asked.lock().unwrap().clone()
     }
-}
-
-impl Drop for There {
-    fn drop(&mut self) {
-        self.ends.store(true, Ordering::SeqCst);
-        // Wakes the thread, which then sees that it is over.
-        drop(TcpStream::connect(&self.address));
-        if let Some(thread) = self.thread.take() {
-            let ended = thread.join();
-            assert!(ended.is_ok() || std::thread::panicking(), "the server of the story panicked");
-        }
-    }
-}
-
-/// One request on each connection.
-fn answer(stream: TcpStream, noted: &Mutex<Vec<Asked>>, play: &Play) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-    let mut reader = BufReader::new(stream);
-    let mut line = String::new();
-    reader.read_line(&mut line)?;
-    let mut words = line.split(' ').map(str::to_owned);
-    let (Some(method), Some(target)) = (words.next(), words.next()) else { return Ok(()) };
-    let (mut length, mut range) = (0, None);
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line)?;
-        let Some((name, value)) = line.trim().split_once(':') else { break };
-        match &*name.to_ascii_lowercase() {
-            "content-length" => length = value.trim().parse().unwrap_or(0),
-            "range" => {
-                range = value.trim().strip_prefix("bytes=").and_then(|range| range.trim_end_matches('-').parse().ok())
-            }
-            _ => {}
-        }
-    }
-    std::io::copy(&mut reader.by_ref().take(length), &mut std::io::sink())?;
-    let asked = Asked { method, target, range };
-    noted.lock().unwrap().push(asked.clone());
-    let Answer { status, headers, body, cut } = play(&asked);
-    let mut stream = reader.into_inner();
-    write!(stream, "HTTP/1.1 {status} Whatever\r\nConnection: close\r\nContent-Length: {}\r\n", body.len())?;
-    for (name, value) in headers {
-        write!(stream, "{name}: {value}\r\n")?;
-    }
-    stream.write_all(b"\r\n")?;
-    if asked.method != "HEAD" {
-        stream.write_all(&body[..cut.unwrap_or(body.len())])?;
-    }
-    stream.flush()
 }

@@ -124,8 +124,8 @@ fn prometheus_names_a_killed_shop_and_fills_the_dashboard() {
 
 #[test]
 #[ignore = "42 real nodes: tests/long alerts"]
-fn among_forty_two_sites_prometheus_names_a_shop_that_is_known_only_by_reports() {
-    a_killed_shop_raises_its_alert(41, "15s", |site| site["hearsay"].is_object());
+fn among_forty_two_sites_prometheus_names_a_shop_without_a_link_to_the_hub() {
+    a_killed_shop_raises_its_alert(41, "15s", |site| site["here"] == false && site["path"].is_null());
 }
 
 #[test]

@@ -5,17 +5,12 @@ use tests::image::digest_of;
 use tests::push::PushedImage;
 use tests::web::Web;
 
+use super::prune::stores;
 use super::*;
 
 const APP: &str = "library/app";
 const REPOSITORIES: &str = "/api/v2.0/projects/library/repositories";
 const SIGNATURE: &str = "application/vnd.example.signature";
-
-fn stores(node: &TestNode, bytes: &[u8]) -> bool {
-    let digest = digest_of(bytes);
-    let hex = digest.trim_start_matches("sha256:");
-    node.data().join("blobs/sha256").join(&hex[..2]).join(hex).exists()
-}
 
 fn counts(node: &TestNode) -> Value {
     said(node, &["status"])["node"]["counts"].clone()

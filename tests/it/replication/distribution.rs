@@ -1,11 +1,7 @@
 //! Debian's `docker-registry` behind a token service that grants the asked scopes to one login, and nothing to others.
 
-#![expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
-
-use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::fs;
 use std::time::Duration;
-use std::{fs, thread};
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
@@ -16,6 +12,7 @@ use rustls::sign::Signer;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::process::{self, Daemon, Signal};
+use tests::server::{Request, Server};
 use tests::web::Web;
 use tests::{port, tools};
 
@@ -26,19 +23,19 @@ pub(super) struct Distribution {
     _daemon: Daemon,
     /// A second process over the same files, without log-in: the test reads and writes through it.
     _door: Daemon,
+    _tokens: Server,
     folder: TempDir,
     pub(super) url: String,
     pub(super) realm: String,
     pub(super) web: Web,
 }
 
-fn token(request: &[String], certificate: &str, signer: &dyn Signer) -> Value {
+fn token(request: &Request, certificate: &str, signer: &dyn Signer) -> Value {
     let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", LOGIN.0, LOGIN.1)));
-    let is_known = request.iter().any(|line| line.ends_with(&basic));
-    let target = request[0].split(' ').nth(1).unwrap();
+    let is_known = request.header("authorization") == basic;
     let target = [("%3A", ":"), ("%2F", "/"), ("%2C", ","), ("%2A", "*")]
         .iter()
-        .fold(target.to_owned(), |text, (code, plain)| text.replace(code, plain));
+        .fold(request.target.clone(), |text, (code, plain)| text.replace(code, plain));
     let grant = |scope: &str| {
         let parts: Vec<_> = scope.split(':').collect();
         json!({"type": parts[0], "name": parts[1], "actions": parts[2].split(',').collect::<Vec<_>>()})
@@ -50,20 +47,6 @@ fn token(request: &[String], certificate: &str, signer: &dyn Signer) -> Value {
     let head = json!({"typ": "JWT", "alg": "RS256", "x5c": [certificate]});
     let text = [head, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     json!({"token": format!("{text}.{}", BASE64_URL_SAFE_NO_PAD.encode(signer.sign(text.as_bytes()).unwrap()))})
-}
-
-fn serve_tokens(listener: &TcpListener, certificate: &str, signer: &dyn Signer) {
-    for mut stream in listener.incoming().flatten() {
-        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        if request.first().is_some_and(|line| line == "END") {
-            return;
-        } else if !request.is_empty() {
-            let body = token(&request, certificate, signer).to_string();
-            let _ =
-                write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        }
-    }
 }
 
 impl Distribution {
@@ -78,9 +61,11 @@ impl Distribution {
         let certificate = BASE64_STANDARD.encode(CertificateDer::from_pem_file(&root).unwrap());
         let key = rustls::crypto::ring::sign::any_supported_type(&PrivateKeyDer::from_pem_file(&key).unwrap()).unwrap();
         let signer = key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let realm = listener.local_addr().unwrap().to_string();
-        thread::spawn(move || serve_tokens(&listener, &certificate, &*signer));
+        let tokens = Server::start(move |stream| {
+            let request = Request::read(&stream)?;
+            request.respond(stream, 200, "", token(&request, &certificate, &*signer).to_string().as_bytes())
+        });
+        let realm = tokens.address.to_string();
 
         let start = |name: &str, auth: Value| {
             let address = format!("127.0.0.1:{}", port::free());
@@ -99,7 +84,7 @@ impl Distribution {
         };
         let auth = json!({"realm": format!("http://{realm}/token"), "service": "there", "issuer": "tests", "rootcertbundle": root});
         let ((daemon, url, _), (door, _, web)) = (start("front", json!({"token": auth})), start("door", Value::Null));
-        Self { _daemon: daemon, _door: door, folder, url, realm, web }
+        Self { _daemon: daemon, _door: door, _tokens: tokens, folder, url, realm, web }
     }
 
     /// Counts the requests with this method and status whose line in the access log has all these words.
@@ -108,11 +93,5 @@ impl Distribution {
         let (begins, ends) = (format!("\"{method} /v2/"), format!("HTTP/1.1\" {status} "));
         let is_it = |line: &&str| [&begins, &ends].iter().all(|part| line.contains(*part));
         log.lines().filter(is_it).filter(|line| words.iter().all(|word| line.contains(word))).count()
-    }
-}
-
-impl Drop for Distribution {
-    fn drop(&mut self) {
-        let _ = TcpStream::connect(&self.realm).and_then(|mut stream| stream.write_all(b"END\r\n\r\n"));
     }
 }

@@ -2,8 +2,9 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use tests::server::Request;
 
-use super::imitation::{Content, Habit, Imitation, Reply, Request};
+use super::imitation::{Content, Habit, Imitation, Reply};
 use super::*;
 
 const REPORT: &str = "application/vnd.portolan.scan-report.v1+json";

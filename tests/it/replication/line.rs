@@ -1,30 +1,31 @@
 //! A TCP relay in front of a registry that counts bytes, and can be cut after a number of them.
 
-#![expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
-
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
+use std::time::Duration;
+
+use tests::server::Server;
 
 #[derive(Default)]
 struct Shared {
     bytes: AtomicU64,
     /// With more bytes than this, every connection ends and new ones are closed.
     limit: AtomicU64,
-    is_dropped: AtomicBool,
 }
 
-pub(super) struct Line {
-    address: String,
+pub(crate) struct Line {
+    server: Server,
     shared: Arc<Shared>,
 }
 
-fn pump(mut from: TcpStream, mut to: TcpStream, shared: &Shared) {
+fn pump(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, delay: Duration) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
+        thread::sleep(delay);
         if shared.bytes.load(SeqCst) >= shared.limit.load(SeqCst) || to.write_all(&buffer[..count]).is_err() {
             break;
         }
@@ -35,25 +36,26 @@ fn pump(mut from: TcpStream, mut to: TcpStream, shared: &Shared) {
 
 impl Line {
     pub(super) fn to(url: &str) -> Self {
-        let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), url.replace("http://", ""));
-        let shared = Arc::new(Shared { limit: u64::MAX.into(), ..Shared::default() });
-        let this = Self { address: listener.local_addr().unwrap().to_string(), shared: Arc::clone(&shared) };
-        let accepts = Arc::clone(&shared);
-        thread::spawn(move || {
-            for near in listener.incoming().flatten().take_while(|_| !accepts.is_dropped.load(SeqCst)) {
-                let Ok(far) = TcpStream::connect(&target) else { continue };
-                let _ = (near.set_nodelay(true), far.set_nodelay(true));
-                for (from, to) in [(near.try_clone().unwrap(), far.try_clone().unwrap()), (far, near)] {
-                    let shared = Arc::clone(&shared);
-                    thread::spawn(move || pump(from, to, &shared));
-                }
-            }
-        });
-        this
+        Self::delaying_requests(url, Duration::ZERO)
     }
 
-    pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address)
+    pub(crate) fn delaying_requests(url: &str, delay: Duration) -> Self {
+        let shared = Arc::new(Shared { limit: u64::MAX.into(), ..Shared::default() });
+        let (target, counted) = (url.replace("http://", ""), Arc::clone(&shared));
+        let server = Server::start(move |near| {
+            let far = TcpStream::connect(&target)?;
+            near.set_nodelay(true).and(far.set_nodelay(true))?;
+            thread::scope(|threads| {
+                threads.spawn(|| pump(&near, &far, &counted, delay));
+                pump(&far, &near, &counted, Duration::ZERO);
+            });
+            Ok(())
+        });
+        Self { server, shared }
+    }
+
+    pub(crate) fn url(&self) -> String {
+        self.server.url()
     }
 
     /// Bytes that have passed, in both directions.
@@ -71,12 +73,5 @@ impl Line {
 
     pub(super) fn mend(&self) {
         self.shared.limit.store(u64::MAX, SeqCst);
-    }
-}
-
-impl Drop for Line {
-    fn drop(&mut self) {
-        self.shared.is_dropped.store(true, SeqCst);
-        let _ = TcpStream::connect(&self.address);
     }
 }

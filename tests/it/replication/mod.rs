@@ -5,7 +5,7 @@ mod distribution;
 mod events;
 mod hosted;
 mod imitation;
-mod line;
+pub(crate) mod line;
 mod rules;
 mod transfers;
 mod vendors;

@@ -8,9 +8,10 @@ use base64::prelude::BASE64_STANDARD;
 use tests::net::Space;
 use tests::node::Setup;
 use tests::process;
+use tests::server::Request;
 use tests::tls::Authority;
 
-use super::imitation::{Content, Imitation, Reply, Request};
+use super::imitation::{Content, Imitation, Reply};
 use super::*;
 
 const ECR: &str = "123456789012.dkr.ecr.eu-west-1.amazonaws.com";

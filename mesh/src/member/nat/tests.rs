@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
 use protocol::io::Sleep;
 use protocol::record::{RecordId, ScopeId, StoredRecord};
-use protocol::roster::{Audience, Roster, SitePlacement};
+use protocol::roster::{Roster, SitePlacement};
 use protocol::{Digest, Timestamp, presence};
 use tokio::sync::watch;
 
@@ -67,10 +67,6 @@ impl Roster for Sites {
 
     fn nth(&self, number: usize) -> Option<NodeKey> {
         self.1.keys().nth(number).copied()
-    }
-
-    fn audiences(&self) -> &[Audience] {
-        &[]
     }
 
     fn may_hold(&self, site: &NodeKey, _: &ScopeId) -> bool {

@@ -47,14 +47,7 @@ impl File for Empty {
     fn len(&self) -> io::Result<u64> {
         Ok(0)
     }
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Ok(())
-    }
     fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
-    fn start_writeback(&self, _: u64, _: u64) {}
-    fn allocate(&self, _: u64) -> io::Result<()> {
         Ok(())
     }
 }

@@ -34,9 +34,9 @@ pub use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 pub use authenticator::{
     AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, full_name, robot_secret_kept,
 };
-#[cfg(any(test, feature = "testing"))]
-pub use password::quick_verifier;
 pub use password::{WeakPassword, check_rules, may_be_robot_secret};
+#[cfg(any(test, feature = "testing"))]
+pub use password::{quick_verifier, use_quick_verifiers};
 pub use scanner_pass::{ScannerPass, ScannerPasses};
 pub use scope::ScopeError;
 pub use workload::UnknownIssuerKeys;

@@ -41,8 +41,11 @@ impl Verifier {
     pub(super) fn new(password: &ClientSecret, entropy: &dyn Entropy) -> Result<Self, Damaged> {
         let mut salt = [0; 16];
         entropy.fill(&mut salt);
-        let hash = hash(password, &salt, COST)?;
-        Ok(Self { cost: COST, salt, hash })
+        let cost = COST;
+        #[cfg(any(test, feature = "testing"))]
+        let cost = *TEST_COST.get().unwrap_or(&cost);
+        let hash = hash(password, &salt, cost)?;
+        Ok(Self { cost, salt, hash })
     }
 
     /// A dummy verifier of the same cost that matches no password. Unknown names are checked against it, so that the
@@ -64,6 +67,15 @@ pub fn quick_verifier(password: &ClientSecret) -> Vec<u8> {
     let (cost, salt) = ((8, 1, 1), [7; 16]);
     let hash = hash(password, &salt, cost).unwrap();
     postcard::to_stdvec(&Verifier { cost, salt, hash }).unwrap()
+}
+
+#[cfg(any(test, feature = "testing"))]
+static TEST_COST: std::sync::OnceLock<(u32, u32, u32)> = std::sync::OnceLock::new();
+
+/// Makes the new passwords of this process cheap to hash, for tests that create accounts.
+#[cfg(any(test, feature = "testing"))]
+pub fn use_quick_verifiers() {
+    TEST_COST.get_or_init(|| (8, 1, 1));
 }
 
 fn hash(password: &ClientSecret, salt: &[u8], (memory, passes, lanes): (u32, u32, u32)) -> Result<[u8; 32], Damaged> {

@@ -225,8 +225,6 @@ impl GovernedResource for ExceptionKind {
 
     fn property<'a>(exception: &'a GateException, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(exception.id.into()),
-            "name" => ItemProperty::Text(&exception.name),
             "cve" => ItemProperty::Text(&exception.cve),
             "until" => ItemProperty::Time(exception.until),
             _ => return None,

@@ -300,8 +300,6 @@ impl GovernedResource for GateKind {
 
     fn property<'a>(gate: &'a PullGate, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(gate.id.into()),
-            "name" => ItemProperty::Text(&gate.name),
             "creation_time" => ItemProperty::Time(gate.created),
             _ => return None,
         })

@@ -210,8 +210,6 @@ impl GovernedResource for TrustEntryKind {
 
     fn property<'a>(entry: &'a TrustEntry, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(entry.id.into()),
-            "name" => ItemProperty::Text(&entry.name),
             "revoked" => ItemProperty::Flag(entry.revoked),
             "creation_time" => ItemProperty::Time(entry.created),
             _ => return None,

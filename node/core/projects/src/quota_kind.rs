@@ -98,7 +98,6 @@ impl GovernedResource for QuotaKind {
 
     fn property<'a>(quota: &'a ProjectQuota, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(quota.id.into()),
             "hard.storage" => ItemProperty::Number(Self::shown_limit(quota.limit)),
             "used.storage" => ItemProperty::Number(api_types::number(quota.used)),
             "creation_time" => ItemProperty::Time(quota.created),

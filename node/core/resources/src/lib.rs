@@ -118,7 +118,7 @@ pub trait GovernedResource: Sized + 'static {
         project: Option<u32>,
     ) -> impl Future<Output = Result<Self::Answer, ModelError>> + Send;
 
-    /// The value of a key of `q` and `sort`. Unknown keys are ignored.
+    /// The value of a key of `q` and `sort`, besides `id` and `name`. Unknown keys are ignored.
     fn property<'a>(item: &'a Self::Item, key: &str) -> Option<ItemProperty<'a>>;
 
     /// Whether two names count as the same. Names are unique within a project, or within the system.

@@ -193,8 +193,6 @@ impl GovernedResource for LdapDirectoryKind {
 
     fn property<'a>(directory: &'a LdapDirectory, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(directory.id.into()),
-            "name" => ItemProperty::Text(&directory.name),
             "description" => ItemProperty::Text(&directory.description),
             "disabled" => ItemProperty::Flag(directory.disabled),
             "creation_time" => ItemProperty::Time(directory.created),

@@ -202,8 +202,6 @@ impl GovernedResource for OidcProviderKind {
 
     fn property<'a>(provider: &'a OidcProvider, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(provider.id.into()),
-            "name" => ItemProperty::Text(&provider.name),
             "issuer" => ItemProperty::Text(&provider.issuer),
             "disabled" => ItemProperty::Flag(provider.disabled),
             "creation_time" => ItemProperty::Time(provider.created),

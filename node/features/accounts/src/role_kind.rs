@@ -110,12 +110,7 @@ impl GovernedResource for RoleKind {
     }
 
     fn property<'a>(role: &'a NamedRole, key: &str) -> Option<ItemProperty<'a>> {
-        Some(match key {
-            "id" => ItemProperty::Number(role.is.id.into()),
-            "name" => ItemProperty::Text(&role.name),
-            "built_in" => ItemProperty::Flag(role_name(role.is.id).is_some()),
-            _ => return None,
-        })
+        (key == "built_in").then(|| ItemProperty::Flag(role_name(role.is.id).is_some()))
     }
 
     fn same_name(one: &str, other: &str) -> bool {

@@ -157,8 +157,6 @@ impl GovernedResource for WorkloadTrustKind {
 
     fn property<'a>(trust: &'a WorkloadTrust, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(trust.id.into()),
-            "name" => ItemProperty::Text(&trust.name),
             "issuer" => ItemProperty::Text(&trust.issuer),
             "robot" => ItemProperty::Text(&trust.robot),
             "disabled" => ItemProperty::Flag(trust.disabled),

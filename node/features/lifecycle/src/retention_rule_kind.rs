@@ -238,8 +238,6 @@ impl GovernedResource for RetentionRuleKind {
 
     fn property<'a>(rule: &'a RetentionRule, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(rule.id.into()),
-            "name" => ItemProperty::Text(&rule.name),
             "disabled" => ItemProperty::Flag(rule.disabled),
             "creation_time" => ItemProperty::Time(rule.created),
             "update_time" => ItemProperty::Time(rule.updated),

@@ -263,8 +263,6 @@ impl GovernedResource for PolicyKind {
 
     fn property<'a>(policy: &'a PlacementPolicy, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(policy.id.into()),
-            "name" => ItemProperty::Text(&policy.name),
             "priority" => ItemProperty::Number(policy.priority.into()),
             "disabled" => ItemProperty::Flag(policy.disabled),
             "creation_time" => ItemProperty::Time(policy.created),

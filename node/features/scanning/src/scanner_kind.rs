@@ -162,7 +162,6 @@ impl GovernedResource for ScannerKind {
     fn property<'a>(scanner: &'a ScannerAdapter, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
             "id" | "uuid" => ItemProperty::Number(scanner.id.into()),
-            "name" => ItemProperty::Text(&scanner.name),
             "description" => ItemProperty::Text(&scanner.description),
             "url" => ItemProperty::Text(&scanner.url),
             "disabled" => ItemProperty::Flag(scanner.disabled),

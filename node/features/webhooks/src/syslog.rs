@@ -1,10 +1,12 @@
 //! Forwards this site's audit log to a syslog server (RFC 5424). State: the position of the last entry that the server
 //! received.
 
+use std::error::Error as _;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use base::backoff::Backoff;
+use base::workers::report;
 use client::{LogConnection, RemoteOrigin, UpstreamError};
 use storage::audit::{AuditEntry, AuditOutcome};
 use storage::local_table;
@@ -24,6 +26,7 @@ const PAGES: usize = 16;
 const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
 
 const BACKOFF: Backoff = Backoff::seconds(1, 30);
+const FAILURE: &str = "the audit log can't be forwarded; this is tried again";
 
 /// The default size limit of rsyslog, minus the header. A longer entry is sent without its `before` and `after`.
 const MAX_MESSAGE: usize = 7600;
@@ -117,18 +120,18 @@ impl Webhooks {
             }
             let Some(endpoint) = endpoint else {
                 (confirmed, connection, pause) = (last, None, BACKOFF.first);
+                report(FAILURE, Ok::<_, String>(()));
                 self.clock.sleep(BACKOFF.first).await;
                 continue;
             };
-            match Box::pin(self.forward_after(confirmed, endpoint, &mut connection)).await {
-                Ok(sent) => (confirmed, pause) = (sent, BACKOFF.first),
-                Err(error) => {
-                    let cause = std::error::Error::source(&error).map(ToString::to_string);
-                    let waiting = audit.last().saturating_sub(confirmed);
-                    tracing::warn!(%error, cause, waiting, "the audit log can't be forwarded; this is tried again");
-                    self.clock.sleep(pause).await;
-                    pause = BACKOFF.after(pause);
-                }
+            let sent = Box::pin(self.forward_after(confirmed, endpoint, &mut connection)).await;
+            let sent =
+                sent.map_err(|error| error.source().map_or(error.to_string(), |cause| format!("{error}: {cause}")));
+            if let Some(sent) = report(FAILURE, sent) {
+                (confirmed, pause) = (sent, BACKOFF.first);
+            } else {
+                self.clock.sleep(pause).await;
+                pause = BACKOFF.after(pause);
             }
         }
     }
@@ -146,10 +149,8 @@ impl Webhooks {
         };
         let (host, confirmed) = (self.syslog_host(), position);
         for _ in 0..PAGES {
-            let entries = self.audit.log().after(position, PAGE).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "the audit log can't be read for forwarding; this is tried again");
-                Vec::new()
-            });
+            let entries = self.audit.log().after(position, PAGE).await;
+            let entries = report("the audit log can't be read for forwarding", entries).unwrap_or_default();
             for entry in &entries {
                 open.send(endpoint.frame(entry, &host).as_bytes()).await?;
                 position = entry.seq;

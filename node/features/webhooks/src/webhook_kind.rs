@@ -210,8 +210,6 @@ impl GovernedResource for WebhookKind {
 
     fn property<'a>(hook: &'a Webhook, key: &str) -> Option<ItemProperty<'a>> {
         Some(match key {
-            "id" => ItemProperty::Number(hook.id.into()),
-            "name" => ItemProperty::Text(&hook.name),
             "description" => ItemProperty::Text(&hook.description),
             "enabled" => ItemProperty::Flag(!hook.disabled),
             "creation_time" => ItemProperty::Time(hook.created),

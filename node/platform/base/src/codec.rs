@@ -1,5 +1,6 @@
-//! The encodings of peer messages and of local state.
+//! The encodings of peer messages, of local state, and of values in URLs.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::{Timestamp, canonical};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -38,4 +39,11 @@ impl Codec<Timestamp> {
         encode: |time| time.0.to_be_bytes().into(),
         decode: |bytes| Some(Timestamp(u64::from_be_bytes(bytes.try_into().ok()?))),
     };
+}
+
+/// Percent-encodes a path segment, or a value of a query or a form.
+#[must_use]
+pub fn url_encoded(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

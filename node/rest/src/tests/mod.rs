@@ -153,6 +153,7 @@ impl Edge {
         let (dir, scope) = (Scratch::new(), TaskScope::new());
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+        auth::use_quick_verifiers();
         let test_disk = TestDisk::new();
         let health = test_disk.health.clone();
         let meta = Arc::new(open_meta(&dir, &health));

@@ -22,13 +22,17 @@ use super::*;
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// The real clock with an adjustable offset.
+/// The real clock with an adjustable offset, and a function that may shorten its sleeps.
 #[derive(Clone, Debug)]
-pub(super) struct Calendar(RealClock, Arc<AtomicU64>);
+pub(super) struct Calendar(RealClock, Arc<AtomicU64>, fn(Duration) -> Duration);
 
 impl Calendar {
     pub(super) fn new() -> Self {
-        Self(RealClock::new(), Arc::default())
+        Self::with_sleeps(|time| time)
+    }
+
+    pub(super) fn with_sleeps(shortened: fn(Duration) -> Duration) -> Self {
+        Self(RealClock::new(), Arc::default(), shortened)
     }
 
     fn turn(&self, days: u64) {
@@ -46,7 +50,7 @@ impl Clock for Calendar {
     }
 
     fn sleep(&self, time: Duration) -> Sleep {
-        self.0.sleep(time)
+        self.0.sleep(self.2(time))
     }
 }
 

@@ -8,9 +8,7 @@ use base::workers::Worker;
 use mesh::link::memory::Wire;
 use mesh::link::{Lane, LinkLimits, StreamError};
 use mesh::ports::{PeerTerms, Services as _};
-use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::io::Sleep;
 use site::rpc::Callers;
 use site::services::SiteServices;
 use storage::meta::local_table;
@@ -19,24 +17,6 @@ use super::grants::{Calendar, Running, eventually, place};
 use super::*;
 
 tokio::task_local!(static HURRIED: ());
-
-/// The real clock, whose sleeps are short within [`HURRIED`].
-#[derive(Debug)]
-struct Hurrying(RealClock);
-
-impl Clock for Hurrying {
-    fn now(&self) -> Timestamp {
-        self.0.now()
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn sleep(&self, time: Duration) -> Sleep {
-        self.0.sleep(HURRIED.try_with(|()| Duration::from_millis(10)).unwrap_or(time))
-    }
-}
 
 /// Makes a worker's first run panic at its first wait, and counts the later runs that get as far.
 fn panicking_once(Worker { name, period, work }: Worker, restarts: Arc<AtomicU32>) -> Worker {
@@ -94,7 +74,8 @@ async fn every_worker_works_again_after_a_panic() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_protocol_refuses_oversized_stalled_and_unauthorised_requests() {
-    let ((dir, config), clock) = (place(), Arc::new(Hurrying(RealClock::new())));
+    let clock = Calendar::with_sleeps(|time| HURRIED.try_with(|()| Duration::from_millis(10)).unwrap_or(time));
+    let ((dir, config), clock) = (place(), Arc::new(clock));
     let running = Running::open(dir, config, Environment { clock, ..Environment::real() }).await;
     let (authority, shop) = (running.node.storage.secret.key(), NodeKey([7; 32]));
     let services = SiteServices { site: Arc::clone(&running.node.handles.site), condition: Arc::new(Default::default) };

@@ -2,29 +2,8 @@
 
 use std::net::UdpSocket;
 
-use protocol::Timestamp;
-use protocol::io::Sleep;
-
-use super::grants::eventually;
+use super::grants::{Calendar, eventually};
 use super::*;
-
-/// The real clock with shortened sleeps.
-#[derive(Debug)]
-struct Hasty(RealClock);
-
-impl Clock for Hasty {
-    fn now(&self) -> Timestamp {
-        self.0.now()
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn sleep(&self, time: Duration) -> Sleep {
-        self.0.sleep(time.min(Duration::from_millis(50)))
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
@@ -32,7 +11,8 @@ async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
     let mut config = config(&dir);
     let other = UdpSocket::bind("127.0.0.1:0").unwrap();
     config.mesh.listen = Some(other.local_addr().unwrap().to_string());
-    let env = Environment { clock: Arc::new(Hasty(RealClock::new())), ..Environment::real() };
+    let clock = Arc::new(Calendar::with_sleeps(|time| time.min(Duration::from_millis(50))));
+    let env = Environment { clock, ..Environment::real() };
     let node = Node::open(&config, &env, &mut None).await.unwrap();
     let part = MeshRuntime::take(node.runtime_config(&config)).await.expect("it starts all the same");
     assert!(node.handles.site.kept_out().unwrap().contains("change mesh.listen"));

@@ -14,6 +14,7 @@ use tests::push::PushedImage;
 use tests::web::{Answer, Web};
 
 use super::prune::{in_step, run, stores};
+use super::sync::metric;
 use super::*;
 
 /// Too large to come with a manifest.
@@ -119,11 +120,6 @@ fn until_stored(node: &TestNode, image: &PushedImage) {
     let blobs = || image.layers.iter().chain([&image.config]);
     wait::until("the image's blobs", SOON, || blobs().all(|blob| stores(node, blob)).then_some(()));
     node.await_kept();
-}
-
-fn metric(node: &TestNode, name: &str) -> u64 {
-    let (text, start) = (node.web().get("/metrics").expect(200).text(), format!("portolan_{name} "));
-    text.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name}: {text}"))
 }
 
 /// A window of one hour that is at least four hours away.

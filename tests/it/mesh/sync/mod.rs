@@ -84,7 +84,7 @@ fn transfers(node: &TestNode, bytes: &[u8]) -> Vec<Value> {
     listed.expect(200).json()["transfers"].as_array().unwrap().clone()
 }
 
-fn metric(node: &TestNode, name: &str) -> u64 {
+pub(super) fn metric(node: &TestNode, name: &str) -> u64 {
     let (text, start) = (node.web().get("/metrics").expect(200).text(), format!("portolan_{name} "));
     text.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name}: {text}"))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::jwt::{Jwt, JwtClaims, JwtError, KeySet, quoted};
+use base::codec::url_encoded;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
@@ -11,7 +12,7 @@ use protocol::record::governed::OidcProvider;
 use serde_json::Value;
 
 use super::OidcError;
-use super::issuer::{Discovery, IssuerClient, IssuerError, escaped, form};
+use super::issuer::{Discovery, IssuerClient, IssuerError, form};
 use crate::Accounts;
 
 /// The time that a provider's discovery document and keys are cached.
@@ -142,7 +143,8 @@ impl ProviderClient<'_> {
         secret_in_form: bool,
     ) -> Result<Result<Value, Denial>, IssuerError> {
         let id = self.provider.client_id.as_str();
-        let basic = |secret| format!("Basic {}", STANDARD.encode(format!("{}:{}", escaped(id), escaped(secret))));
+        let basic =
+            |secret| format!("Basic {}", STANDARD.encode(format!("{}:{}", url_encoded(id), url_encoded(secret))));
         let login = secret.filter(|_| !secret_in_form).map(basic);
         let mut pairs = pairs.to_vec();
         pairs.extend(login.is_none().then_some(("client_id", id)));

@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use auth::jwt::{KeySet, quoted};
+use base::codec::url_encoded;
 use base::cost::Mutex;
 use bytes::Bytes;
 use client::{RemoteOrigin, Trust, UpstreamClient, UpstreamError};
@@ -204,15 +205,11 @@ impl IssuerClient {
 
 /// Names and values as a form or a query.
 pub(super) fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
-    pairs.into_iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value))).collect::<Vec<_>>().join("&")
-}
-
-/// A text as one value of a form.
-pub(super) fn escaped(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    pairs
+        .into_iter()
+        .map(|(name, value)| format!("{}={}", url_encoded(name), url_encoded(value)))
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 /// A URL with more parameters.

@@ -6,21 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar};
 
-use protocol::io::{Access, DirEntry, File, FileSystem, Space};
+use protocol::io::Space;
 
 use super::RealDisk;
+pub use super::intercepted::Call;
+use super::intercepted::{Intercepted, Interceptor};
 use crate::cost::Mutex;
-
-/// The calls a test may let fail or count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
-    Open,
-    Read,
-    Write,
-    Sync,
-    SyncDir,
-    Rename,
-}
 
 #[derive(Debug)]
 struct Fault {
@@ -33,7 +24,7 @@ struct Fault {
 }
 
 #[derive(Debug, Default)]
-struct State {
+pub struct State {
     faults: Mutex<Vec<Fault>>,
     syncs: AtomicU64,
     dir_syncs: AtomicU64,
@@ -47,14 +38,12 @@ struct State {
 }
 
 /// The real disk, failing on demand. Clones share their faults.
-#[derive(Clone, Debug, Default)]
-pub struct Faulty(Arc<State>);
+pub type Faulty = Intercepted<Arc<State>>;
 
-#[derive(Debug)]
-struct FaultyFile {
-    disk: Faulty,
-    path: PathBuf,
-    inner: Arc<dyn File>,
+impl Default for Faulty {
+    fn default() -> Self {
+        Self(Arc::default(), Arc::new(RealDisk))
+    }
 }
 
 impl Faulty {
@@ -93,106 +82,29 @@ impl Faulty {
         *self.0.gate.lock() = hold;
         self.0.opened.notify_all();
     }
+}
 
-    fn check(&self, call: Call, path: &Path) -> io::Result<()> {
-        let mut faults = self.0.faults.lock();
+impl Interceptor for Arc<State> {
+    fn around<T>(&self, call: Call, path: &Path, run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.syncs.fetch_add((call == Call::Sync).into(), Ordering::SeqCst);
+        if call == Call::SyncDir {
+            self.dir_syncs.fetch_add(1, Ordering::SeqCst);
+            drop(self.opened.wait_while(self.gate.lock(), |held| *held).unwrap());
+        }
         let path = path.to_string_lossy();
-        for fault in faults.iter_mut().filter(|fault| fault.call == call && path.contains(&fault.about)) {
-            if fault.after == 0 {
-                return Err(fault.kind.into());
-            }
-            fault.after -= 1;
+        for fault in self.faults.lock().iter_mut().filter(|fault| fault.call == call && path.contains(&fault.about)) {
+            fault.after = fault.after.checked_sub(1).ok_or(fault.kind)?;
         }
-        Ok(())
+        run()
     }
 
-    fn wrap(&self, path: &Path, inner: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(FaultyFile { disk: self.clone(), path: path.into(), inner })
+    fn tears_writes(&self) -> bool {
+        self.torn.load(Ordering::SeqCst)
     }
-}
 
-impl File for FaultyFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.disk.check(Call::Read, &self.path)?;
-        self.inner.read_at(buf, offset)
-    }
-    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_cached_at(buf, offset)
-    }
-    fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        if let Err(error) = self.disk.check(Call::Write, &self.path) {
-            if self.disk.0.torn.load(Ordering::SeqCst) {
-                self.inner.write_all_at(&buf[..buf.len() / 2], offset)?;
-            }
-            return Err(error);
-        }
-        self.inner.write_all_at(buf, offset)
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.disk.0.syncs.fetch_add(1, Ordering::SeqCst);
-        self.disk.check(Call::Sync, &self.path)?;
-        self.inner.sync()
-    }
-    fn start_writeback(&self, offset: u64, len: u64) {
-        self.inner.start_writeback(offset, len);
-    }
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.inner.allocate(len)
-    }
-}
-
-impl FileSystem for Faulty {
-    fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        self.check(Call::Open, path)?;
-        Ok(self.wrap(path, RealDisk.open(path, access)?))
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.check(Call::Rename, to)?;
-        RealDisk.rename(from, to)
-    }
-    fn rename_no_replace(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.check(Call::Rename, to)?;
-        RealDisk.rename_no_replace(from, to)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_file(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.dir_syncs.fetch_add(1, Ordering::SeqCst);
-        let mut held = self.0.gate.lock();
-        while *held {
-            held = self.0.opened.wait(held).unwrap();
-        }
-        drop(held);
-        self.check(Call::SyncDir, path)?;
-        RealDisk.sync_dir(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        RealDisk.list(path)
-    }
-    fn file_len(&self, path: &Path) -> io::Result<Option<u64>> {
-        RealDisk.file_len(path)
-    }
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        if let Some((total, folder)) = &*self.0.size.lock() {
-            return Ok(Space { total: *total, available: total.saturating_sub(used(folder)) });
-        }
-        match *self.0.space.lock() {
-            Some(space) => Ok(space),
-            None => RealDisk.space(path),
-        }
-    }
-    fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        RealDisk.lock(path)
+    fn space(&self) -> Option<Space> {
+        let Some((total, folder)) = self.size.lock().clone() else { return *self.space.lock() };
+        Some(Space { total, available: total.saturating_sub(used(&folder)) })
     }
 }
 

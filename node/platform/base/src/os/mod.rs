@@ -12,10 +12,10 @@ mod entropy;
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
 pub mod http_pool;
+pub mod intercepted;
 mod machine;
 mod memory;
 mod network;
-mod no_sync;
 pub mod outbound;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
@@ -34,6 +34,5 @@ pub use entropy::{FastMap, RealEntropy};
 pub use machine::describe_machine;
 pub use memory::memory_limit;
 pub use network::{Connecting, Network, RealNetwork, Resolving, connect_to_host, datagrams_to};
-pub use no_sync::NoSync;
 pub use send_queue::SendQueue;
 pub use socket_path::SocketPath;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::intercepted::{Intercepted, NoSync};
 use base::os::scratch::Scratch;
-use base::os::{NoSync, RealClock, RealDisk};
+use base::os::{RealClock, RealDisk};
 use protocol::Timestamp;
 use protocol::io::{Clock, FileSystem};
 use protocol::record::ScopeId;
@@ -57,7 +58,7 @@ fn entry(n: u64) -> AuditEntry {
 #[ignore = "a measurement: a minute, on a quiet machine"]
 fn questions_to_a_million_entries() {
     let (dir, clock) = (Scratch::new(), RealClock::new());
-    let fs: Arc<dyn FileSystem> = Arc::new(NoSync::<dyn FileSystem>::new(Arc::new(RealDisk)));
+    let fs: Arc<dyn FileSystem> = Arc::new(Intercepted(NoSync, Arc::new(RealDisk)));
     let begun = clock.monotonic();
     let mut log = AuditLog::open(Arc::clone(&fs), dir.path("audit"), Health::new()).unwrap();
     for from in (0..ENTRIES).step_by(1000) {

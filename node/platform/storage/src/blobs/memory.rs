@@ -167,25 +167,11 @@ impl File for MemoryFile {
         self.read_at(buf, offset)
     }
 
-    fn write_all_at(&self, _buf: &[u8], _offset: u64) -> io::Result<()> {
-        Err(io::ErrorKind::PermissionDenied.into())
-    }
-
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.len() as u64)
     }
 
-    fn set_len(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::PermissionDenied.into())
-    }
-
     fn sync(&self) -> io::Result<()> {
         Ok(())
-    }
-
-    fn start_writeback(&self, _offset: u64, _len: u64) {}
-
-    fn allocate(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::PermissionDenied.into())
     }
 }

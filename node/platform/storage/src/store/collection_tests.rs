@@ -13,14 +13,11 @@ use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::meta::redb::{MetaStore, OpenMetaStore};
 use crate::meta::{PublishManifest, PublishOutcome, StoredProject};
+use crate::store::tests::act;
 use crate::uploads::testing::TestDisk;
 
 fn repository() -> RepositoryName {
     "a/b".parse().unwrap()
-}
-
-fn act() -> AuditContext {
-    AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
 async fn store(test_disk: &TestDisk, meta: Arc<MetaStore>) -> Arc<Store> {

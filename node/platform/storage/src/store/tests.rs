@@ -17,7 +17,7 @@ struct Site {
     id: UploadId,
 }
 
-fn act() -> AuditContext {
+pub(crate) fn act() -> AuditContext {
     AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 

@@ -236,7 +236,7 @@ async fn what_a_broken_request_leaves_behind_the_checkpoint_takes_no_room() {
 #[tokio::test]
 async fn no_room_for_another_file_is_no_room() {
     let test_disk = TestDisk::new();
-    test_disk.disk.fail(Call::Open, ".session", 0, io::ErrorKind::StorageFull);
+    test_disk.disk.fail(Call::Open(Access::CreateNew), ".session", 0, io::ErrorKind::StorageFull);
     let outcome = test_disk.uploads.begin(begin(SHA256)).await;
     assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
     assert_eq!((test_disk.files(), test_disk.uploads.count()), (BTreeSet::new(), 0));

@@ -108,8 +108,6 @@ impl File for MemoryFile {
         Ok(())
     }
 
-    fn start_writeback(&self, _offset: u64, _len: u64) {}
-
     fn allocate(&self, _len: u64) -> io::Result<()> {
         Ok(())
     }

@@ -8,9 +8,10 @@ use protocol::{RepositoryName, Timestamp};
 use super::*;
 use crate::blobs::files::{FileBlobs, blob_path};
 use crate::blobs::object::OWNER_SETTING;
-use crate::meta::{AuditContext, MetaStore, StoredProject};
+use crate::meta::{MetaStore, StoredProject};
 use crate::scrub::{Scrub, ScrubReport};
 use crate::store::GcMode;
+use crate::store::tests::act;
 use crate::uploads::testing::TestDisk;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -20,10 +21,6 @@ struct Node {
     disk: TestDisk,
     bucket: Bucket,
     store: Arc<Store>,
-}
-
-fn act() -> AuditContext {
-    AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
 fn content(seed: u8) -> Bytes {
