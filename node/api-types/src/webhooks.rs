@@ -46,6 +46,12 @@ impl RegistryEventType {
     /// The types that belong to no project. They are for system administrators.
     pub const OF_PROBLEMS: [Self; 2] = [Self::ProblemOpened, Self::ProblemResolved];
 
+    /// Whether these names include one of [`Self::OF_PROBLEMS`].
+    #[must_use]
+    pub fn any_of_problems(names: &std::collections::BTreeSet<String>) -> bool {
+        Self::OF_PROBLEMS.iter().any(|kind| names.contains(kind.name()))
+    }
+
     /// Whether it is one of [`Self::OF_PROBLEMS`].
     pub fn is_of_problem(self) -> bool {
         Self::OF_PROBLEMS.contains(&self)

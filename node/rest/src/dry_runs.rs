@@ -11,7 +11,6 @@ use base::cost::Mutex;
 use features::GOVERNED_KINDS;
 use http::StatusCode;
 use model::DryRun;
-use protocol::ProjectName;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -95,8 +94,8 @@ impl Key {
 struct Open {
     key: Key,
     copy: Arc<DryRun>,
-    /// The projects that the caller could see at the start.
-    seen: Arc<[ProjectName]>,
+    /// The version of the real model at the start.
+    version: u64,
     /// Stops the timer when it is dropped.
     _timer: oneshot::Sender<()>,
 }
@@ -127,18 +126,12 @@ impl DryRuns {
         Ok(())
     }
 
-    /// The caller's copy, unless it shows a project that the caller may no longer see.
+    /// The caller's copy, unless real projects or rights may have changed and the caller is no administrator.
     fn get(&self, req: &ApiRequest<'_>, id: u32) -> Result<Arc<DryRun>, Error> {
         let key = Key::of(req, id);
-        let found = self
-            .0
-            .lock()
-            .iter()
-            .find(|open| open.key == key)
-            .map(|open| (Arc::clone(&open.copy), Arc::clone(&open.seen)));
-        let sees_all =
-            |seen: &[ProjectName]| req.visible(|model| seen.iter().all(|name| model.project(name).is_some()));
-        let copy = found.filter(|(_, seen)| key.is_administrator || sees_all(seen)).map(|(copy, _)| copy);
+        let version = req.call.services().model.configuration_version();
+        let is_valid = |open: &&Open| open.key == key && (key.is_administrator || open.version == version);
+        let copy = self.0.lock().iter().find(is_valid).map(|open| Arc::clone(&open.copy));
         copy.ok_or_else(|| error::precondition("this dry run has ended: start it again"))
     }
 
@@ -152,13 +145,10 @@ async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     if !req.call.services().model.may_govern() {
         return Err(error::denied("only an authority can check changes in advance"));
     }
-    let (seen, copy) = list_query(req.call, |call| async move {
-        let seen = call.services().projects.seen_projects(&call.authorizer().visibility(&call.principal), |_, _| true);
-        Ok((seen.iter().map(|project| project.name.clone()).collect::<Arc<[_]>>(), DryRun::of(&call.services().model)))
-    })
-    .await?;
+    let version = req.call.services().model.configuration_version();
+    let copy = list_query(req.call, |call| async move { Ok(DryRun::of(&call.services().model)) }).await?;
     let (key, api, (timer, ended)) = (Key::of(req, id), Arc::clone(&req.call.api), oneshot::channel());
-    api.dry_runs.add(Open { key, copy, seen, _timer: timer })?;
+    api.dry_runs.add(Open { key, copy, version, _timer: timer })?;
     let scope = req.call.app.parts.scope.clone();
     req.call.app.parts.scope.spawn("end a dry run", async move {
         tokio::select! {

@@ -228,6 +228,9 @@ fn a_caller_neither_loses_nor_gains_rights() {
     assert_eq!((status(2), status(19)), (412, 200), "the oldest makes room");
     cli(&node, "project set library public=false").expect_success();
     assert_eq!(status(19), 412, "the copy shows a project that is private now");
+    bob.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": 19 })).expect(200);
+    cli(&node, "project create later").expect_success();
+    assert_eq!(status(19), 412, "the copy may have made up that name");
 }
 
 #[test]

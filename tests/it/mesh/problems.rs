@@ -127,4 +127,7 @@ fn an_outage_is_one_event_however_many_sites_send() {
     ann.post_json(hooks, &json!({ "name": "mine", "url": receiver.url, "event_types": ["PROBLEM_OPENED"] }))
         .expect(403);
     ann.send("PUT", &hook, &[("Content-Type", "application/json")], br#"{"event_types": ["push"]}"#).expect(403);
+    for path in [&*hook, "/api/v2.0/projects/ops"] {
+        ann.send("DELETE", path, &[], &[]).expect(403);
+    }
 }

@@ -128,6 +128,7 @@ impl Open {
 impl Replace {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let site = self.site.clone();
+        super::last_copies::warn_of_loss(session, &site)?;
         session.sure(&format!(
             "Permanently remove {site} from the mesh, and invite a new machine in its place? If the old machine was \
              stolen, run `portolan mesh revoke` first."

@@ -83,6 +83,16 @@ impl LastCopyFlags {
     }
 }
 
+/// Names the images that are lost with a site that can't hand them over. The removal itself reports any error.
+pub(super) fn warn_of_loss(session: &mut Session<'_>, site: &str) -> Result<(), Failure> {
+    let request = LastCopiesReq { site: Some(site.to_owned()) };
+    let found = session.connection()?.call::<LastCopies>(&format!("{API}/mesh/last-copies"), &request, LONG);
+    if let Some(loss) = found.ok().filter(|found| found.total > 0).and_then(|found| found.typed.refusal) {
+        session.terminal.warn(&line(&loss));
+    }
+    Ok(())
+}
+
 /// Runs the job at the site that has checked, and returns what is left afterwards.
 fn hand_over(session: &mut Session<'_>, at: &str, site: Option<&str>) -> Result<LastCopies, Failure> {
     let node = session.connection()?.at(Some(at));

@@ -36,7 +36,11 @@ pub(super) fn revoke(
     let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview, force: false };
     let mut action = format!("Permanently remove {site} from the mesh");
     match session.connection()?.call::<RemovalPreview>(&format!("{API}/mesh/endings"), &request(true), LONG) {
-        Ok(preview) if dry_run => return print_preview(session, site, &preview, &preview),
+        // Only here: the check waits for the site, and a revocation must not.
+        Ok(preview) if dry_run => {
+            super::last_copies::warn_of_loss(session, site)?;
+            return print_preview(session, site, &preview, &preview);
+        }
         Ok(preview) => {
             announce(session, site, &preview);
             if preview.earlier_since.is_some() {

@@ -266,6 +266,11 @@ impl Model {
         Err(ModelError::Contended.into())
     }
 
+    /// A number that grows with each change of projects, accounts, rights or rules.
+    pub fn configuration_version(&self) -> u64 {
+        self.read(ModelSnapshot::last_configured)
+    }
+
     /// Whether this site's grant lets it administer the mesh.
     pub fn may_govern(&self) -> bool {
         let meta = self.store.meta();

@@ -60,6 +60,7 @@ pub struct ModelSnapshot {
     /// The block from which this site allocates ids.
     block: IdBlock,
     last: u64,
+    last_configured: u64,
     ids: BTreeMap<IdOf, u32>,
     projects: BTreeMap<Arc<str>, Arc<ProjectEntry>>,
     pub(super) project_ids: IdIndex<ScopeId, ProjectEntry>,
@@ -102,6 +103,7 @@ impl ModelSnapshot {
             mesh,
             block: IdBlock::LONE,
             last: 0,
+            last_configured: 0,
             ids: BTreeMap::new(),
             projects: BTreeMap::new(),
             project_ids: IdIndex::default(),
@@ -149,6 +151,12 @@ impl ModelSnapshot {
     #[must_use]
     pub const fn last(&self) -> u64 {
         self.last
+    }
+
+    /// The same without the records of routine work, such as pushes and scans.
+    #[must_use]
+    pub const fn last_configured(&self) -> u64 {
+        self.last_configured
     }
 
     /// The mesh.
@@ -218,6 +226,11 @@ impl ModelSnapshot {
     fn take_one(&mut self, entry: TopicEntry) {
         self.last = self.last.max(entry.at);
         let Topic { scope, kind, key } = entry.topic;
+        if ![RecordKind::HELD_TAG, RecordKind::LABELLED, RecordKind::SCAN_EPOCH, RecordKind::ISSUER_KEYS]
+            .contains(&kind)
+        {
+            self.last_configured = self.last;
+        }
         let is_mesh_wide = scope == self.mesh_wide();
         let name: Option<Arc<str>> = std::str::from_utf8(key.as_bytes()).ok().map(Into::into);
         let place = (!is_mesh_wide).then_some(scope);

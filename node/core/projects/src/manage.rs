@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::webhooks::RegistryEventType;
 use auth::PrincipalKind;
 use auth::policy::{
     AdminPermit, CreateProject, ProjectPermit, Visibility, VisibleModel, recheck_admin_permit, recheck_permit, rights,
 };
-use model::{ModelError, ModelSnapshot, ProjectEntry};
+use model::{ModelError, ModelSnapshot, ProjectEntry, StoredItem as _};
 use protocol::ProjectName;
-use protocol::record::governed::{Metadata, Quota};
+use protocol::record::governed::{Metadata, Quota, Webhook};
 use storage::meta::AuditContext;
 
 use crate::Projects;
@@ -97,6 +98,13 @@ impl Projects {
         let act = self.audit.act(permit.actor(), request);
         let delete = self.model.change(&act, |draft| {
             recheck_permit(draft.snapshot, permit)?;
+            let hooks = Webhook::all(draft.snapshot, Some(permit.project().scope));
+            if hooks.iter().any(|hook| RegistryEventType::any_of_problems(&hook.event_types))
+                && !rights::is_administrator(draft.snapshot, permit.holder())
+            {
+                let why = "only a system administrator may delete a project that has a webhook for problems";
+                return Err(ModelError::Refused(why.into()));
+            }
             draft.delete_project(permit.name(), false)
         });
         delete.await

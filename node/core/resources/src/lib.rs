@@ -108,6 +108,11 @@ pub trait GovernedResource: Sized + 'static {
         Ok(())
     }
 
+    /// The refusal for anybody but a system administrator who deletes this item, if it is reserved to them.
+    fn reserved(_item: &Self::Item) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the reason an item can't be deleted now; `None` if it can.
     fn in_use(snapshot: &ModelSnapshot, item: &Self::Item) -> Option<String>;
 

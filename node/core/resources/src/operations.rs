@@ -404,7 +404,9 @@ impl Resources {
             permit.recheck(draft.snapshot)?;
             permit.check_changes::<K>(draft.snapshot)?;
             let item = existing::<K>(draft.snapshot, scope, id)?;
-            if let Some(reason) = K::in_use(draft.snapshot, &item) {
+            if let Some(why) = K::reserved(&item).filter(|_| !permit.is_administrator(draft.snapshot)) {
+                return Err(ModelError::Refused(why.into()));
+            } else if let Some(reason) = K::in_use(draft.snapshot, &item) {
                 return Err(ModelError::InUse(reason));
             }
             if let Some(rules) = K::SECRET {

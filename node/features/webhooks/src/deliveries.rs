@@ -13,8 +13,7 @@ use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
 
 use crate::collect::are_enabled;
-use crate::queue::DELIVERIES;
-use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
+use crate::queue::{DELIVERIES, LOG_LENGTH, QueuedEvent, WebhookQueue};
 use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
 
 /// The time that the response to a webhook change waits for the receiver's address to resolve.

@@ -14,7 +14,7 @@ use crate::{EACH_SITE, Webhooks};
 
 /// Whether a webhook gets events of problems.
 pub(crate) fn is_subscribed(hook: &Webhook) -> bool {
-    RegistryEventType::OF_PROBLEMS.iter().any(|kind| hook.event_types.contains(kind.name()))
+    RegistryEventType::any_of_problems(&hook.event_types)
 }
 
 /// The problem that an event is about.

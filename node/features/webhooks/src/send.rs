@@ -18,8 +18,7 @@ use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
 
 use crate::collect::are_enabled;
-use crate::queue::{DELIVERIES, FINISHED};
-use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
+use crate::queue::{DELIVERIES, FINISHED, LOG_LENGTH, QueuedEvent, WebhookQueue};
 use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
 
 const BACKOFF: Backoff = Backoff::seconds(1, 300);

@@ -172,6 +172,11 @@ impl GovernedResource for WebhookKind {
         Err(invalid(format!("no site named {:?} holds this project, so it can't send its events", new.site)))
     }
 
+    fn reserved(hook: &Webhook) -> Option<&'static str> {
+        crate::problems::is_subscribed(hook)
+            .then_some("only a system administrator may delete a webhook for problems: they concern all projects")
+    }
+
     fn in_use(_: &ModelSnapshot, _: &Webhook) -> Option<String> {
         None
     }
