@@ -66,6 +66,8 @@ struct State {
     /// The free space at the last refused upload, until an evictor has read it. That upload's bytes are gone by then,
     /// and a retry would get no further.
     refused: Option<u64>,
+    /// The smallest download that did not fit, until an evictor has read it. A hopeless one so hides no other.
+    requested: Option<u64>,
     ballast: bool,
 }
 
@@ -185,6 +187,27 @@ impl DiskSpace {
         self.look(false).map_or(u64::MAX, |space| {
             let (mark, margin) = self.mark(space);
             space.available.saturating_sub(mark.saturating_add(margin))
+        })
+    }
+
+    /// Whether a download fits into the spare space. If not, [`Self::take_shortfall`] reports it.
+    pub(crate) fn request(&self, bytes: u64) -> bool {
+        let fits = bytes <= self.spare();
+        if !fits {
+            let mut state = self.state();
+            state.requested = Some(bytes.min(state.requested.unwrap_or(u64::MAX)));
+        }
+        fits
+    }
+
+    /// Returns the bytes to free for a download that did not fit since the last call.
+    #[must_use]
+    pub fn take_shortfall(&self) -> u64 {
+        let Some(bytes) = self.state().requested.take() else { return 0 };
+        self.look(true).map_or(0, |space| {
+            let (mark, margin) = self.mark(space);
+            // A little more, for its trees and its metadata.
+            mark.saturating_add(margin + margin / 4).saturating_add(bytes).saturating_sub(space.available)
         })
     }
 

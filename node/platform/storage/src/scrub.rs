@@ -233,7 +233,7 @@ impl Scrub {
 
     async fn read(&mut self, digest: &Digest, row: &BlobRow) -> Result<Outcome, StoreError> {
         let Some(blob) = self.store.blobs().open_afresh(digest)? else { return Ok(Outcome::Absent) };
-        let mut reading = Reading::new(blob, digest);
+        let mut reading = Reading::new(blob, digest).with_tree(self.store.open_tree(digest).ok().flatten());
         loop {
             let began = self.clock.monotonic();
             let work = move || (reading.step(), reading);
@@ -253,7 +253,15 @@ impl Scrub {
         self.unreadable = 0;
         self.report.blobs += 1;
         self.progress.send_replace(self.report.blobs);
-        let found = reading.finish();
+        let (found, patches) = reading.finish();
+        if found.digest == *digest && !patches.is_empty() {
+            match self.store.patch_tree(digest, patches).await {
+                Ok(()) => tracing::warn!(%digest, "the hash tree of a sound blob was damaged, and is rebuilt"),
+                Err(error) => {
+                    tracing::error!(%digest, %error, "a damaged hash tree can't be rebuilt, so no other site can fetch the blob")
+                }
+            }
+        }
         Ok(match found.digest == *digest {
             _ if found.size != row.size => Outcome::Damaged(Damage::Length),
             true => Outcome::Good,
@@ -455,6 +463,14 @@ mod tests {
         let blobs = FileBlobs::open(fs, test_disk.dir.root(), clock, test_disk.scope.clone(), test_disk.health.clone())
             .unwrap();
         let site = Site::over(test_disk, Arc::new(blobs)).await;
+        let sound = site.push(&content(2_500_000)).await;
+        let tree = crate::blobs::files::blob_path(&site.test_disk.dir.path("blobs"), &sound).with_extension("tree");
+        let nodes = std::fs::read(&tree).unwrap();
+        for damaged in [Some([&[!nodes[0]], &nodes[1..]].concat()), Some(nodes[..70].to_vec()), None] {
+            damaged.map_or_else(|| std::fs::remove_file(&tree), |bytes| std::fs::write(&tree, bytes)).unwrap();
+            assert_eq!(site.scrub().await.unwrap().quarantined, 0);
+            assert!(std::fs::read(&tree).unwrap() == nodes, "the tree is rebuilt");
+        }
         let mut bytes = content(100_000);
         let digest = site.push(&bytes).await;
         bytes[70_000] ^= 4;

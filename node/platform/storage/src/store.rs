@@ -220,6 +220,11 @@ impl Store {
         }
     }
 
+    /// Whether a download fits on the disk. If not, room is made in the background. A bucket's working copy makes its own.
+    pub fn request_room(&self, bytes: u64) -> bool {
+        self.is_working_copy() || self.engines.room.request(bytes)
+    }
+
     /// Bytes that caches must evict so that uploads are not refused soon.
     #[must_use]
     pub fn short_of_room(&self) -> u64 {
@@ -241,6 +246,12 @@ impl Store {
     /// [`StoreError::Blobs`] when the disk fails.
     pub fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, StoreError> {
         Ok(self.engines.blobs.open_tree(digest)?)
+    }
+
+    /// Mends the tree of a blob that has just matched its digest.
+    pub(crate) async fn patch_tree(&self, digest: &Digest, patches: Vec<(u64, Vec<u8>)>) -> Result<(), StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        Ok(self.engines.blobs.patch_tree(*digest, patches).await?)
     }
 
     /// Reads and verifies a blob of at most `most` bytes, whether or not it has a row.

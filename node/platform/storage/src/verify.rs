@@ -4,6 +4,7 @@ use std::io;
 
 use base::workers::{LostTask, TaskScope};
 use bytes::Bytes;
+use protocol::tree::TreeHasher;
 use protocol::{ContentRoot, Digest};
 
 use super::blobs::OpenBlob;
@@ -19,8 +20,28 @@ pub(super) struct Reading {
     expected: Digest,
     at: u64,
     hash: BlobHasher,
-    root: blake3::Hasher,
+    root: TreeHasher,
+    tree: Option<TreeCheck>,
     buf: Vec<u8>,
+}
+
+/// The comparison of a stored tree with the one that is being computed.
+#[derive(Debug)]
+struct TreeCheck {
+    stored: Option<OpenBlob>,
+    at: u64,
+    patches: Vec<(u64, Vec<u8>)>,
+}
+
+impl TreeCheck {
+    fn compare(&mut self, nodes: Vec<u8>) {
+        let (mut stored, offset) = (vec![0; nodes.len()], self.at);
+        self.at += nodes.len() as u64;
+        let read = self.stored.as_ref().and_then(|tree| tree.file.read_full_at(&mut stored, offset).ok());
+        if stored[..read.unwrap_or(0)] != nodes {
+            self.patches.push((offset, nodes));
+        }
+    }
 }
 
 /// The computed hashes and size.
@@ -34,7 +55,7 @@ pub(super) struct Found {
 impl Reading {
     pub(super) fn new(blob: OpenBlob, expected: &Digest) -> Self {
         let hash = BlobHasher::new(expected.algorithm());
-        Self { blob, expected: *expected, at: 0, hash, root: blake3::Hasher::new(), buf: Vec::new() }
+        Self { blob, expected: *expected, at: 0, hash, root: TreeHasher::new(), tree: None, buf: Vec::new() }
     }
 
     /// Reads the next chunk and returns its length, or 0 at the end. Blocks on the disk.
@@ -42,13 +63,28 @@ impl Reading {
         self.buf.resize(PIECE.min(usize::try_from(self.blob.size).unwrap_or(PIECE)).max(1), 0);
         let read = self.blob.file.read_at(&mut self.buf, self.at)?;
         self.hash.update(&self.buf[..read]);
-        self.root.update(&self.buf[..read]);
+        let mut nodes = Vec::new();
+        self.root.update(&self.buf[..read], &mut nodes);
+        if let Some(tree) = &mut self.tree {
+            tree.compare(nodes);
+        }
         self.at += read as u64;
         Ok(read)
     }
 
-    pub(super) fn finish(self) -> Found {
-        Found { digest: self.hash.finish(), root: ContentRoot(*self.root.finalize().as_bytes()), size: self.at }
+    /// Also compares the blob's stored tree, which may be missing.
+    pub(super) fn with_tree(self, stored: Option<OpenBlob>) -> Self {
+        Self { tree: Some(TreeCheck { stored, at: 0, patches: Vec::new() }), ..self }
+    }
+
+    /// Also returns the nodes that differ from the stored tree, with their offsets.
+    pub(super) fn finish(mut self) -> (Found, Vec<(u64, Vec<u8>)>) {
+        let mut nodes = Vec::new();
+        let found = Found { digest: self.hash.finish(), root: self.root.finish(&mut nodes), size: self.at };
+        if let Some(tree) = &mut self.tree {
+            tree.compare(nodes);
+        }
+        (found, self.tree.map(|tree| tree.patches).unwrap_or_default())
     }
 
     /// Reads to the end, off the async threads. Returns `None` on a digest mismatch or a read error.
@@ -56,7 +92,7 @@ impl Reading {
         let expected = self.expected;
         let work = move || {
             while self.step()? > 0 {}
-            Ok(self.finish())
+            Ok(self.finish().0)
         };
         let found = scope.run_blocking("read blob", work).await?;
         Ok(given(&expected, found).filter(|found| found.digest == expected))

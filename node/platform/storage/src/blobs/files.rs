@@ -364,6 +364,16 @@ impl BlobStore for FileBlobs {
         Ok(Some(OpenBlob { size: file.len()?, file }))
     }
 
+    fn patch_tree(&self, digest: Digest, patches: Vec<(u64, Vec<u8>)>) -> BlobFuture<'_, ()> {
+        Box::pin(self.run("mend a tree", move |inner| {
+            inner.check_health()?;
+            let Some(size) = inner.fs.file_len(&inner.path(&digest))? else { return Ok(()) };
+            let tree = inner.fs.open(&tree_of(&inner.path(&digest)), Access::Create)?;
+            patches.iter().try_for_each(|(offset, nodes)| tree.write_all_at(nodes, *offset))?;
+            Ok(tree.set_len(protocol::tree::outboard_len(size)).and_then(|()| tree.sync())?)
+        }))
+    }
+
     fn open_damaged(&self, digest: &Digest) -> Result<Option<super::DamagedBlob>, BlobStoreError> {
         let path = self.0.quarantine_path(digest);
         let Some(data) = self.0.open_if_there(&path)? else { return Ok(None) };

@@ -117,6 +117,11 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// [`BlobStoreError::Io`] when the disk fails.
     fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError>;
 
+    /// Writes nodes at their offsets into the tree of a blob, unless the blob is gone. Only for a store that keeps trees.
+    fn patch_tree(&self, _digest: Digest, _patches: Vec<(u64, Vec<u8>)>) -> BlobFuture<'_, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Moves a blob to the trash, where a commit of the same digest does not see it. Returns whether it existed.
     fn remove<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool>;
 

@@ -10,6 +10,9 @@ use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::{Candidate, GcDecision, MetaError};
 
+// The pruned blobs in the trash, with their times. Without its row a blob only stays there longer.
+crate::local_table!(PRUNED: Timestamp = "pruned ", TIME, Discard);
+
 /// Candidates examined between two clock readings.
 const GC_BATCH: usize = 256;
 
@@ -81,6 +84,12 @@ impl Store {
         }
         if !dry_run {
             self.empty_trash(&mut report, in_haste).await?;
+            let pruned =
+                PRUNED.list(self.meta(), "").await?.into_iter().filter(|(_, at)| now.since(*at) > self.leases.trash);
+            let expired: Vec<_> = pruned.map(|(digest, _)| PRUNED.removal(digest)).collect();
+            if !expired.is_empty() {
+                self.meta().put_locals(expired).await?;
+            }
         }
         self.end_holds(haste, doubt, &mut report, &stop).await?;
         if let Some(objects) = self.objects.as_ref().filter(|_| !dry_run) {
@@ -124,7 +133,28 @@ impl Store {
         for (digest, _) in &pruned {
             self.collect_one(&Candidate { due: now, digest: *digest, link: None }, now, None).await?;
         }
+        if !pruned.is_empty() {
+            self.meta().put_locals(pruned.iter().map(|(digest, _)| PRUNED.row(digest, &now)).collect()).await?;
+        }
         Ok(pruned)
+    }
+
+    /// Deletes the pruned blobs in the trash before their time, since other sites have read and kept theirs.
+    pub async fn purge_pruned(&self) -> Result<(), StoreError> {
+        let listed = PRUNED.keys(self.meta(), "").await?;
+        for digest in listed.iter().filter_map(|digest| digest.parse().ok()).collect::<Vec<Digest>>() {
+            let (_lock, blobs) = (self.locks.lock(&digest).await, &self.engines.blobs);
+            if self.meta().held(&digest).await?.is_none()
+                && blobs.open(&digest)?.is_none()
+                && blobs.revive(&digest).await?
+            {
+                blobs.discard(&digest).await?;
+            }
+        }
+        if !listed.is_empty() {
+            self.meta().put_locals(listed.iter().map(|digest| PRUNED.removal(digest)).collect()).await?;
+        }
+        Ok(())
     }
 
     /// Permanently deletes expired trash. An urgent run deletes all of it, since space matters more than recovery.
