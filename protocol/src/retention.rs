@@ -82,7 +82,17 @@ impl RetentionRules {
     /// Whether a rule counts the images of a repository. It then needs their artifact types.
     #[must_use]
     pub fn count_in(&self, path: &str) -> bool {
-        self.about(path).any(|(rule, _)| matches!(rule.limit, KeepLimit::Newest(1..) | KeepLimit::LastPulled(1..)))
+        self.counting(path).next().is_some()
+    }
+
+    /// The positions of the images that such rules keep.
+    #[must_use]
+    pub fn counted(&self, path: &str, images: &[PlacedImage], pulls: &LastPulls, now: Timestamp) -> Vec<usize> {
+        self.counting(path).flat_map(|(rule, selector)| kept_by(rule, selector, images, pulls, now)).collect()
+    }
+
+    fn counting(&self, path: &str) -> impl Iterator<Item = &(RetentionRule, TagSelector)> {
+        self.about(path).filter(|(rule, _)| matches!(rule.limit, KeepLimit::Newest(1..) | KeepLimit::LastPulled(1..)))
     }
 
     /// A tag of an image that looks like a version, and that a rule's range leaves out because it does not count as one.
@@ -229,6 +239,7 @@ mod tests {
             pushed: days_ago(*pushed),
             first_pushed: days_ago(*pushed),
             indexes: Vec::new(),
+            is_refused: false,
         };
         let images: Vec<_> = all.iter().map(image).collect();
         let pulls = all.iter().zip(&images).filter_map(|(one, image)| Some((image.digest, days_ago(one.2?)))).collect();
@@ -275,6 +286,7 @@ mod tests {
     }
 
     /// Images from words `NAME:AGE`, with the age in days. `NAME:AGE/ARRIVAL` is a copy, and `NAME<A<B` a child of A and B.
+    /// A name that ends with `!` is refused.
     fn images_of(words: &str) -> Vec<PlacedImage> {
         let image = |word: &str| {
             let (names, days) = word.split_once(':').unwrap();
@@ -289,6 +301,7 @@ mod tests {
                 types: vec!["application/manifest".to_owned(), kind.to_owned()],
                 pushed: days_ago(arrival.parse().unwrap()),
                 first_pushed: days_ago(age.parse().unwrap()),
+                is_refused: name.ends_with('!'),
                 indexes: names.map(|index| Digest::sha256(index.as_bytes())).collect(),
             }
         };
@@ -313,6 +326,9 @@ mod tests {
             (Newest(2), "*", "shared<1<2<3:1 1:9 2:7 3:5", "shared 2 3"),
             (Newest(1), "*", "stable<1:1 1:9 2:7 3:5", "stable 1 3"),
             (Newest(1), "*", "1:9 2:8 chart1:3 chart2:2", "2 chart2"),
+            (Newest(2), "*", "1:9 2:8 3:7 4!:6 5!:5 6!:4", "2 3 5! 6!"),
+            (Newest(1), "*", "1!:9 2:8", "2"),
+            (Newest(1), "*", "1:9 2a<2!:8 2!:7", "1 2a 2!"),
         ] {
             let selection = TagSelection { tags: [pattern.to_owned()].into(), ..TagSelection::default() };
             let rules = RetentionRules::new([RetentionRule { limit, selection, ..RetentionRule::default() }]);

@@ -113,6 +113,7 @@ impl Estate {
                 pushed: Timestamp(at as u64),
                 first_pushed: Timestamp(at as u64),
                 indexes: Vec::new(),
+                is_refused: false,
             };
             let repositories =
                 (0..size.repositories).map(|at| (format!("app-{at}"), (0..IMAGES_EACH).map(&mut image).collect()));

@@ -17,11 +17,32 @@ impl PlacedImage {
     }
 }
 
+/// The `count` latest of the selected images, and the `count` latest of those that may be pulled. See [`counted`].
+pub(crate) fn latest(
+    images: &[PlacedImage],
+    mut selected: Vec<usize>,
+    count: u32,
+    time: impl Fn(&PlacedImage) -> Timestamp,
+) -> Vec<usize> {
+    let mut chosen = counted(images, selected.clone(), count, &time);
+    if chosen.iter().any(|at| images[*at].is_refused) {
+        let (mut refused, mut passing) = (BTreeSet::new(), BTreeSet::new());
+        for image in selected.iter().map(|at| &images[*at]) {
+            if image.is_refused { &mut refused } else { &mut passing }.insert(image.digest);
+        }
+        // A sound platform of a refused index is no release of its own.
+        let is_part_of = |at: &usize, of: &BTreeSet<Digest>| images[*at].indexes.iter().any(|index| of.contains(index));
+        selected.retain(|at| !images[*at].is_refused && (!is_part_of(at, &refused) || is_part_of(at, &passing)));
+        chosen.extend(counted(images, selected, count, &time));
+    }
+    chosen
+}
+
 /// Returns the positions of the `count` images among `selected` with the latest `time`.
 ///
 /// A child of a selected index is not counted, and is chosen with its index. A child that is later than the last
 /// counted image is also chosen, together with one of its indexes. Without one, it would be counted the next time.
-pub(crate) fn latest(
+fn counted(
     images: &[PlacedImage],
     mut selected: Vec<usize>,
     count: u32,

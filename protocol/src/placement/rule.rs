@@ -27,6 +27,8 @@ pub struct PlacedImage {
     pub first_pushed: Timestamp,
     /// The indexes that name it, directly or through another index.
     pub indexes: Vec<Digest>,
+    /// Whether a gate or a block refuses it. It then takes no place from an image that may be pulled.
+    pub is_refused: bool,
 }
 
 /// The filter that an image does not pass.

@@ -46,6 +46,11 @@ impl ProxyCache {
         inner.make_room().await;
         inner.settle_logins().await;
     }
+
+    /// Evicts while the disk is `short` of some bytes, regardless of the caches' limits.
+    pub async fn relieve(&self, short: &(dyn Fn() -> u64 + Sync)) {
+        Box::pin(self.0.relieve(short)).await;
+    }
 }
 
 impl Inner {
@@ -96,11 +101,15 @@ impl Inner {
         self.with_policy_pins(&project)
     }
 
-    async fn make_room(&self) {
-        if self.awaits_in_use.load(Ordering::SeqCst) {
-            return;
-        }
+    /// Starts an eviction; `None` until the images in use are known.
+    async fn begin_eviction(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        let turn = self.evicting.lock().await;
         self.has_new_pins.store(false, Ordering::SeqCst);
+        (!self.awaits_in_use.load(Ordering::SeqCst)).then_some(turn)
+    }
+
+    async fn make_room(&self) {
+        let Some(_turn) = self.begin_eviction().await else { return };
         let projects = self.index().projects();
         for project in &projects {
             let Some(proxied) = self.proxied(project) else {
@@ -118,7 +127,6 @@ impl Inner {
         if let Some(most) = self.parts.most {
             self.shrink(most).await;
         }
-        self.relieve().await;
         self.thin_out().await;
     }
 
@@ -152,23 +160,22 @@ impl Inner {
         }
     }
 
-    /// Evicts while the disk is short of space, regardless of the caches' limits, so that this happens before a push is
-    /// rejected.
-    async fn relieve(&self) {
+    async fn relieve(&self, short: &(dyn Fn() -> u64 + Sync)) {
+        let Some(_turn) = self.begin_eviction().await else { return };
         // Evicting shared content frees nothing, and only the disk shows how much was freed.
         for _ in 0..ROUNDS {
-            let (short, held) = (self.parts.store.short_of_room(), self.index().all_bytes());
+            let (short, held) = (short(), self.index().all_bytes());
             if short == 0 || held == 0 {
                 return;
             }
             let evicted = self.numbers.evicted.load(Ordering::Relaxed);
             self.shrink(held.saturating_sub(short)).await;
             let (left, evicted) = (self.index().all_bytes(), self.numbers.evicted.load(Ordering::Relaxed) - evicted);
-            tracing::warn!(short, evicted, left, "the disk is nearly full: evicting content from proxy caches");
             if left == held {
                 // The rest is pinned.
                 return;
             }
+            tracing::warn!(short, evicted, left, "the disk is nearly full: evicting content from proxy caches");
         }
     }
 

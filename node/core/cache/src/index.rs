@@ -351,6 +351,7 @@ impl CacheIndex {
     }
 
     /// Whether a project's cache has a digest.
+    #[cfg(test)]
     pub(super) fn has(&self, project: &ScopeId, digest: &Digest) -> bool {
         self.0.get(project).is_some_and(|rack| rack.items.contains_key(digest))
     }

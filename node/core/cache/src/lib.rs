@@ -223,6 +223,8 @@ struct Inner {
     index: Mutex<CacheIndex>,
     /// Whether the images in use are not known yet, so that nothing may be evicted.
     awaits_in_use: AtomicBool,
+    /// Held during an eviction.
+    evicting: tokio::sync::Mutex<()>,
     /// Whether images came into use during this pass of eviction, which may have chosen them already.
     has_new_pins: AtomicBool,
     /// Counts changes of the index.
@@ -363,6 +365,7 @@ impl ProxyCache {
             manifests: SingleFlight::default(),
             index: Mutex::new(index),
             awaits_in_use: AtomicBool::default(),
+            evicting: tokio::sync::Mutex::default(),
             has_new_pins: AtomicBool::default(),
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),

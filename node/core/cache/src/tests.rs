@@ -258,11 +258,11 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     let scope = store.meta().scope(&pushed.project()).await.unwrap().unwrap();
     // The second oldest is also part of a pushed image.
     assert!(store.link_held((&pushed, None), &of(1), act.clone()).await.unwrap());
-    hub.mirror.maintain(false).await;
+    hub.mirror.relieve(&|| store.short_of_room()).await;
     assert_eq!(hub.mirror.totals().evicted, 0, "there is room");
     for seed in 100..112 {
         assert!(store.cache((&pushed, scope), &of(seed), piece(seed), act.clone()).await.unwrap());
-        hub.mirror.maintain(false).await;
+        hub.mirror.relieve(&|| store.short_of_room()).await;
         assert_eq!(store.short_of_room(), 0, "after push {seed}");
     }
     let here = |digest: Digest| store.open(&digest).unwrap().is_some();

@@ -43,6 +43,14 @@ pub struct ImagePart {
     pub is_here: bool,
 }
 
+impl ImagePart {
+    /// Whether it is a manifest that only an index names here, so that its own parts are unknown.
+    #[must_use]
+    pub const fn is_unrecorded(&self) -> bool {
+        self.is_manifest && self.size == 0
+    }
+}
+
 /// The manifests and blobs of an image. Empty if the repository has no such image.
 #[derive(Clone, Debug, Default)]
 pub struct ImageParts {
@@ -111,8 +119,8 @@ impl PlatformParts {
 }
 
 /// The purpose of a walk over an image.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
     /// Only what a runtime requests.
     Pull,
     /// Also attestations, referrers and cosign's attachments.
@@ -215,7 +223,7 @@ impl Content {
         Ok(listed.map_err(ManifestError::from)?)
     }
 
-    async fn walk_image(
+    pub(crate) async fn walk_image(
         &self,
         name: &RepositoryName,
         image: Digest,
@@ -237,7 +245,11 @@ impl Content {
             yield_now().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
             let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
-                found.unpushed.push(digest);
+                if digest != image && !is_accessory && self.awaits_record(name, &digest).await? {
+                    found.parts.push(ImagePart { digest, size: 0, is_manifest: true, is_accessory, is_here: false });
+                } else {
+                    found.unpushed.push(digest);
+                }
                 continue;
             };
             let ManifestContents { size, is_here, children, .. } = contents;
@@ -268,6 +280,25 @@ impl Content {
                 platforms.iter().filter(|it| matched.iter().all(|(name, _)| name != *it)).cloned().collect();
         }
         Ok(found)
+    }
+
+    /// Whether the record of an unlisted child is still on its way: records arrive in any order, and outside a sparse
+    /// project an index is accepted only after its children.
+    pub(crate) async fn awaits_record(&self, name: &RepositoryName, child: &Digest) -> Result<bool, InternalError> {
+        let is_strict = |snapshot: &model::ModelSnapshot| {
+            snapshot.project(&name.project()).is_some_and(|it| !it.settings.sparse && it.proxied.is_none())
+        };
+        if self.site.member().is_none() || !self.model.read(is_strict) {
+            return Ok(false);
+        }
+        let meta = self.store.meta();
+        let Some(index) = meta.parents_of(name, child, 1).await?.pop() else { return Ok(false) };
+        Ok(!self.is_pushed_here(name, &index).await? && meta.deleted_manifest(name, child).await?.is_none())
+    }
+
+    /// Whether a client pushed a manifest at this site.
+    pub async fn is_pushed_here(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, InternalError> {
+        Ok(self.transfers.pushers_of(name, digest).await?.contains(&self.store.meta().author()))
     }
 
     /// A manifest on this site's disk, pushed or cached.

@@ -146,6 +146,12 @@ impl Content {
     ) -> Result<StoredManifest, ManifestError> {
         match self.pushed_manifest(permit.repository(), reference).await {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
+            Ok(None) => match reference {
+                Reference::Digest(child) if Box::pin(self.awaits_record(permit.repository(), child)).await? => {
+                    Err(crate::remote::records_unavailable().into())
+                }
+                Reference::Digest(_) | Reference::Tag(_) => Err(ManifestError::Unknown),
+            },
             found => self.if_permitted(permit, found?)?.flatten().ok_or(ManifestError::Unknown),
         }
     }

@@ -15,6 +15,11 @@ pub fn manifests_unavailable() -> ManifestError {
     FetchError::Unreachable("the answer depends on manifests that have not been fetched".into()).into()
 }
 
+/// The error for a platform whose records have not arrived.
+pub(crate) fn records_unavailable() -> FetchError {
+    FetchError::Unreachable("its index has reached this site, and its own record has not".into())
+}
+
 impl Content {
     /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
     pub async fn parts_named(

@@ -64,6 +64,11 @@ impl Objection {
         }
     }
 
+    /// Whether a signature or a verdict that is yet to come can lift it.
+    pub(super) const fn lacks_evidence(&self) -> bool {
+        matches!(self.cause, Cause::Gate(_, GateObjection::Unsigned | GateObjection::Unscanned))
+    }
+
     const fn is_of_scan(&self) -> bool {
         !matches!(
             self.cause,
@@ -101,7 +106,8 @@ impl ManifestFacts {
         // Harbor's meaning, until there is a trust entry: a signature is attached.
         if format.is_some() && !rules.signers.iter().any(is_named) {
             let checked = self.attachments.iter().flat_map(|attachment| &attachment.checked);
-            let is_attached = checked.flat_map(|checked| &checked.envelopes).any(|it| Some(it.format) == format);
+            let mut envelopes = checked.flat_map(|checked| &checked.envelopes);
+            let is_attached = envelopes.any(|it| Some(it.format) == format && !it.is_attestation());
             return (is_attached, is_attached);
         }
         let is_signed = self.statements(rules, now).any(|(mut signers, statement, _)| {

@@ -13,6 +13,8 @@ use crate::facts::{GuardedRepository, ManifestFacts};
 use crate::rules::{AppliedGate, GateOrigin, ProjectRules};
 use crate::signatures::{Check, CheckedEnvelope, Statement};
 
+const UNVERIFIED_ATTESTATION: &str = "an attestation, which is no signature, and is not verified";
+
 /// Sanitizes text from scanners, certificates and administrators for a client's terminal.
 fn plain(text: &str) -> String {
     text.chars().take(1200).map(|c| if is_hidden(c) { ' ' } else { c }).collect()
@@ -48,6 +50,9 @@ fn envelope_words(
     let words = envelope.checks.iter().filter_map(|(signer, check)| {
         let entry = &rules.signers.get(*signer)?.entry;
         let (status, detail) = match check {
+            Check::Rejected(why) if envelope.is_attestation() => {
+                (SignatureStatus::Unchecked, format!("{UNVERIFIED_ATTESTATION}: {why}"))
+            }
             Check::Rejected(why) => (SignatureStatus::Rejected, why.to_string()),
             Check::Valid { .. } if entry.revoked => (SignatureStatus::Rejected, "its signer is revoked".to_owned()),
             Check::Valid { until: Some(until), .. } if *until <= now => {
@@ -75,7 +80,12 @@ fn envelope_words(
         Some((status, Some(entry.name.clone()), plain(&detail)))
     });
     words.min_by_key(|(status, ..)| *status as u8).unwrap_or_else(|| {
-        (SignatureStatus::Unchecked, None, "no trusted signer matches it, or it is a large attestation".to_owned())
+        let detail = if envelope.is_attestation() {
+            UNVERIFIED_ATTESTATION
+        } else {
+            "no trusted signer matches it, or it is a large attestation"
+        };
+        (SignatureStatus::Unchecked, None, detail.to_owned())
     })
 }
 
@@ -118,6 +128,7 @@ fn unsigned(rules: &ProjectRules, applied: &AppliedGate, facts: &ManifestFacts, 
         )
     };
     let mut attached = signatures(rules, &facts.attachments, now);
+    attached.retain(|signature| !signature.detail.starts_with(UNVERIFIED_ATTESTATION));
     attached.sort_by_key(|signature| signature.status != SignatureStatus::Rejected);
     match attached.first() {
         None => wanted,

@@ -42,6 +42,7 @@ use tokio::sync::mpsc;
 use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
+pub use ahead::{EvidenceSource, Refusal, RefusalKind};
 pub use content::{ContentClass, why_unscannable};
 pub use exception_kind::ExceptionKind;
 pub use gate_kind::GateKind;

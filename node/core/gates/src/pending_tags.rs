@@ -1,13 +1,13 @@
 //! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api_types::security::HeldTagInfo;
 use auth::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Verb, Visibility};
 use base::cost::Mutex;
-use content::{ArtifactError, MAX_HELD_TAGS, ManifestError, proven};
+use content::{ArtifactError, FetchedImage, ImageFetch, MAX_HELD_TAGS, ManifestError, proven};
 use model::ModelError;
 use protocol::pull_gate::GateObjection;
 use protocol::record::governed::{GateMode, HeldTag};
@@ -162,7 +162,8 @@ impl Gates {
         })
     }
 
-    /// Sets the tags that were pushed at this site and whose images pass now. Returns whether any still waits.
+    /// Sets the tags that were pushed at this site and whose images pass now. An authority also sets those of
+    /// sites that have left. Returns whether any still waits.
     pub async fn promote_held_tags(&self, only: Option<&RepositoryName>) -> bool {
         let mut waiting: Vec<_> = self.model.read(|snapshot| {
             let scopes =
@@ -171,7 +172,8 @@ impl Gates {
             held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
         });
         let (site, mut waits) = (self.site.name(), false);
-        waiting.retain(|(_, (repository, _), held)| held.site == site && only.is_none_or(|only| only == repository));
+        let is_ours = |of: &str| of == site || self.site.administers() && self.site.node_let_in(of).is_none();
+        waiting.retain(|(_, (repository, _), held)| is_ours(&held.site) && only.is_none_or(|only| only == repository));
         for (scope, (repository, tag), held) in waiting {
             base::workers::yield_now().await;
             match self.promote(scope, (&repository, &tag), &held).await {
@@ -193,7 +195,21 @@ impl Gates {
         held: &HeldTag,
     ) -> Result<bool, ManifestError> {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
+        // A tag that was taken over: its image may be at other sites only, which does not end the wait.
+        let is_taken_over = !self.content.is_pushed_here(repository, &digest).await?
+            && self.clock.now().since(held.pushed) < LONGEST_WAIT
+            && self.store.meta().deleted_manifest(repository, &digest).await.map_err(InternalError::from)?.is_none();
+        let all = BTreeSet::new();
+        let fetch = || ImageFetch { is_background: true, ..ImageFetch::of(repository, digest, &all) };
+        let has_arrived = |image: FetchedImage| image.obstacle.is_none() && !image.parts.parts.is_empty();
+        if is_taken_over && !self.content.complete_image(fetch().manifests()).await.is_ok_and(has_arrived) {
+            return Ok(false);
+        }
         let found = self.obstacles(&at, &digest).await?;
+        let passes = found.as_ref().is_some_and(|(_, obstacles)| obstacles.is_empty());
+        if is_taken_over && passes && !self.content.complete_image(fetch()).await.is_ok_and(has_arrived) {
+            return Ok(false);
+        }
         let _turn = self.state.tagging.of(repository).lock_owned().await;
         if self.model.read(|snapshot| snapshot.security().held_tag(&scope, repository, tag) != Some(held)) {
             return Ok(false);
@@ -221,9 +237,8 @@ impl Gates {
             let publish =
                 PublishManifest { source_pushed: self.content.source_pushed(repository, &digest).await?, ..publish };
             // The push has checked the parts and the quota.
-            self.content
-                .publish(PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish })
-                .await?;
+            let publish = PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish };
+            self.content.publish(publish).await?;
         }
         self.model.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?;
         Ok(true)

@@ -213,7 +213,7 @@ impl ProjectRules {
         };
         let fingerprints: Vec<_> = rules.signers.iter().map(|signer| signer.fingerprint).collect();
         // The number is the layout of stored checks, so that those of another layout are made again.
-        let hashed = (3_u8, fingerprints, rules.reads_attestations());
+        let hashed = (4_u8, fingerprints, rules.reads_attestations());
         rules.signers_hash = blake3::hash(&protocol::canonical::encode(&hashed)).into();
         rules
     }

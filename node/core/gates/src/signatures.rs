@@ -57,7 +57,7 @@ pub(super) enum Check {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckedEnvelope {
     pub(super) format: SignatureFormat,
-    /// Its statement, if a check is valid.
+    /// Its statement, if a check is valid. An unverified attestation has an empty [`Statement::Other`].
     pub(super) statement: Option<Statement>,
     /// By the position of the signer in the rules: the valid checks, or else the most informative rejection.
     pub(super) checks: Vec<(usize, Check)>,
@@ -149,6 +149,10 @@ fn statement(claim: Claim, subject: &Digest) -> Statement {
 }
 
 impl CheckedEnvelope {
+    pub(super) const fn is_attestation(&self) -> bool {
+        !matches!(self.statement, None | Some(Statement::Signature))
+    }
+
     /// Adds the outcome for the signer at a position in the rules.
     fn add(&mut self, signer: usize, outcome: Result<Verified, Rejection>, subject: &Digest) {
         match outcome {
@@ -273,6 +277,9 @@ impl Gates {
                 if stated > MAX_STATED {
                     *large = Statement::Other("one too many for its manifest".into());
                 }
+            }
+            if signatures::is_attestation(layer.media_type.as_str(), manifest.annotations()) {
+                checked.statement.get_or_insert(Statement::Other(String::new()));
             }
             envelopes.push(checked);
         }

@@ -41,6 +41,7 @@ use wiring::{Handles, Registrations};
 pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
 pub use copies::CopiesError;
 pub use follower::FollowerReport;
+pub use outage::availability::{Availability, LocalVersion, PullObstacle};
 pub use pull::ProxyProject;
 pub use push::{ManifestPush, PushedManifest};
 pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};

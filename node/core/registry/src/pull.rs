@@ -98,8 +98,12 @@ impl Registry {
             Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
             newest => newest,
         }?;
-        if !self.gates.admit_manifest(permit, &mut served, &reserve).await? {
-            return Ok(None);
+        match (self.gates.admit_manifest(permit, &mut served, &reserve).await, &request) {
+            (Ok(true), _) => {}
+            (Err(ManifestError::Refused(refusal)), Some(request)) => {
+                return Box::pin(self.fall_back_when_refused(request, &served)).await.map(Some).ok_or(refusal.into());
+            }
+            (outcome, _) => return outcome.map(|_| None),
         }
         if !head
             && may_lack_parts

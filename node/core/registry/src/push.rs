@@ -86,7 +86,13 @@ impl Registry {
             let push = (tags.as_slice(), &*permit.actor().name);
             self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
         }
-        Ok(PushedManifest { digest, subject, tags, is_held: outcome? })
+        let is_held = outcome?;
+        if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
+            Box::pin(self.complete_pushed_index(scope, permit.repository(), digest))
+                .await
+                .map_err(InternalError::from)?;
+        }
+        Ok(PushedManifest { digest, subject, tags, is_held })
     }
 
     /// Returns the digest that the body must have, and the push's tags without duplicates.

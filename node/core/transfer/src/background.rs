@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::KeptManifests;
-use base::workers::report;
-use base::workers::yield_now;
+use base::workers::{report, yield_now};
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::MeshTrust;

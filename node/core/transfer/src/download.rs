@@ -141,6 +141,10 @@ impl Inner {
             self.hand_round(wanted).await?;
             return Ok(blob);
         }
+        // A cache makes room from its own content, and replication has asked for the whole image.
+        if project.is_some() && !matches!(wanted.basis, FetchBasis::Upstream(_)) {
+            self.parts.store.request_room(wanted.size.unwrap_or(0));
+        }
         let mut sink = self.sink(wanted).await?;
         trail.resumes_at(sink.writer.info().offset);
         let reading = matches!(wanted.basis, FetchBasis::Upstream(_)).then(|| self.upstream_reading());

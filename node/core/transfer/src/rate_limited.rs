@@ -40,6 +40,11 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     /// Returns the reason when even a range that is under way must end.
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>>;
 
+    /// The bytes of a blob that a paused download has left here.
+    fn received(&self, _digest: &Digest) -> u64 {
+        0
+    }
+
     /// Records bytes that a delta has kept off the link.
     fn saved(&self, _bytes: u64) {}
 

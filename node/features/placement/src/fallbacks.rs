@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use content::{ANY_PLATFORM, ArtifactError, ImagePart, PlatformParts};
+use gates::{EvidenceSource, RefusalKind};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
@@ -26,6 +27,7 @@ struct Version {
     digest: Digest,
     written: Timestamp,
     parts: PlatformParts,
+    refusal: Option<RefusalKind>,
 }
 
 /// The earlier versions that are the newest whole one for some platform at a site. `versions` begins with the newest.
@@ -34,8 +36,10 @@ fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest>
     for (age, version) in versions.iter().enumerate() {
         let whole = version.parts.whole_platforms(&has);
         let adds = whole.iter().any(|it| !served.contains(it) && (it != ANY_PLATFORM || served.is_empty()));
-        needed.extend((adds && age > 0).then_some(version.digest));
-        if version.parts.all.iter().all(&has) {
+        needed.extend((adds && age > 0 && version.refusal <= Some(RefusalKind::Unchecked)).then_some(version.digest));
+        if version.refusal.is_some() {
+            continue;
+        } else if version.parts.all.iter().all(&has) {
             break;
         }
         served.extend(whole);
@@ -113,7 +117,8 @@ impl Placement {
                     let part = ImagePart { digest, size: 0, is_manifest: false, is_accessory: false, is_here: false };
                     ledger.number(scope, part);
                 }
-                versions.push(Version { digest, written, parts });
+                let refusal = Box::pin(self.refusal(name, digest, &BTreeSet::new(), EvidenceSource::Local)).await?;
+                versions.push(Version { digest, written, parts, refusal: refusal.map(|it| it.kind) });
             }
         }
         Ok((versions.len() > 1).then_some(versions))

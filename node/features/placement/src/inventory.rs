@@ -49,6 +49,8 @@ pub struct RepositoryInventory {
     pub images: Vec<PlacedImage>,
     /// One for each image. Empty in a proxy cache.
     pub details: Vec<ImageDetails>,
+    /// The images that count as refused only because their gates can't be checked now.
+    pub unchecked: BTreeSet<Digest>,
 }
 
 /// The facts about an image that rules don't evaluate.
@@ -127,13 +129,13 @@ impl Placement {
         covering.retain(|rule| rule.covers_repository(name.path()));
         if let Some(proxied) = self.cache.proxied(name).filter(|_| !covering.is_empty()) {
             let images = Box::pin(self.cached_images(&proxied, &covering)).await?;
-            return Ok(RepositoryInventory { images, details: Vec::new() });
+            return Ok(RepositoryInventory { images, ..RepositoryInventory::default() });
         }
         let only = only.filter(|_| covering.iter().all(|rule| rule.policy().newest == 0));
-        let found = self.read_inventory(project.scope, name, only).await?;
+        let mut found = self.read_inventory(project.scope, name, only).await?;
         let asks_for_type = |rule: &&PlacementRule| rule.is_active() && !rule.policy().media_types.is_empty();
         let mut untyped = BTreeSet::new();
-        for rule in covering.into_iter().filter(asks_for_type) {
+        for rule in covering.iter().copied().filter(asks_for_type) {
             let mismatches = rule.mismatches(&found.images, self.clock.now());
             for ((image, details), mismatch) in found.images.iter().zip(&found.details).zip(mismatches) {
                 if mismatch == Some(ImageMismatch::MediaType) && !details.is_typed {
@@ -141,11 +143,18 @@ impl Placement {
                 }
             }
         }
-        if untyped.is_empty() {
-            return Ok(found);
+        if !untyped.is_empty() {
+            self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
+            found = self.read_inventory(project.scope, name, only).await?;
         }
-        self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
-        self.read_inventory(project.scope, name, only).await
+        let counted = |images: &[PlacedImage]| {
+            let counting = covering.iter().filter(|rule| rule.policy().newest > 0);
+            let mismatches =
+                counting.flat_map(|rule| rule.mismatches(images, self.clock.now()).into_iter().enumerate());
+            mismatches.filter_map(|(at, mismatch)| mismatch.is_none().then_some(at)).collect()
+        };
+        found.unchecked = self.mark_refused(name, &mut found.images, &counted).await?;
+        Ok(found)
     }
 
     /// The sites at which clients pushed a manifest.
@@ -228,7 +237,7 @@ async fn read_images(
     let mut stays = images.iter().map(|image| !attachments.contains(&image.digest));
     details.retain(|_| stays.next() == Some(true));
     images.retain(|image| !attachments.contains(&image.digest));
-    Ok(RepositoryInventory { images, details })
+    Ok(RepositoryInventory { images, details, unchecked: BTreeSet::new() })
 }
 
 /// Consumes the row, so that a large repository is not in memory twice.

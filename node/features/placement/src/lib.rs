@@ -24,6 +24,7 @@ mod policy_kind;
 mod prefetch;
 mod prune;
 mod rebuild;
+mod refusals;
 mod repair;
 mod rollout;
 mod shared_downloads;
@@ -124,7 +125,7 @@ impl Placement {
             sync: Arc::default(),
             troubles: watch::Sender::default(),
             prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),
-            pruning: Arc::default(),
+            pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::default(),
             bundles: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
@@ -155,6 +156,9 @@ impl Placement {
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
         node.worker("pulled images", self, async |this| this.complete_pulled_images().await);
+        node.periodic("room on the disk", prune::room::PERIOD, self, async |this| {
+            base::workers::report("no room can be made on the disk", Box::pin(this.make_room()).await);
+        });
         node.periodic("pulls", PULLS_PERIOD, self, async |this| this.save_pull_counts().await);
     }
 }

@@ -1,12 +1,13 @@
 //! The job `prefetch`: fetches an image from an upstream or from other sites before anybody pulls it.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use api_types::images::PrefetchReport as Prefetched;
-use auth::policy::ProjectPermit;
+use auth::policy::{ProjectPermit, rights};
 use base::workers::slots::{Tenant, WorkLimits};
-use base::workers::yield_now;
-use content::{ArtifactError, BlobError};
+use cache::ProxiedRepository;
+use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, Purpose};
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -19,10 +20,16 @@ use crate::Placement;
 /// schedule.
 pub(crate) const PREFETCH_LIMITS: WorkLimits = WorkLimits { slots: 28, slots_each: 8, waiting: 512, waiting_each: 64 };
 
+/// The most manifests of one cached image: an index, its children and their referrers.
+const MAX_MANIFESTS: usize = 1000;
+
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PrefetchJob {
     image: String,
+    /// Whether the windows and budgets of this site apply.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    paced: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -55,10 +62,9 @@ impl JobKind for PrefetchJob {
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
         let (repository, reference) = self.image().ok_or(PrefetchError::NoImage)?;
-        let fetched = match placement.cache.proxied(&repository) {
-            Some(proxied) => placement.cache.prefetch(&proxied, &reference, job).await.map_err(BlobError::from)?,
-            None => placement.prefetch_from_sites(&repository, reference, job).await?.ok_or(PrefetchError::NoImage)?,
-        };
+        let fetched = Box::pin(placement.prefetch_image(&repository, reference, self.paced, job))
+            .await?
+            .ok_or(PrefetchError::NoImage)?;
         let Prefetched { blobs, bytes, here, .. } = fetched;
         job.progress(blobs + here, None, "blobs");
         job.log(format!("blobs fetched: {blobs} ({bytes} bytes), already here: {here}"));
@@ -99,7 +105,10 @@ impl Placement {
         };
         let slot = self.prefetches.take(tenant).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
         let act = self.audit.act(permit.actor(), &"prefetch".into());
-        match self.jobs.run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
+        // Whoever reaches this site directly could as well pull.
+        let paced = act.via.forwarded_by.is_some()
+            && !self.model.read(|snapshot| rights::is_administrator(snapshot, permit.holder()));
+        match self.jobs.run_in_slot(self, PrefetchJob { image, paced }, act, Some(slot)).await {
             Ok(fetched) => Ok(Some(fetched)),
             Err(JobWaitError::Failed(PrefetchError::NoImage)) => Ok(None),
             Err(JobWaitError::Failed(PrefetchError::Blob(error))) => Err(JobWaitError::Failed(error)),
@@ -107,55 +116,96 @@ impl Placement {
         }
     }
 
-    /// Prefetches all platforms of a pushed image, one blob at a time.
-    pub(super) async fn prefetch_from_sites(
+    /// Fetches an image with its referrers: all platforms, or those of its proxy cache, whatever its freshness setting.
+    async fn prefetch_image(
         &self,
-        repository: &RepositoryName,
+        name: &RepositoryName,
         reference: Reference,
+        paced: bool,
         job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
-        self.projects.check_region(repository)?;
-        let (meta, all) = (self.store.meta(), BTreeSet::new());
-        let listed = meta.artifact(repository, &reference).await.map_err(InternalError::from)?;
-        let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalError::from)?;
-        let Some(digest) = listed.map(|view| view.digest).or(absent) else { return Ok(None) };
-        let (mut manifests, mut asked) = (vec![digest], BTreeSet::new());
-        let image = loop {
-            for digest in manifests {
-                if !self.transfers.manifest(repository, &digest).await? {
-                    return Err(FetchError::Absent.into());
-                }
-            }
-            let image = self.content.image_parts(repository, digest, &all).await.map_err(|error| {
+        let cache = self.cache.proxied(name).map(ProxiedRepository::prefetching);
+        let closed = || FetchError::Unreachable("a window or a budget of this site allows no transfer now".into());
+        let pace = if paced { Some(self.background_pace(name).await.ok_or_else(closed)?) } else { None };
+        let Some(first) = self.resolve_for_prefetch(name, cache.as_ref(), reference).await? else { return Ok(None) };
+        let platforms = cache.iter().flat_map(|cache| &cache.settings.platforms).cloned().collect();
+        let arrived = AtomicU64::new(0);
+        let progress = &|_: &ImagePart| job.progress(arrived.fetch_add(1, Ordering::Relaxed) + 1, None, "parts");
+        let (mut report, mut seen, mut waiting) = (Prefetched::default(), BTreeSet::new(), vec![first]);
+        while let Some(digest) = waiting.pop().filter(|_| seen.len() < MAX_MANIFESTS) {
+            let fetch = ImageFetch {
+                purpose: Purpose::Placement,
+                cache: cache.as_ref(),
+                pace: pace.clone(),
+                progress,
+                ..ImageFetch::of(name, digest, &platforms)
+            };
+            let image = self.content.complete_image(fetch).await.map_err(|error| {
                 if let ArtifactError::Internal(fault) = error {
                     return BlobError::from(fault);
                 }
                 FetchError::Unreachable(error.to_string()).into()
             })?;
-            let missing = image.missing().filter(|part| part.is_manifest && !part.is_accessory);
-            manifests = missing.map(|part| part.digest).filter(|digest| asked.insert(*digest)).collect();
-            if manifests.is_empty() {
-                break image;
+            match image.obstacle.filter(|_| image.parts.missing().any(|part| !part.is_accessory)) {
+                None => {}
+                Some(FetchObstacle::Sites(error)) => return Err(error.into()),
+                Some(FetchObstacle::Upstream(error)) => return Err(error.into()),
+                Some(FetchObstacle::Paused(why)) => return Err(FetchError::Unreachable(why).into()),
+                Some(full @ FetchObstacle::DiskFull) => return Err(FetchError::Unkept(full.to_string()).into()),
             }
-        };
-        // Its signatures are here when the job ends.
-        let accessories = image.missing().filter(|part| part.is_manifest).map(|part| (repository.clone(), part.digest));
-        self.transfers.manifests_for_page(accessories.collect()).await?;
-        let mut fetched = Prefetched::default();
-        for part in image.parts.iter().filter(|part| !part.is_accessory) {
-            job.progress(fetched.blobs + fetched.here, None, "blobs");
-            yield_now().await;
-            if part.is_manifest {
-                fetched.manifests += 1;
-            } else if self.content.blob_size(repository, &part.digest).await.map_err(InternalError::from)?.is_some() {
-                fetched.here += 1;
-            } else {
-                let wanted = self.transfers.wanted(repository, &part.digest).await?.ok_or(BlobError::Unknown)?;
-                let follower = self.transfers.from_sites(wanted).await?;
-                fetched.bytes += follower.whole().await?.size;
-                fetched.blobs += 1;
+            if digest == first {
+                report.missing_platforms = image.parts.unmatched.len() as u64;
+            }
+            let fetched: BTreeSet<_> = image.fetched.iter().map(|part| part.digest).collect();
+            for part in image.parts.parts {
+                let is_new = fetched.contains(&part.digest);
+                match (part.is_manifest, &cache) {
+                    _ if part.is_accessory || part.is_manifest && !seen.insert(part.digest) => continue,
+                    (true, Some(cache)) => {
+                        // Reading what was cached already marks it as used.
+                        Box::pin(self.cache.manifest(cache, &Reference::Digest(part.digest), false)).await?;
+                        waiting.extend(
+                            self.cache
+                                .referrers(cache, &part.digest)
+                                .await
+                                .unwrap_or_default()
+                                .iter()
+                                .map(|it| it.digest),
+                        );
+                    }
+                    (false, Some(cache)) if !is_new => _ = Box::pin(self.cache.fetch_blob(cache, &part.digest)).await?,
+                    _ => {}
+                }
+                match (part.is_manifest, is_new) {
+                    (true, _) => report.manifests += 1,
+                    (false, true) => (report.blobs, report.bytes) = (report.blobs + 1, report.bytes + part.size),
+                    (false, false) => report.here += 1,
+                }
             }
         }
-        Ok((fetched.manifests > 0).then_some(fetched))
+        Ok((report.manifests > 0).then_some(report))
+    }
+
+    async fn resolve_for_prefetch(
+        &self,
+        name: &RepositoryName,
+        cache: Option<&ProxiedRepository>,
+        reference: Reference,
+    ) -> Result<Option<protocol::Digest>, BlobError> {
+        let Some(cache) = cache else {
+            self.projects.check_region(name)?;
+            return Ok(self
+                .store
+                .meta()
+                .artifact(name, &reference)
+                .await
+                .map_err(InternalError::from)?
+                .map(|it| it.digest));
+        };
+        cache.check_included()?;
+        Ok(Some(match reference {
+            Reference::Tag(tag) => Box::pin(self.cache.revalidate(cache, &tag)).await?,
+            Reference::Digest(digest) => digest,
+        }))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::membership::SiteRebuildReport;
-use content::{ArtifactError, ManifestError};
+use content::{ArtifactError, FetchObstacle, ImageFetch, ManifestError, Purpose};
 use jobs::{JobHandle, JobKind, JobRules};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -156,26 +156,11 @@ impl Rebuild<'_> {
         image: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<Option<FetchError>, ArtifactError> {
-        let (fetch, mut tried, mut failure) = (&self.placement.transfers, BTreeSet::new(), None);
-        loop {
-            // A manifest that has arrived may name more parts than its record.
-            let parts = self.placement.content.image_parts(name, image, platforms).await?;
-            let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
-            if missing.is_empty() {
-                return Ok(failure);
-            }
-            for part in missing {
-                let fetched = if part.is_manifest {
-                    Box::pin(fetch.manifest(name, &part.digest)).await.map(drop)
-                } else {
-                    Box::pin(fetch.whole_blob(name, &part.digest)).await
-                };
-                match fetched {
-                    Ok(()) => self.report.bytes += part.size,
-                    Err(FetchError::Absent) => failure = Some(FetchError::Absent),
-                    Err(why) => return Ok(Some(why)),
-                }
-            }
-        }
+        let fetch = ImageFetch { purpose: Purpose::Placement, ..ImageFetch::of(name, image, platforms) };
+        let image = self.placement.content.complete_image(fetch).await?;
+        self.report.bytes += image.fetched.iter().map(|part| part.size).sum::<u64>();
+        Ok(image
+            .obstacle
+            .map(|it| if let FetchObstacle::Sites(error) = it { error } else { FetchError::Unkept(it.to_string()) }))
     }
 }

@@ -76,6 +76,17 @@ pub fn format_of(layer_media_type: &str) -> Option<SignatureFormat> {
     })
 }
 
+/// Whether a layer presents itself as an attestation, by its media type and the annotations of its manifest.
+#[must_use]
+pub fn is_attestation(layer_media_type: &str, annotations: &BTreeMap<String, String>) -> bool {
+    let predicate = annotations.get("dev.sigstore.bundle.predicateType");
+    match Form::of(layer_media_type) {
+        Some(Form::Cosign(cosign::Form::Dsse)) => true,
+        Some(Form::Cosign(cosign::Form::Bundle)) => predicate.is_some_and(|it| it != statement::SIGN_PREDICATE),
+        Some(Form::Cosign(cosign::Form::Simple) | Form::Notation(_)) | None => false,
+    }
+}
+
 /// One layer of a signature's or an attestation's manifest.
 #[derive(Clone, Copy, Debug)]
 pub struct Envelope<'a> {

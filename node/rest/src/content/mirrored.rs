@@ -99,7 +99,10 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     if !local.platforms.is_empty() {
         then.push_str(&format!("; platforms that are complete here: {}", local.platforms));
     }
-    if req.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
+    if let Some(refusal) = &local.refusal {
+        then =
+            format!("the newest version is refused: {refusal}; {then}; see `portolan why denied {repository}:{tag}`");
+    } else if req.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
         then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
     }
     let upstreams: Vec<_> =

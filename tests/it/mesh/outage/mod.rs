@@ -5,6 +5,7 @@ mod failures;
 mod fallback;
 mod in_use;
 mod table;
+mod together;
 
 use std::path::PathBuf;
 

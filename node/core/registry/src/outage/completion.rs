@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use api_types::images::IncompleteImage;
 use base::backoff::Backoff;
-use cache::{CacheError, ProxiedRepository};
-use content::{ArtifactError, ImageParts, ManifestError};
+use cache::CacheError;
+use content::{ArtifactError, FetchObstacle, ImageFetch, ImageParts};
 use futures::future::BoxFuture;
 use projects::COMPLETE_PULLS;
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
 use storage::local_table;
@@ -40,9 +40,6 @@ const BACKOFF: Backoff = Backoff::seconds(1, 60);
 
 /// An image is given up after this time, which includes the start of a new month's budget.
 const GIVE_UP: Duration = Duration::from_secs(35 * 24 * 3600);
-
-/// Levels of nested indexes that are followed.
-const MAX_DEPTH: usize = 4;
 
 /// Makes one attempt to fetch an image's platforms from other sites, within the limits of the replication policies.
 /// The error is the obstacle.
@@ -172,6 +169,29 @@ impl Registry {
         self.outage.wake.notify_one();
     }
 
+    /// Queues the layers of a pushed index that are only at other sites. The entry is stored before the push is answered.
+    pub(crate) async fn complete_pushed_index(
+        &self,
+        scope: ScopeId,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<(), MetaError> {
+        let (repository, platforms, since) = (name.clone(), BTreeSet::new(), self.clock.now());
+        if self.content.pull_parts(name, digest, &platforms).await.is_ok_and(|image| image.is_whole()) {
+            return Ok(());
+        }
+        let image = Completion { scope, repository, digest, platforms, tag: None, since, request: None };
+        INCOMPLETE.put(self.store.meta(), image.stored_name(), &image).await?;
+        let mut queue = self.outage.queue.lock();
+        // A pull may have queued some of its platforms.
+        queue.0.remove(&image.key());
+        if !queue.add(image, Duration::ZERO, true) {
+            tracing::warn!(repository = %name, %digest, "too many images are incomplete: this one waits for a restart");
+        }
+        self.outage.wake.notify_one();
+        Ok(())
+    }
+
     /// Takes an image out of the queue, because its layers were dropped on purpose.
     pub async fn cancel_completion(&self, key: (ScopeId, RepositoryName, Digest)) -> Result<(), MetaError> {
         let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.is_stored) else {
@@ -246,24 +266,21 @@ impl Registry {
             return Ok(fetched.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
         let cache = cache.uncounted();
-        let parts = self.fetch_manifests(name, Some(&cache), *digest, platforms).await?;
-        if parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.cache.capacity(&cache) {
+        let fetch =
+            || ImageFetch { cache: Some(&cache), is_background: true, ..ImageFetch::of(name, *digest, platforms) };
+        let known = self.content.complete_image(fetch().manifests()).await?;
+        if known.parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.cache.capacity(&cache) {
             tracing::warn!(repository = %name, %digest, "an image is larger than its cache, and stays incomplete");
             return Ok(Attempt::Done);
         }
-        for part in parts.missing() {
-            if self.site.background_paused_until().is_some() {
-                return Ok(Attempt::Failed(api_types::replication_status::ReplicationState::BudgetUsed.words().into()));
+        let attempt = if known.obstacle.is_some() { known } else { self.content.complete_image(fetch()).await? };
+        Ok(match attempt.obstacle {
+            None
+            | Some(FetchObstacle::Upstream(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => {
+                Attempt::Done
             }
-            match self.cache.fetch_blob(&cache, &part.digest).await {
-                Ok(_) => {}
-                Err(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned) => {
-                    return Ok(Attempt::Done);
-                }
-                Err(error) => return Ok(Attempt::Failed(error.summary())),
-            }
-        }
-        Ok(Attempt::Done)
+            Some(obstacle) => Attempt::Failed(obstacle.summary()),
+        })
     }
 
     async fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ArtifactError> {
@@ -276,35 +293,9 @@ impl Registry {
         Ok(is_current
             && self.clock.now().since(image.since) < GIVE_UP
             && self.projects.keeps_name(image.scope, &name.project()).await?
-            && self.is_switched_on(name, COMPLETE_PULLS)
+            && (self.is_switched_on(name, COMPLETE_PULLS) || self.content.is_pushed_here(name, &image.digest).await?)
             && self.projects.check_region(name).is_ok()
             && !self.gates.is_denied(&image.digest))
-    }
-
-    /// Fetches the manifests of an image that are not here, and returns its parts.
-    pub async fn fetch_manifests(
-        &self,
-        name: &RepositoryName,
-        cache: Option<&ProxiedRepository>,
-        digest: Digest,
-        platforms: &BTreeSet<String>,
-    ) -> Result<ImageParts, ArtifactError> {
-        for _ in 0..MAX_DEPTH {
-            let parts = self.content.pull_parts(name, digest, platforms).await?;
-            if parts.is_known() {
-                return Ok(parts);
-            }
-            for manifest in parts.missing().filter(|part| part.is_manifest).map(|part| part.digest) {
-                match cache {
-                    Some(cache) => {
-                        let fetched = self.cache.manifest(cache, &Reference::Digest(manifest), false).await;
-                        drop(fetched.map_err(ManifestError::from)?);
-                    }
-                    None => drop(self.transfers.manifest(name, &manifest).await.map_err(ManifestError::from)?),
-                }
-            }
-        }
-        Err(content::manifests_unavailable().into())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use content::{ANY_PLATFORM, ArtifactError, proven};
-use protocol::{Digest, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag};
 use site::{period, some};
 
 use crate::Registry;
@@ -20,6 +20,8 @@ pub struct LocalImage {
     pub platforms: String,
     /// The version that is served while the newest can't be fetched.
     pub fallback: Option<Digest>,
+    /// The block or gate that refuses the newest version.
+    pub refusal: Option<String>,
     /// Sentences about the fallback and about platforms without an image.
     pub notes: Vec<String>,
 }
@@ -36,17 +38,23 @@ impl Registry {
         let (this, proof) = (self.clone(), proven(permit, Permission::new(Resource::Repository, Verb::Pull), &name));
         async move {
             proof?;
-            let Some(newest) = this.newest_version(&name, &tag).await? else { return Ok(LocalImage::default()) };
-            let image = this.content.pull_parts(&name, newest, &this.platforms_here(&name).await?).await?;
+            let pull =
+                this.availability(&name, &Reference::Tag(tag.clone()), &this.platforms_here(&name).await?).await?;
+            let Some((newest, image)) = pull.versions.first().map(|it| (it.digest, &it.parts)) else {
+                return Ok(LocalImage::default());
+            };
             let mut listed = this.content.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
             listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
             let mut notes = Vec::from_iter(image.platform_warning().map(|warning| format!("warning: {warning}")));
-            let fallback = this.fallback_for(&name, &tag, newest).await?.map(|fallback| fallback.digest);
+            let fallback = pull.versions.get(1).map(|fallback| fallback.digest);
             let since = this.outage.stale.lock().get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
             notes.extend(fallback.map(|digest| match since {
                 Some(since) => {
                     let time = period(this.clock.now().since(since).as_secs());
                     format!("the tag is stale: pulls have got the earlier version {digest} for {time}, with a warning")
+                }
+                None if image.is_whole() => {
+                    format!("without the uplink, the earlier version {digest} is served, with a warning")
                 }
                 None => format!("if that fails, the earlier version {digest} is served, with a warning"),
             }));
@@ -55,6 +63,7 @@ impl Registry {
                 parts: (image.parts.len(), image.missing().count()),
                 platforms: some(listed.keys().map(String::as_str)),
                 fallback,
+                refusal: pull.refusal().map(ToString::to_string),
                 notes,
             })
         }

@@ -11,13 +11,15 @@ use std::time::Duration;
 use api_types::images::StaleTag;
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository, Served};
-use content::{ANY_PLATFORM, ArtifactError, ManifestError};
+use content::{ANY_PLATFORM, ArtifactError, ImageFetch, ImageParts, ManifestError};
+use gates::RefusalKind;
 use projects::{COMPLETE_PULLS, TAG_FALLBACK};
 use protocol::selection::attachment_subject;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::error::InternalError;
 use transfer::FetchError;
 
+use super::availability::PullObstacle;
 use super::completion::Completion;
 use super::settled::Unsettled;
 use crate::Registry;
@@ -43,6 +45,8 @@ pub struct Fallback {
     pub digest: Digest,
     /// The platforms for which the newest version has to be whole to replace it; none means all.
     platforms: BTreeSet<String>,
+    /// Whether the newest version is whole, and only lacks a signature or a verdict.
+    awaits_evidence: bool,
 }
 
 /// The manifest served for a tag.
@@ -125,6 +129,7 @@ impl Registry {
         let fallback = logged(name, self.fallback_for(name, tag, newest).await)?;
         // A warning says that the upstream has just failed to confirm the tag.
         match fallback {
+            Some(fallback) if fallback.awaits_evidence => return None,
             Some(fallback) if served.warning.is_some() || !self.can_fetch(request, newest, &fallback).await => {
                 return self.serve_fallback(request, newest, fallback).await;
             }
@@ -133,6 +138,45 @@ impl Registry {
         }
         self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
         None
+    }
+
+    /// The fallback, if the gates have refused the newest version for evidence that can't arrive.
+    pub(crate) async fn fall_back_when_refused<Share>(
+        &self,
+        request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
+        refused: &Served,
+    ) -> Option<Served> {
+        let (name, tag, newest) = (request.permit.repository(), request.tag, refused.digest());
+        let is_cut_off =
+            if self.cache.proxied(name).is_some() { refused.warning.is_some() } else { self.is_cut_off().await };
+        if is_cut_off
+            && let Some(fallback) =
+                logged(name, self.fallback_for(name, tag, newest).await)?.filter(|it| it.awaits_evidence)
+        {
+            return self.serve_fallback(request, newest, fallback).await;
+        }
+        self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
+        None
+    }
+
+    /// Whether this site has no link, or hears only from neighbours and from no authority.
+    async fn is_cut_off(&self) -> bool {
+        let Some(member) = self.site.member() else { return true };
+        let (Some(picture), roster) = (member.picture().await, self.site.records().present()) else { return true };
+        let mut heard = picture.sites.iter().filter(|site| site.link.is_some() || !site.is_lost);
+        picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
+    }
+
+    /// Whether an image lacks something that comes over the uplink: a part, a signature or a verdict.
+    async fn awaits_uplink(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        image: &ImageParts,
+    ) -> Result<bool, ArtifactError> {
+        Ok(image.missing().next().is_some()
+            || matches!(self.obstacle(name, image, 0).await?, Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final)
+                && !self.content.is_pushed_here(name, &digest).await?)
     }
 
     /// The fallback for the version that the tag is known to have.
@@ -151,7 +195,7 @@ impl Registry {
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Digest,
-        Fallback { digest, platforms }: Fallback,
+        Fallback { digest, platforms, .. }: Fallback,
     ) -> Option<Served> {
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
@@ -221,7 +265,11 @@ impl Registry {
         image: Digest,
         platforms: &BTreeSet<String>,
     ) -> bool {
-        let Ok(parts) = self.fetch_manifests(name, cache, image, platforms).await else { return false };
+        let known = self
+            .content
+            .complete_image(ImageFetch { cache, ..ImageFetch::of(name, image, platforms).manifests() })
+            .await;
+        let Some(parts) = known.ok().filter(|it| it.obstacle.is_none()).map(|it| it.parts) else { return false };
         let blobs: Vec<_> = parts.missing().map(|part| part.digest).collect();
         match (cache, blobs.last()) {
             (_, None) => true,
@@ -238,8 +286,8 @@ impl Registry {
             && self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
     }
 
-    /// The newest earlier version of a tag that is whole here for a platform for which `newest` is not, and for all for
-    /// which it is.
+    /// The newest earlier version of a tag that can be pulled here for a platform for which `newest` awaits the uplink, and
+    /// for all for which it does not.
     pub async fn fallback_for(
         &self,
         name: &RepositoryName,
@@ -260,7 +308,8 @@ impl Registry {
             return Ok(None);
         }
         let platforms = self.platforms_here(name).await?;
-        if self.content.pull_parts(name, newest, &platforms).await?.missing().next().is_none() {
+        let image = self.content.pull_parts(name, newest, &platforms).await?;
+        if !self.awaits_uplink(name, newest, &image).await? {
             return Ok(None);
         }
         let mut versions = match cached {
@@ -268,7 +317,8 @@ impl Registry {
             None => self.valid_versions(name, tag).await?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
-        Box::pin(self.best_version(name, newest, versions, platforms)).await
+        let best = Box::pin(self.best_version(name, newest, versions, platforms)).await?;
+        Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
     }
 
     async fn best_version(
@@ -281,9 +331,10 @@ impl Registry {
         // The platforms for which the best version so far is whole, and those for which it lacks parts.
         let (mut best, mut state, mut compared) = (None, None::<(BTreeSet<String>, BTreeSet<String>)>, 0);
         for digest in earlier {
-            let found = self.content.pull_parts_by_platform(name, digest, &platforms).await?;
-            let is_whole = |(_, image): &(String, content::ImageParts)| image.is_whole() && image.unpushed.is_empty();
-            let whole: BTreeSet<_> = found.into_iter().filter(is_whole).map(|(platform, _)| platform).collect();
+            let mut whole = BTreeSet::new();
+            for (platform, image) in self.content.pull_parts_by_platform(name, digest, &platforms).await? {
+                whole.extend(self.obstacle(name, &image, 1).await?.is_none().then_some(platform));
+            }
             // An index that names a deleted manifest keeps it readable.
             let deleted = self.store.meta().deleted_manifest(name, &digest).await.map_err(InternalError::from)?;
             if whole.is_empty() || deleted.is_some() {
@@ -295,17 +346,21 @@ impl Registry {
             let (served, lacking) = match &mut state {
                 Some(state) => state,
                 None => {
-                    let mut found = self.content.pull_parts_by_platform(name, newest, &platforms).await?;
-                    let lacking = found.extract_if(.., |_, image| image.missing().next().is_some());
-                    let lacking = lacking.map(|(platform, _)| platform).collect();
-                    found.retain(|_, image| image.is_whole());
-                    state.insert((found.into_keys().collect(), lacking))
+                    let (mut served, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+                    for (platform, image) in self.content.pull_parts_by_platform(name, newest, &platforms).await? {
+                        if self.awaits_uplink(name, newest, &image).await? {
+                            lacking.insert(platform);
+                        } else if image.is_whole() {
+                            served.insert(platform);
+                        }
+                    }
+                    state.insert((served, lacking))
                 }
             };
             if whole.is_superset(served) && !whole.is_disjoint(lacking) {
                 lacking.retain(|platform| !whole.contains(platform));
                 let platforms = whole.iter().filter(|platform| *platform != ANY_PLATFORM).cloned().collect();
-                (best, *served) = (Some(Fallback { digest, platforms }), whole);
+                (best, *served) = (Some(Fallback { digest, platforms, awaits_evidence: false }), whole);
             }
             compared += 1;
             if lacking.is_empty() || compared >= MAX_PARTIAL {

@@ -7,6 +7,7 @@
 //!
 //! State: [`OutageState`]. The completion queue and the platforms are stored; the rest is recomputed after a restart.
 
+pub(crate) mod availability;
 mod completion;
 mod explain;
 pub(crate) mod fallback;

@@ -57,6 +57,8 @@ pub(super) struct RetentionSurvey {
     rules: Arc<RetentionRules>,
     fingerprint: [u8; 32],
     pulls: SitePulls,
+    /// The versions that the sets of any site protect, by its last answer.
+    in_use: Arc<BTreeSet<Digest>>,
     /// The time of the last query to the sites, on the monotonic clock.
     asked: Option<Duration>,
     /// In a dry run, the images that tags in conflict name.
@@ -124,6 +126,7 @@ impl RetentionSurvey {
             rules,
             fingerprint,
             pulls: SitePulls::default(),
+            in_use: Arc::default(),
             asked: None,
             disputed: BTreeMap::new(),
             guarded: BTreeMap::new(),
@@ -211,6 +214,7 @@ impl RetentionSurvey {
             return Ok(());
         }
         self.pulls = Box::pin(self.lifecycle.pulls_at_all_sites(&self.project, self.rules.pull_horizon())).await?;
+        self.in_use = Arc::new(Box::pin(self.lifecycle.placement.kept_at_sites(&self.project)).await?.0);
         self.asked = Some(self.lifecycle.clock.monotonic());
         if !self.pulls.awaited.is_empty() {
             let sites = listed(&self.pulls.awaited);
@@ -248,7 +252,17 @@ impl RetentionSurvey {
     pub(super) async fn evaluate(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
         let view = self.lifecycle.content.placement_view().await;
-        let images = Box::pin(self.images(&view, name)).await?;
+        let mut images = Box::pin(self.images(&view, name)).await?;
+        let (placement, pulls) = (&self.lifecycle.placement, self.pulls.last.remove(name).unwrap_or_default());
+        let counted = |images: &[PlacedImage]| self.rules.counted(name.path(), images, &pulls, self.began);
+        let unchecked = placement.mark_refused(name, &mut images, &counted).await?;
+        let is_shared = view.sites_for(&self.project).nth(1).is_some();
+        let fallbacks = if is_shared { Box::pin(placement.fallbacks_at_sites(name)).await? } else { BTreeSet::new() };
+        let guards = [
+            (Arc::clone(&self.in_use), "in use at a site, by its last answer"),
+            (Arc::new(fallbacks), "a site serves it while it can't get the tag's newest version"),
+            (Arc::new(unchecked), "may be among the newest that can be pulled: its gates can't be checked now"),
+        ];
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
         let missing = self.lifecycle.model.read(|snapshot| missing_label(snapshot, &self.project));
@@ -267,7 +281,8 @@ impl RetentionSurvey {
             project: Arc::clone(&self.project),
             name: name.clone(),
             rules: Arc::clone(&self.rules),
-            pulls: self.pulls.last.remove(name).unwrap_or_default(),
+            pulls,
+            guards,
             disputed: self.disputed.remove(name).unwrap_or_default(),
             began: self.began,
             view,
@@ -300,6 +315,8 @@ struct RepositoryJudging {
     name: RepositoryName,
     rules: Arc<RetentionRules>,
     pulls: LastPulls,
+    /// Images that stay, with the reason.
+    guards: [(Arc<BTreeSet<Digest>>, &'static str); 3],
     disputed: BTreeSet<Digest>,
     began: Timestamp,
     view: PlacementView,
@@ -361,6 +378,7 @@ impl RepositoryJudging {
                 .or_else(|| {
                     lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
                 })
+                .or_else(|| self.guards.iter().find(|(kept, _)| kept.contains(&image.digest)).map(|it| it.1.to_owned()))
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))

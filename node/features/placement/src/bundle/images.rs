@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::workers::yield_now;
-use content::{ImagePart, ImageParts, PlacementView};
+use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PlacementView, Purpose};
 use model::ProjectEntry;
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacementRule};
@@ -25,9 +25,6 @@ const PAGE: usize = 256;
 
 /// Most tags of one manifest that the layout's index names.
 const MAX_TAGS: usize = 10_000;
-
-/// The maximum depth of nested indexes, whose manifests are fetched level by level.
-const MAX_DEPTH: usize = 8;
 
 /// The export stops trying after this many consecutive fetches that reached no site.
 const MAX_UNREACHABLE: u32 = 8;
@@ -354,36 +351,27 @@ impl Placement {
         image: &Image<'_>,
         into: &mut Content,
     ) -> Result<Option<ImageParts>, BundleError> {
-        let mut why = FetchError::Absent;
-        'fetching: for _ in 0..MAX_DEPTH {
-            let found = self.content.image_parts(image.name, image.digest, image.platforms).await?;
-            let is_needed = |part: &&ImagePart| {
-                // Only an index's content shows which child is for which platform.
-                (part.is_manifest && !image.platforms.is_empty())
-                    || (image.is_lacking(order, part) && (part.is_manifest || !order.is_dry_run))
-            };
-            let missing: Vec<ImagePart> = found.missing().filter(is_needed).copied().collect();
-            if missing.is_empty() {
-                return Ok(Some(found));
-            }
-            for part in missing {
-                if into.unreachable >= MAX_UNREACHABLE {
-                    why = FetchError::Unreachable("other sites do not answer".into());
-                    break 'fetching;
-                }
-                let fetched = if part.is_manifest {
-                    self.transfers.manifest(image.name, &part.digest).await.map(drop)
-                } else {
-                    self.transfers.whole_blob(image.name, &part.digest).await
-                };
-                into.unreachable =
-                    if matches!(fetched, Err(FetchError::Unreachable(_))) { into.unreachable + 1 } else { 0 };
-                if let Err(error) = fetched {
-                    why = error;
-                    break 'fetching;
-                }
-            }
+        let is_needed = |part: &ImagePart| {
+            // Only an index's content shows which child is for which platform.
+            (part.is_manifest && !image.platforms.is_empty())
+                || (image.is_lacking(order, part) && (part.is_manifest || !order.is_dry_run))
+        };
+        let has_given_up = into.unreachable >= MAX_UNREACHABLE;
+        let filter = &|part: &ImagePart| !has_given_up && is_needed(part);
+        let fetch = ImageFetch {
+            purpose: Purpose::Placement,
+            filter,
+            ..ImageFetch::of(image.name, image.digest, image.platforms)
+        };
+        let found = self.content.complete_image(fetch).await?;
+        if !found.fetched.is_empty() {
+            into.unreachable = 0;
         }
+        if !found.parts.missing().any(is_needed) {
+            return Ok(Some(found.parts));
+        }
+        let why = found.obstacle.unwrap_or_else(|| FetchError::Unreachable("other sites do not answer".into()).into());
+        into.unreachable += u32::from(matches!(why, FetchObstacle::Sites(FetchError::Unreachable(_))));
         into.problems.push(format!("{}@{} is left out: {why}", image.name, image.digest));
         Ok(None)
     }

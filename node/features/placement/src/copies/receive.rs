@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::backoff::Backoff;
-use content::ImageParts;
+use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, Purpose};
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use site::hand_over::{HandOverOutcome, HandOverRequest};
@@ -58,14 +58,26 @@ impl Placement {
         let mut parts = self.requested_parts(&request).await?;
         if let Some(source) = request.source {
             let (end, mut pause) = (self.clock.monotonic() + RECORDS_ARRIVE, LOOK.first);
-            while parts.parts.is_empty() && self.clock.monotonic() < end {
+            while (parts.parts.is_empty() || parts.missing().any(ImagePart::is_unrecorded))
+                && self.clock.monotonic() < end
+            {
                 self.clock.sleep(pause).await;
                 pause = LOOK.after(pause);
                 parts = self.requested_parts(&request).await?;
             }
-            let (pace, mut tried) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
-            // A manifest that has arrived may name more parts than its record.
-            while Box::pin(self.fetch_untried(&request, &parts, &pace, &mut tried)).await? {
+            if !parts.parts.is_empty() {
+                let (pace, all) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
+                let purpose = if request.records.is_empty() { Purpose::Placement } else { Purpose::Pull };
+                let fetch = ImageFetch {
+                    purpose,
+                    pace: Some(pace),
+                    ..ImageFetch::of(&request.repository, request.image, &all)
+                };
+                match self.content.complete_image(fetch).await.map_err(|error| error.to_string())?.obstacle {
+                    None | Some(FetchObstacle::Sites(FetchError::Absent | FetchError::Unreachable(_))) => {}
+                    Some(FetchObstacle::DiskFull) => return Err("it has too little disk space".into()),
+                    Some(obstacle) => return Err(obstacle.to_string()),
+                }
                 parts = self.requested_parts(&request).await?;
             }
         }
@@ -96,33 +108,5 @@ impl Placement {
             Ok(ImageParts::default())
         };
         parts.map_err(|error| error.to_string())
-    }
-
-    /// Fetches the missing parts that were not tried yet, and returns whether there were any. A part that no site has does
-    /// not keep the others from being saved.
-    async fn fetch_untried(
-        &self,
-        request: &HandOverRequest,
-        parts: &ImageParts,
-        pace: &Arc<HandOverPace>,
-        tried: &mut BTreeSet<Digest>,
-    ) -> Result<bool, String> {
-        let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
-        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.disk.spare() {
-            return Err("it has too little disk space".into());
-        }
-        for part in &missing {
-            let pace: Arc<dyn DownloadPace> = Arc::<HandOverPace>::clone(pace);
-            let fetched = if part.is_manifest {
-                self.transfers.paced_manifest(&request.repository, &part.digest, pace).await
-            } else {
-                Box::pin(self.transfers.paced_blob(&request.repository, &part.digest, pace)).await
-            };
-            match fetched {
-                Ok(()) | Err(FetchError::Absent | FetchError::Unreachable(_)) => {}
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        Ok(!missing.is_empty())
     }
 }

@@ -7,9 +7,11 @@ use std::time::Duration;
 use api_types::replication_status::ReplicationState;
 use base::backoff::Backoff;
 use cache::ProxiedRepository;
+use content::ImageFetch;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protocol::{Digest, Reference};
+use registry::LocalVersion;
 
 use super::names::Version;
 use super::review::{Target, summary};
@@ -106,7 +108,7 @@ impl Placement {
             let reference = Reference::Tag(tag.clone());
             Box::pin(self.cache.manifest(cache, &reference, false)).await.map_err(|error| error.summary())?;
         }
-        for digest in self.versions_of(target).await.map_err(|error| summary(&error))? {
+        for LocalVersion { digest, .. } in self.availability(target).await.map_err(|error| summary(&error))?.versions {
             match &cache {
                 _ if self.gates.is_denied(&digest) => continue,
                 Some(cache) => Box::pin(self.fetch_into_cache(cache, digest, target)).await?,
@@ -125,15 +127,12 @@ impl Placement {
     async fn fetch_into_cache(&self, cache: &ProxiedRepository, image: Digest, target: &Target) -> Result<(), String> {
         // The tag may have been resolved just now, after the last review.
         self.cache.add_image_in_use(cache, image);
-        let parts = Box::pin(self.registry.fetch_manifests(&target.repository, Some(cache), image, &target.platforms));
-        let missing: Vec<_> = parts.await.map_err(|error| summary(&error))?.missing().copied().collect();
-        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.disk.spare() {
-            return Err(ReplicationState::DiskFull.words().into());
-        }
-        for part in missing {
-            self.check_allowance()?;
-            Box::pin(self.cache.fetch_blob(cache, &part.digest)).await.map_err(|error| error.summary())?;
-        }
-        Ok(())
+        let fetch = ImageFetch {
+            cache: Some(cache),
+            is_background: true,
+            ..ImageFetch::of(&target.repository, image, &target.platforms)
+        };
+        let attempt = self.content.complete_image(fetch).await.map_err(|error| summary(&error))?;
+        attempt.obstacle.map_or(Ok(()), |obstacle| Err(obstacle.summary()))
     }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use api_types::in_use::{ImageInUse, InUseState, MAX_IMAGES};
 use content::{ArtifactError, ImageParts, ManifestError};
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use registry::{Availability, PullObstacle};
 
 use super::KeptVersion;
 use super::names::{ValidName, Version};
@@ -30,14 +31,14 @@ pub(super) struct Target {
 }
 
 /// The digests that are in use in one project.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct UsedDigests {
     pub(super) manifests: BTreeSet<Digest>,
     pub(super) blobs: BTreeSet<Digest>,
 }
 
 /// A set with the result of its last review.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ReviewedSet {
     pub(super) stored: StoredSet,
     /// By their full names.
@@ -50,7 +51,7 @@ pub(super) struct ReviewedSet {
 /// The state of one target.
 #[derive(Debug, Default)]
 struct Verdict {
-    /// The versions of [`Placement::versions_of`], with their parts.
+    /// The versions of [`Availability`], with their parts.
     versions: Vec<(Digest, ImageParts)>,
     /// The reason why a pull without the uplink fails.
     obstacle: Option<String>,
@@ -117,6 +118,9 @@ impl Placement {
     }
 
     fn target_of(&self, image: &str, set: &StoredSet) -> Result<Target, String> {
+        if set.robot.is_some_and(|id| self.model.read(|snapshot| snapshot.robot_by_id(id).is_none())) {
+            return Err("the robot that reported this set was deleted: delete the set, or report it again".into());
+        }
         let name = ValidName::parse(image).ok_or("this is not a valid name of an image")?;
         let (scope, repository) = self.repository_of(&name, &set.report, set.rights())?;
         let platforms = set.report.platforms.iter().cloned().collect();
@@ -169,15 +173,12 @@ impl Placement {
         }
     }
 
-    /// The newest version of a target, and then the one that is served in its place during an outage.
-    pub(super) async fn versions_of(&self, target: &Target) -> Result<Vec<Digest>, ArtifactError> {
-        let tag = match &target.version {
-            Version::Digest(digest) => return Ok(vec![*digest]),
-            Version::Tag(tag) => tag,
+    pub(super) async fn availability(&self, target: &Target) -> Result<Availability, ArtifactError> {
+        let reference = match &target.version {
+            Version::Digest(digest) => Reference::Digest(*digest),
+            Version::Tag(tag) => Reference::Tag(tag.clone()),
         };
-        let Some(newest) = self.registry.newest_version(&target.repository, tag).await? else { return Ok(Vec::new()) };
-        let fallback = Box::pin(self.registry.fallback_for(&target.repository, tag, newest)).await?;
-        Ok([newest].into_iter().chain(fallback.map(|fallback| fallback.digest)).collect())
+        self.registry.availability(&target.repository, &reference, &target.platforms).await
     }
 
     async fn judge(&self, target: &Target) -> Verdict {
@@ -186,55 +187,24 @@ impl Placement {
         Verdict { obstacle: obstacle.unwrap_or_else(|error| Some(summary(&error))), ..verdict }
     }
 
-    /// Follows the steps of a pull without the uplink, and fills in the rest of the verdict on the way.
+    /// Returns the reason why a pull fails with or without the uplink, and fills in the rest of the verdict.
     async fn find_obstacle(&self, target: &Target, verdict: &mut Verdict) -> Result<Option<String>, ArtifactError> {
-        let Target { scope, repository: name, version, platforms } = target;
-        for digest in self.versions_of(target).await? {
-            let image = self.content.pull_parts(name, digest, platforms).await?;
-            verdict.versions.push((digest, image));
-        }
-        self.projects.check_region(name).map_err(ManifestError::from)?;
-        if let Some(cache) = self.cache.proxied(name) {
-            cache.check_included().map_err(ManifestError::from)?;
-            for (_, image) in &verdict.versions {
-                for part in &image.parts {
-                    if part.is_here {
-                        let size = (!part.is_manifest).then_some(part.size);
-                        self.cache.index_stored(&cache, &part.digest, size).await.map_err(ManifestError::from)?;
-                    }
-                }
-            }
-            let is_deleted = matches!(version, Version::Tag(tag) if self.cache.is_tag_deleted(&cache, tag));
-            if is_deleted || verdict.versions.is_empty() {
-                verdict.needs_fetch = true;
-                return Ok(Some(if is_deleted { "the upstream has deleted the tag" } else { "not stored" }.into()));
+        use PullObstacle::{DeletedUpstream, Excluded, NotStored, PartlyStored, Refused};
+        let pull = self.availability(target).await?;
+        let obstacle = pull.offline.as_ref().err().or(pull.refusal()).cloned();
+        let is_excluded = matches!(obstacle, Some(Excluded(_)));
+        let mut obstacles = pull.versions.iter().flat_map(|version| &version.obstacle).chain(&obstacle);
+        verdict.needs_fetch =
+            !is_excluded && obstacles.any(|it| matches!(it, DeletedUpstream | NotStored | PartlyStored | Refused(_)));
+        verdict.versions = pull.versions.into_iter().map(|version| (version.digest, version.parts)).collect();
+        if let Some(cache) = self.cache.proxied(&target.repository).filter(|_| !is_excluded) {
+            let stored: Vec<_> =
+                verdict.versions.iter().flat_map(|(_, image)| &image.parts).filter(|part| part.is_here).collect();
+            for part in stored {
+                let size = (!part.is_manifest).then_some(part.size);
+                self.cache.index_stored(&cache, &part.digest, size).await.map_err(ManifestError::from)?;
             }
         }
-        let is_blocked = |image: &ImageParts| image.parts.iter().any(|part| self.gates.is_denied(&part.digest));
-        let is_wanted = |image: &ImageParts| image.missing().next().is_some() && !is_blocked(image);
-        verdict.needs_fetch = verdict.versions.iter().any(|(_, image)| is_wanted(image));
-        let Some((_, served)) = verdict.versions.last().filter(|(_, image)| !image.parts.is_empty()) else {
-            return Ok(Some("the repository has no such image".into()));
-        };
-        let missing = served.missing().count();
-        if is_blocked(served) {
-            return Ok(Some("the image is blocked".into()));
-        } else if missing > 0 {
-            return Ok(Some(if served.is_known() { "partly stored" } else { "not stored" }.into()));
-        } else if !served.unpushed.is_empty() {
-            return Ok(Some("its index names an image that was never pushed".into()));
-        } else if !platforms.is_empty() && served.unmatched == *platforms {
-            // An image for only some of the platforms runs only on those machines, with or without the uplink.
-            return Ok(served.platform_warning());
-        }
-        for part in &served.parts {
-            if part.is_manifest
-                && let Some(refusal) = Box::pin(self.gates.refusal_here(*scope, name, &part.digest)).await?
-            {
-                verdict.needs_fetch = true;
-                return Ok(Some(refusal));
-            }
-        }
-        Ok(None)
+        Ok(obstacle.map(|obstacle| obstacle.to_string()))
     }
 }

@@ -21,9 +21,12 @@ use crate::Placement;
 
 local_table!(SETS: StoredSet = "image-set ", JSON, Assume(StoredSet::damaged()));
 
-/// The most sets of a site, and the most entries in all of them.
+/// One share: the most sets of a robot, or of the administrators, and the most entries in all of them.
 const MAX_SETS: usize = 256;
 const MAX_ENTRIES: usize = 4 * MAX_IMAGES;
+
+/// The shares of all robots together.
+const ROBOT_SHARES: usize = 3;
 
 const MAX_HOSTS: usize = 16;
 
@@ -40,7 +43,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StoredSet {
     /// The robot whose rights apply; `None` for an administrator's.
-    robot: Option<u32>,
+    pub(super) robot: Option<u32>,
     reporter: String,
     reported: Timestamp,
     pub(super) report: ImageSetReq,
@@ -165,12 +168,17 @@ impl Placement {
         let (mut sets, robot, now) = (self.in_use.sets(), robot_of(permit), self.clock.now());
         let old = sets.remove(name);
         let old = old.as_ref().map(|set| &set.stored).filter(|set| !set.is_damaged);
-        let entries = sets.values().map(|set| set.stored.report.images.len()).sum::<usize>() + report.images.len();
+        let exceeds = |shares: usize, counts: &(dyn Fn(Option<u32>) -> bool + Sync)| {
+            let sizes = sets.values().filter(|set| counts(set.stored.robot)).map(|set| set.stored.report.images.len());
+            sizes.clone().count() >= shares * MAX_SETS
+                || sizes.sum::<usize>() + report.images.len() > shares * MAX_ENTRIES
+        };
         if old.is_some_and(|old| !old.is_open_to(permit)) {
             return Err(ModelError::Exists(format!("another account's set {name}")));
-        } else if sets.len() >= MAX_SETS || entries > MAX_ENTRIES {
+        } else if exceeds(1, &|of| of == robot) || robot.is_some() && exceeds(ROBOT_SHARES, &|of| of.is_some()) {
             return Err(ModelError::Refused(format!(
-                "a site has at most {MAX_SETS} sets, with {MAX_ENTRIES} images in all: delete a set"
+                "a reporter has at most {MAX_SETS} sets, with {MAX_ENTRIES} images in all, and all robots together \
+                 {ROBOT_SHARES} times as much: delete a set"
             )));
         }
         let saved = old.filter(|old| old.robot == robot && old.report == report).and_then(|old| old.saved);
@@ -216,6 +224,24 @@ impl Placement {
         self.log_set(permit, Operation::Delete, name, request);
         self.publish_sets(sets);
         Ok(())
+    }
+
+    /// Unpins the cached version that left its set first. Returns whether there was one.
+    pub(crate) async fn release_cached_rollback(&self) -> bool {
+        let _turn = self.in_use.turn.lock().await;
+        let mut sets = self.in_use.sets();
+        let cached = sets
+            .values()
+            .flat_map(|set| &set.stored.kept)
+            .filter(|it| it.left.is_some() && self.cache.proxied(&it.repository).is_some());
+        let Some(oldest) = cached.min_by_key(|version| version.left).cloned() else { return false };
+        for set in sets.values_mut().filter(|set| set.stored.kept.contains(&oldest)) {
+            let stored = &mut Arc::make_mut(set).stored;
+            stored.kept.retain(|version| *version != oldest);
+            stored.saved = None;
+        }
+        self.publish_sets(sets);
+        true
     }
 
     /// Checks all sets against the disk now.

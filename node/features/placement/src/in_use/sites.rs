@@ -1,7 +1,8 @@
 //! Images in use across the mesh. A site with sets sends its figures to the authorities, without names. Digests are asked
 //! for when they are needed, and a site tells only those of projects that the other may hold.
 //!
-//! State: a local value for each site that has sent figures, and one that says that this site has sent some.
+//! State: a local value for each site that has sent figures, one that says that this site has sent some, and each
+//! site's [`LastKept`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -38,6 +39,8 @@ const IN_USE: PeerProtocol<Request, Frame> = PeerProtocol {
 
 // A site whose figures are unreadable still has sets, and counts as stale.
 local_table!(FIGURES: SiteInUse = "site-in-use ", JSON, Assume(SiteInUse { figures: InUseFigures::default(), as_of: Timestamp(0) }));
+// By project and node.
+local_table!(LAST_KEPT: LastKept = "site-kept ", JSON, Fail);
 local_table!(HAS_SENT: bool = "sent-in-use", POSTCARD, Assume(true));
 
 /// Figures are sent at most this often, and repeated at this interval. They are stale after three intervals.
@@ -78,6 +81,17 @@ enum Frame {
     End(Reports),
 }
 
+/// The time for which a site's last answer outlives the site, so that its replacement finds the images.
+const REPLACEMENT: Duration = Duration::from_secs(30 * 86_400);
+
+/// The versions that a site's sets protected in one project, by its last answer.
+#[derive(Debug, Serialize, Deserialize)]
+struct LastKept {
+    digests: BTreeSet<Digest>,
+    /// The time at which the node was first found missing from the project's sites.
+    gone: Option<Timestamp>,
+}
+
 /// A site's answer.
 struct Answer {
     digests: BTreeSet<Digest>,
@@ -114,16 +128,50 @@ impl Placement {
         self.usage_at(sites, Some(permit.project().scope)).await
     }
 
-    /// The versions in a project that any site's sets protect, and the sites with sets that did not answer.
+    /// The versions in a project that any site's sets protect, and the sites with sets that did not answer. For a site that is
+    /// silent or being replaced, its last answer counts.
     pub async fn kept_at_sites(&self, project: &ProjectEntry) -> Result<(BTreeSet<Digest>, Vec<NodeKey>), MetaError> {
         let mut sites: Vec<_> = self.content.placement_view().await.sites_for(project).map(|site| site.key).collect();
         let request = Request::Kept(project.scope);
         let own = self.use_here(&request, &|_| true).await?;
         let mut answers = Box::pin(self.ask_about_use(sites.clone(), &request)).await;
+        let remembered = self.remember_kept(project.scope, &sites, &answers).await?;
         answers.insert(self.site.records().present().me(), own);
         let reporters: BTreeSet<_> = answers.values().flat_map(|answer| &answer.reporters).collect();
         sites.retain(|site| !answers.contains_key(site) && reporters.contains(&site.to_string()));
-        Ok((answers.into_values().flat_map(|answer| answer.digests).collect(), sites))
+        Ok((answers.into_values().flat_map(|answer| answer.digests).chain(remembered).collect(), sites))
+    }
+
+    /// Stores the answers that have changed, and returns the digests of the earlier ones that still count.
+    async fn remember_kept(
+        &self,
+        project: ScopeId,
+        sites: &[NodeKey],
+        answers: &BTreeMap<NodeKey, Answer>,
+    ) -> Result<BTreeSet<Digest>, MetaError> {
+        let (meta, prefix, now) = (self.store.meta(), format!("{project} "), self.clock.now());
+        let (mut known, mut rows) = (BTreeMap::from_iter(LAST_KEPT.list(meta, &prefix).await?), Vec::new());
+        for (site, Answer { digests, .. }) in answers {
+            if known.remove(&site.to_string()).map(|last| last.digests).unwrap_or_default() != *digests {
+                rows.push(LAST_KEPT.row(format!("{prefix}{site}"), &LastKept { digests: digests.clone(), gone: None }));
+            }
+        }
+        let (present, mut digests) = (BTreeSet::from_iter(sites.iter().map(NodeKey::to_string)), BTreeSet::new());
+        for (node, mut last) in known {
+            let (key, gone) = (format!("{prefix}{node}"), (!present.contains(&node)).then(|| last.gone.unwrap_or(now)));
+            if gone.is_some_and(|gone| now.since(gone) > REPLACEMENT) {
+                rows.push(LAST_KEPT.removal(key));
+                continue;
+            } else if std::mem::replace(&mut last.gone, gone) != gone {
+                rows.push(LAST_KEPT.row(key, &last));
+            }
+            digests.extend(last.digests);
+        }
+        if !rows.is_empty() {
+            self.store.make_room();
+            meta.put_locals(rows).await?;
+        }
+        Ok(digests)
     }
 
     async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {

@@ -13,6 +13,7 @@ use protocol::roster::Roster as _;
 use site::keep::{KeepRequest, MAX_KEPT_BLOBS, MAX_KEPT_MANIFESTS, PROMISED_FOR};
 use storage::error::InternalError;
 use storage::meta::prune::PruneBlobs;
+use storage::meta::{ActorOrigin, AuditContext};
 
 use super::PruneTally;
 use super::unwanted::UnwantedBlobs;
@@ -45,9 +46,19 @@ impl Placement {
         &self,
         view: &PlacementView,
         mut unwanted: UnwantedBlobs,
-        job: &JobHandle,
+        job: Option<&JobHandle>,
         tally: &mut PruneTally,
     ) -> Result<(), InternalError> {
+        let log = |line: String| match job {
+            Some(job) => job.log(line),
+            None => tracing::debug!("{line}"),
+        };
+        let own = || AuditContext {
+            actor: "portolan".into(),
+            at: self.clock.now(),
+            request: "disk-pressure".into(),
+            via: ActorOrigin::default(),
+        };
         let mut manifests = std::mem::take(&mut unwanted.manifests);
         let (name, all) = (&unwanted.repository, manifests.len());
         let marked = self.begin_dropping(manifests.values().flatten().copied().collect()).await?;
@@ -55,7 +66,7 @@ impl Placement {
         manifests.retain(|_, blobs| !blobs.is_empty());
         if manifests.len() < all {
             tally.promised += (all - manifests.len()) as u64;
-            job.log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
+            log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
         }
         // A blob that several manifests share is dropped with the last of them. The store reads all its pins for that,
         // so it gets each blob once.
@@ -67,7 +78,7 @@ impl Placement {
                 (released, since) = (Arc::default(), self.clock.monotonic());
             }
             let keepers = self.gather_promises(view, &unwanted, &batch).await;
-            if job.should_stop() || !self.model.placement_rules().is_same(view.rules()) {
+            if job.is_some_and(JobHandle::should_stop) || !self.model.placement_rules().is_same(view.rules()) {
                 return Ok(());
             }
             let (kept, short): (Vec<_>, Vec<_>) =
@@ -75,7 +86,7 @@ impl Placement {
             for ((manifest, _), sites) in short {
                 tally.too_few_copies += 1;
                 let (given, needed) = (sites.len(), unwanted.copies);
-                job.log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
+                log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
             }
             Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
             for blob in kept.iter().flat_map(|((_, blobs), _)| blobs) {
@@ -84,7 +95,7 @@ impl Placement {
             for ((manifest, mut blobs), kept_at) in kept {
                 blobs.retain(|blob| unreleased.get(blob) == Some(&0) && unreleased.remove(blob).is_some());
                 let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
-                let (repository, project, act) = (name.clone(), unwanted.scope, job.act());
+                let (repository, project, act) = (name.clone(), unwanted.scope, job.map_or_else(own, JobHandle::act));
                 let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
                 // The marks last until the transaction has ended, even if this job is cancelled.
                 let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
@@ -94,14 +105,14 @@ impl Placement {
                     self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?.0?
                 };
                 if pruned.is_empty() {
-                    job.log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
+                    log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
                     continue;
                 }
                 self.registry.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
                 let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
                 (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
-                job.progress(tally.pruned, None, "manifests");
-                job.log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
+                job.inspect(|job| job.progress(tally.pruned, None, "manifests"));
+                log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
             }
         }
         Ok(())

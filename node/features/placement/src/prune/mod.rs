@@ -5,8 +5,11 @@
 
 mod dropping;
 mod promises;
+pub(crate) mod room;
 mod unwanted;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::{Config, Period};
@@ -14,6 +17,7 @@ use base::cost::Mutex;
 use content::ArtifactError;
 use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
 use model::PlacementRules;
+use protocol::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::Placement;
@@ -30,6 +34,21 @@ pub(super) struct PruneState {
     ledger: tokio::sync::Mutex<promises::KeepLedger>,
     /// The policies for which a run was last started.
     started_for: Mutex<PlacementRules>,
+    search: Mutex<room::RoomSearch>,
+    /// The monotonic time at which each promised blob was last read and found sound. Locked while blobs are read.
+    verified: Arc<tokio::sync::Mutex<BTreeMap<Digest, Duration>>>,
+    /// The time for which a reading counts.
+    verified_for: Duration,
+    /// In bytes a second.
+    read_rate: u64,
+}
+
+impl PruneState {
+    pub(super) fn new(config: &Config) -> Self {
+        // A reading that outlasts its request must count for the next one.
+        let verified_for = config.gc.trash_ttl.0.max(2 * EVERY);
+        Self { verified_for, read_rate: config.scrub.rate.0.saturating_mul(8), ..Self::default() }
+    }
 }
 
 /// The parameters of a run.
@@ -82,8 +101,12 @@ impl JobKind for PruneJob {
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                match Box::pin(placement.unwanted_in(&view, project, name, unused_for)).await {
-                    Ok(Some(unwanted)) => Box::pin(placement.drop_unwanted(&view, unwanted, job, &mut tally)).await?,
+                match Box::pin(placement.unwanted_in(&view, project, name, (unwanted::Remover::Policy, unused_for)))
+                    .await
+                {
+                    Ok(Some(unwanted)) => {
+                        Box::pin(placement.drop_unwanted(&view, unwanted, Some(job), &mut tally)).await?
+                    }
                     Ok(None) => {}
                     Err(why @ ArtifactError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),
                     Err(error) => return Err(error),

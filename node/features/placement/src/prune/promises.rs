@@ -5,6 +5,7 @@
 //!
 //! State: [`KeepLedger`]. Promises are local rows; after a restart each lasts its full time again.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::AtomicU64;
@@ -18,6 +19,7 @@ use site::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
 use storage::error::InternalError;
 use storage::local_table;
 use storage::meta::MetaError;
+use storage::scrub::Scrub;
 use tokio::sync::MutexGuard;
 
 use crate::Placement;
@@ -27,6 +29,9 @@ local_table!(PROMISES: () = "keep/", POSTCARD, Fail);
 /// Most blobs that are promised to one peer, and to all.
 const MAX_FOR_PEER: usize = 8192;
 const MAX_FOR_ALL: usize = 16 * MAX_FOR_PEER;
+
+/// The time that a request waits for its blobs to be read. The reading goes on, for the next request.
+const READ_WAIT: Duration = Duration::from_secs(7);
 
 /// The promised blobs and the blobs marked for dropping.
 #[derive(Debug, Default)]
@@ -112,10 +117,13 @@ impl Placement {
         if meta.scope(&name.project()).await? != Some(request.scope) || self.projects.check_region(name).is_err() {
             return Ok(vec![false; request.manifests.len()]);
         }
+        let sound = Box::pin(self.sound_blobs(&request)).await?;
         let (mut ledger, mut given, mut rows) = (self.keep_ledger().await?, Vec::new(), Vec::new());
         for (manifest, blobs) in &request.manifests {
             // Check the marks first: once a mark is gone, the store reflects the blobs dropped under it.
-            let is_given = ledger.admits(&peer, blobs) && self.holds_pinned(&request, manifest, blobs).await?;
+            let is_given = blobs.iter().all(|blob| sound.contains(blob))
+                && ledger.admits(&peer, blobs)
+                && self.holds_pinned(&request, manifest, blobs).await?;
             if is_given {
                 ledger.add(&peer, blobs, self.clock.monotonic());
                 rows.extend(blobs.iter().map(|blob| PROMISES.row(row(&peer, blob), &())));
@@ -126,6 +134,46 @@ impl Placement {
             meta.put_locals(rows).await?;
         }
         Ok(given)
+    }
+
+    /// The blobs of a request that this site has read and found sound, lately or now.
+    async fn sound_blobs(&self, request: &KeepRequest) -> Result<BTreeSet<Digest>, InternalError> {
+        let mut blobs = Vec::new();
+        for (manifest, of_manifest) in &request.manifests {
+            if self.holds_pinned(request, manifest, of_manifest).await? {
+                blobs.extend_from_slice(of_manifest);
+            }
+        }
+        let (this, (found, sound)) = (self.clone(), tokio::sync::watch::channel(BTreeSet::new()));
+        let reading = async {
+            let mut verified = Arc::clone(&self.pruning.verified).lock_owned().await;
+            let read = async move {
+                let oldest = this.clock.monotonic().saturating_sub(this.pruning.verified_for);
+                let has_room = verified.len() < MAX_FOR_ALL;
+                verified.retain(|_, at| has_room && *at >= oldest);
+                for blob in blobs {
+                    if let Entry::Vacant(unread) = verified.entry(blob) {
+                        let scrub = Scrub::new(
+                            Arc::clone(&this.store),
+                            Arc::clone(&this.clock),
+                            this.scope.clone(),
+                            this.pruning.read_rate,
+                        );
+                        if !Box::pin(scrub.check(&blob))
+                            .await
+                            .is_ok_and(|it| it.blobs > 0 && it.quarantined + it.missing == 0)
+                        {
+                            continue;
+                        }
+                        unread.insert(this.clock.monotonic());
+                    }
+                    found.send_modify(|sound| _ = sound.insert(blob));
+                }
+            };
+            self.scope.run("read the blobs of a promise", read).await
+        };
+        self.clock.within(READ_WAIT, reading).await.transpose()?;
+        Ok(sound.borrow().clone())
     }
 
     /// Whether the manifest is stored and pins these blobs, so that garbage collection leaves them, and their files are here.

@@ -23,16 +23,58 @@ const PAGE: usize = 256;
 const MAX_FORERUNNERS: usize = 256;
 
 /// The blobs that may be dropped from one repository.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct UnwantedBlobs {
     pub(super) scope: ScopeId,
     pub(super) repository: RepositoryName,
-    /// The name of the policy that prunes.
+    /// The name of the policy that prunes; empty under disk pressure.
     pub(super) policy: String,
     /// The number of other sites that must promise to keep a manifest.
     pub(super) copies: usize,
     /// The blobs to drop, by the manifests that name them.
     pub(super) manifests: BTreeMap<Digest, Vec<Digest>>,
+    /// The last pull or else the push of each, except those of versions that are kept for rollbacks.
+    pub(super) used: BTreeMap<Digest, Timestamp>,
+}
+
+/// The work that drops copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Remover {
+    /// A policy with `prune`.
+    Policy,
+    /// A disk that is short of room.
+    Pressure,
+}
+
+/// A reason to keep this site's copy of an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeepReason {
+    /// A policy wants it here, or it stands in for a wanted image that has not arrived.
+    Policy,
+    /// A tag that no policy wants here falls back to it.
+    Fallback,
+    /// Its gates can't be checked now, so it may be among the newest that can be pulled.
+    Unchecked,
+    InUse,
+    Rollback,
+    PendingTag,
+    RecentPull,
+    PushedHere,
+}
+
+impl Remover {
+    const fn respects(self, reason: KeepReason) -> bool {
+        match reason {
+            KeepReason::Policy
+            | KeepReason::Unchecked
+            | KeepReason::InUse
+            | KeepReason::PendingTag
+            | KeepReason::RecentPull => true,
+            KeepReason::Rollback => matches!(self, Self::Policy),
+            // An administrator's policy may move an image away from its site. A full disk may not.
+            KeepReason::PushedHere | KeepReason::Fallback => matches!(self, Self::Pressure),
+        }
+    }
 }
 
 /// Returns the rule under which a site outside the allowed regions evicts its existing content. The rule need not
@@ -49,29 +91,60 @@ impl Placement {
         view: &PlacementView,
         project: &ProjectEntry,
         name: &RepositoryName,
-        unused_for: Duration,
+        (remover, unused_for): (Remover, Duration),
     ) -> Result<Option<UnwantedBlobs>, ArtifactError> {
         let (placement, path) = (view.for_project(project), name.path());
         let is_forbidden = self.projects.check_region(name).is_err();
         let rule = if is_forbidden { evicting(&placement, path) } else { placement.pruning_at(view.me(), path) };
-        let Some(rule) = rule else { return Ok(None) };
+        let policy = match (remover, rule) {
+            (Remover::Policy, Some(rule)) => rule.policy().name.clone(),
+            // A paused policy does not release its images.
+            (Remover::Pressure, _)
+                if !is_forbidden
+                    && project.proxied.is_none()
+                    && placement.rules_of(path).all(PlacementRule::is_active) =>
+            {
+                String::new()
+            }
+            (Remover::Policy | Remover::Pressure, _) => return Ok(None),
+        };
+        let mut used = BTreeMap::new();
         // Small blobs are stored with their manifests, wherever those are.
         let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
         let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalError::from)?;
         if !is_forbidden && !manifests.is_empty() {
-            let mut needed = self.needed_parts(view, &placement, name, unused_for).await?;
-            for kept in self.kept_versions(project.scope).await.map_err(InternalError::from)? {
-                if kept.repository == *name {
-                    let image = self.content.image_parts(name, kept.digest, &BTreeSet::new()).await?;
-                    needed.extend(image.parts.iter().map(|part| part.digest));
-                }
+            let mut reasons = Box::pin(self.keep_reasons(view, &placement, name, (remover, unused_for))).await?;
+            let in_sets = self
+                .kept_versions(project.scope)
+                .await
+                .map_err(InternalError::from)?
+                .into_iter()
+                .filter(|it| it.repository == *name);
+            reasons.extend(in_sets.map(|it| (it.digest, it.left.map_or(KeepReason::InUse, |_| KeepReason::Rollback))));
+            let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
+            for (image, reason) in reasons {
+                let parts = self.content.image_parts(name, image, &BTreeSet::new()).await?.parts;
+                if remover.respects(reason) { &mut needed } else { &mut released }
+                    .extend(parts.iter().map(|part| part.digest));
             }
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
-                let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest)).await;
-                if self.is_recent(listed.map_err(InternalError::from)?.and_then(|it| it.pulled), unused_for) {
+                let listed = self
+                    .store
+                    .meta()
+                    .artifact(name, &Reference::Digest(*manifest))
+                    .await
+                    .map_err(InternalError::from)?;
+                if self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for)
+                    || remover.respects(KeepReason::PushedHere) && self.content.is_pushed_here(name, manifest).await?
+                {
                     needed.extend(blobs);
                 }
+                used.extend(
+                    listed
+                        .filter(|_| !released.contains(manifest))
+                        .map(|it| (*manifest, it.pulled.unwrap_or(it.pushed))),
+                );
                 tokio::task::coop::consume_budget().await;
             }
             manifests.values_mut().for_each(|blobs| blobs.retain(|blob| !needed.contains(blob)));
@@ -79,8 +152,8 @@ impl Placement {
         }
         let copies = placement.rules_of(path).map(|rule| rule.policy().min_copies as usize);
         let copies = copies.fold(projects::push_copies(&project.settings), usize::max);
-        let (scope, repository, policy) = (project.scope, name.clone(), rule.policy().name.clone());
-        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, manifests }))
+        let (scope, repository) = (project.scope, name.clone());
+        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, manifests, used }))
     }
 
     fn is_recent(&self, pulled: Option<Timestamp>, unused_for: Duration) -> bool {
@@ -112,45 +185,58 @@ impl Placement {
         }
     }
 
-    /// Returns all parts, for all platforms, of the images that a policy wants here, their predecessors, the versions
-    /// that their tags fall back to, and recently pulled images.
-    async fn needed_parts(
+    /// The images of a repository that stay with all platforms, apart from those of sets.
+    async fn keep_reasons(
         &self,
         view: &PlacementView,
         placement: &ProjectPlacement<'_>,
         name: &RepositoryName,
-        unused_for: Duration,
-    ) -> Result<BTreeSet<Digest>, ArtifactError> {
+        (remover, unused_for): (Remover, Duration),
+    ) -> Result<Vec<(Digest, KeepReason)>, ArtifactError> {
         self.record_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
         let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
-        let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted)).await?;
-        let (mut needed, all_platforms) = (BTreeSet::new(), BTreeSet::new());
+        let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted, remover)).await?;
+        let mut reasons = Vec::new();
         for (at, (image, details)) in inventory.images.iter().zip(&inventory.details).enumerate() {
-            if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(details.pulled, unused_for) {
-                let parts = self.content.image_parts(name, image.digest, &all_platforms).await?.parts;
-                needed.extend(parts.iter().map(|part| part.digest));
-            }
-        }
-        for image in wanted.keys().filter_map(|at| inventory.images.get(*at)) {
-            for tag in image.tags.iter().filter_map(|tag| tag.parse().ok()) {
-                if let Some(fallback) = Box::pin(self.registry.fallback_for(name, &tag, image.digest)).await? {
-                    let parts = self.content.image_parts(name, fallback.digest, &all_platforms).await?.parts;
-                    needed.extend(parts.iter().map(|part| part.digest));
+            let own = [
+                (KeepReason::Policy, wanted.contains_key(&at) || forerunners.contains(&at)),
+                (KeepReason::Unchecked, inventory.unchecked.contains(&image.digest)),
+                (KeepReason::RecentPull, self.is_recent(details.pulled, unused_for)),
+                (KeepReason::PendingTag, self.gates.is_awaited(name, &image.digest)),
+                (
+                    KeepReason::PushedHere,
+                    remover.respects(KeepReason::PushedHere)
+                        && self.content.is_pushed_here(name, &image.digest).await?,
+                ),
+            ];
+            reasons.extend(own.into_iter().find(|(_, applies)| *applies).map(|(reason, _)| (image.digest, reason)));
+            let reason = if wanted.contains_key(&at) { KeepReason::Policy } else { KeepReason::Fallback };
+            for tag in &image.tags {
+                if remover.respects(reason)
+                    && let Ok(tag) = tag.parse()
+                {
+                    reasons.extend(
+                        Box::pin(self.registry.fallback_for(name, &tag, image.digest))
+                            .await?
+                            .map(|it| (it.digest, reason)),
+                    );
                 }
             }
+            tokio::task::coop::consume_budget().await;
         }
-        Ok(needed)
+        Ok(reasons)
     }
 
     /// For each wanted image that has not arrived, returns the index of one unwanted stored image, newest first.
-    /// Without them a site that waits for its window would have no release at all. None are kept if the new images need
+    /// Without them a site that waits for its window would have no release at all. A policy keeps none if the new images need
     /// the space.
     async fn forerunners(
         &self,
         name: &RepositoryName,
         inventory: &RepositoryInventory,
         wanted: &BTreeMap<usize, Vec<&PlacementRule>>,
+        remover: Remover,
     ) -> Result<BTreeSet<usize>, ArtifactError> {
         let (mut awaited, mut others, mut missing) = (Vec::new(), Vec::new(), BTreeMap::<Digest, u64>::new());
         for (at, image) in inventory.images.iter().enumerate() {
@@ -166,7 +252,7 @@ impl Placement {
             }
         }
         let mut found = BTreeSet::new();
-        if missing.into_values().fold(0, u64::saturating_add) > self.disk.spare() {
+        if remover == Remover::Policy && missing.into_values().fold(0, u64::saturating_add) > self.disk.spare() {
             return Ok(found);
         }
         others.sort_unstable();

@@ -1,10 +1,12 @@
 //! Decides the state of an image at one site from all that is known of it. No I/O.
 //!
-//! An image counts as stored only on the site's own word: its answer, or else its last report.
+//! An image counts as stored only on the site's own word: its answer, or else its last report. A refused image
+//! does not count at all.
 
 use api_types::fleet::{RolloutSite, RolloutState as State};
 use api_types::replication_status::ReplicationState;
 use api_types::sites::{SiteOverview, SiteState};
+use gates::{Refusal, RefusalKind};
 
 use crate::sync::last_known::ImageReport;
 
@@ -28,12 +30,14 @@ pub(super) struct Evidence {
     pub(super) is_wanted: bool,
     /// The reason why it can never arrive.
     pub(super) obstacle: Option<String>,
+    pub(super) refusal: Option<Refusal>,
     pub(super) size: Option<u64>,
 }
 
 impl Evidence {
     pub(super) fn is_stored(&self) -> bool {
         match self.answer {
+            _ if self.refusal.is_some() => false,
             Answer::Stored => true,
             Answer::Incomplete(_) => false,
             Answer::NotAsked | Answer::TimedOut => self.report.as_ref().is_some_and(|it| it.is_stored == Some(true)),
@@ -46,6 +50,8 @@ impl Evidence {
         let activity = self.report.as_ref().and_then(|report| Some((report.activity?, report.error.as_deref())));
         if let Some(obstacle) = &self.obstacle {
             return (State::Failing, obstacle);
+        } else if let Some(Refusal { kind, reason }) = &self.refusal {
+            return (if *kind == RefusalKind::Unchecked { State::Unknown } else { State::Failing }, reason);
         }
         match activity {
             _ if !has_answered && site.state() == SiteState::Expired => (State::Offline, "its admission has expired"),
@@ -67,7 +73,7 @@ impl Evidence {
     fn missing_bytes(&self, state: State) -> Option<u64> {
         let reported = self.report.as_ref().and_then(|report| report.pending_bytes);
         let bytes = match self.answer {
-            _ if state == State::Stored => return Some(0),
+            _ if state == State::Stored || self.answer == Answer::Stored => return Some(0),
             // Only the report counts the part of a layer that has arrived.
             Answer::Incomplete(bytes) if state == State::Copying => bytes.into_iter().chain(reported).min(),
             Answer::Incomplete(bytes) => bytes,
@@ -122,10 +128,14 @@ mod tests {
             (&distant, Answer::Incomplete(Some(0)), None, (State::Waiting, None)),
             (&distant, Answer::Stored, lacks(ReplicationState::Failing), (State::Stored, Some(0))),
         ] {
-            let evidence = Evidence { answer, report, is_wanted: true, obstacle: None, size: Some(9) };
+            let evidence = Evidence { answer, report, is_wanted: true, size: Some(9), ..Evidence::default() };
             let row = evidence.row(site);
             assert_eq!((row.state, row.missing_bytes), expected, "{evidence:?}");
             assert_eq!(row.reason.is_none(), row.state == State::Stored);
+            for (kind, state) in [(RefusalKind::Unchecked, State::Unknown), (RefusalKind::Final, State::Failing)] {
+                let refusal = Some(Refusal { kind, reason: String::new() });
+                assert_eq!(Evidence { refusal, ..evidence.clone() }.row(site).state, state);
+            }
         }
     }
 }

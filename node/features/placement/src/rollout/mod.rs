@@ -10,7 +10,7 @@ use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
 use protocol::placement::{PlacedImage, PlacementRule};
-use protocol::{Digest, Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use site::SiteFilter;
 use storage::error::InternalError;
 
@@ -53,6 +53,8 @@ struct Release<'a> {
     name: RepositoryName,
     image: PlacedImage,
     rules: Vec<&'a PlacementRule>,
+    /// The time at which its tag was set. An earlier report does not show that a site knows the tag.
+    tagged: Option<Timestamp>,
 }
 
 /// Whether a rule sends images without waiting for a pull.
@@ -75,6 +77,11 @@ impl Placement {
         // The name may have passed to another project while this was queued.
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
+        let tagged = match reference {
+            Reference::Tag(tag) => self.registry.valid_versions(name, tag).await?.first().map(|(_, at)| *at),
+            Reference::Digest(_) => None,
+        };
+        let release = Release { tagged, ..release };
         if !release.rules.is_empty() {
             self.refresh_reports().await;
         }
@@ -145,7 +152,12 @@ impl Placement {
         Ok(images
             .into_iter()
             .zip(selecting)
-            .map(|(image, rules)| Release { name: name.clone(), image, rules })
+            .map(|(image, rules)| Release {
+                name: name.clone(),
+                tagged: project.proxied.is_none().then_some(image.pushed),
+                image,
+                rules,
+            })
             .collect())
     }
 
@@ -157,8 +169,12 @@ impl Placement {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<Release<'a>>, ArtifactError> {
-        let unplaced =
-            |digest, pushed| Release { name: name.clone(), image: bare_image(digest, pushed), rules: Vec::new() };
+        let unplaced = |digest, pushed| Release {
+            name: name.clone(),
+            image: bare_image(digest, pushed),
+            rules: Vec::new(),
+            tagged: None,
+        };
         let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
         let Some(proxied) = self.cache.proxied(name).filter(|_| pushed.is_none()) else {
             let lineage = self.lineage(name, reference).await?;

@@ -7,6 +7,7 @@ use api_types::placement::HeldState;
 use api_types::sites::SiteOverview;
 use auth::policy::AdminPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
+use gates::EvidenceSource;
 use model::{ModelError, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
@@ -74,10 +75,23 @@ impl<'a> Survey<'a> {
         let residency = placement.residency(name.path());
         let allowed = self.view.sites_for(project).filter(|site| residency.forbidding(site.region()).is_none());
         let allowed: BTreeSet<_> = allowed.map(|site| site.key).collect();
+        // A policy for all projects means at each site only those that it holds.
+        let is_for_project = |rule: &PlacementRule| {
+            !rule.policy().projects.is_empty()
+                || self.view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, rule))
+        };
+        let is_left_out = |site: &PlacedSite| {
+            let mut naming =
+                release.rules.iter().filter(|rule| !rule.policy().sites.is_empty() && rule.policy().min_copies == 0);
+            !allowed.contains(&site.key)
+                && residency.forbidding(site.region()).is_none()
+                && naming.any(|rule| rule.selects_site(site) && is_for_project(rule))
+        };
+        let is_sent = !wanted.is_empty() || self.view.sites().iter().any(is_left_out);
         let counts = |site: &&PlacedSite| match filter {
             Some(filter) => filter.selects(&site.name, &site.labels),
-            None if wanted.is_empty() => allowed.contains(&site.key),
-            None => wanted.contains_key(&site.key),
+            None if !is_sent => allowed.contains(&site.key),
+            None => wanted.contains_key(&site.key) || is_left_out(site),
         };
         let counted: Vec<_> = self.view.sites().iter().filter(counts).collect();
         if counted.is_empty() && filter.is_some() {
@@ -91,12 +105,14 @@ impl<'a> Survey<'a> {
             let rules = wanted.get(&site.key).map_or(&[][..], Vec::as_slice);
             let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
             if !forms.contains_key(&platforms) {
+                let source = if self.reach == Reach::Here { EvidenceSource::Local } else { EvidenceSource::Remote };
+                let refusal = Box::pin(self.placement.refusal(name, image.digest, &platforms, source)).await?;
                 let parts = ledger.add(self.placement, (project.scope, name), image.digest, &platforms).await?;
-                forms.insert(platforms.clone(), parts);
+                forms.insert(platforms.clone(), (parts, refusal));
             }
-            let parts = forms.get(&platforms).cloned().unwrap_or_default();
+            let (parts, refusal) = forms.get(&platforms).cloned().unwrap_or_default();
             let (overview, mut evidence) = (self.overview(site), self.reported(&site.key, project, release, rules));
-            evidence.size = ledger.size(&parts);
+            (evidence.size, evidence.refusal) = (ledger.size(&parts), refusal);
             evidence.obstacle = if !allowed.contains(&site.key) {
                 Some("it was not invited for the project, or is outside the allowed regions".into())
             } else if evidence.is_wanted && self.is_too_old(&overview, project) {
@@ -118,10 +134,10 @@ impl<'a> Survey<'a> {
             repository: name.to_string(),
             tag: image.tags.first().cloned(),
             digest: image.digest.to_string(),
-            bytes: ledger.size(&ledger.union(forms.values())),
+            bytes: ledger.size(&ledger.union(forms.values().map(|(parts, _)| parts))),
             pushed: image.pushed,
             policies: policies.into_iter().filter(|_| self.shows_details).cloned().collect(),
-            targeted: filter.is_some() || !wanted.is_empty(),
+            targeted: filter.is_some() || is_sent,
             total: sites.len() as u64,
             stored: count(RolloutState::Stored),
             copying: count(RolloutState::Copying),
@@ -179,6 +195,9 @@ impl<'a> Survey<'a> {
             (is_stored == Some(true), is_stored.is_none(), activity.is_none(), activity)
         });
         let mut report = telling.flatten();
+        if let Some(report) = report.as_mut().filter(|it| !it.is_current && Some(it.at) < release.tagged) {
+            report.is_stored = report.is_stored.filter(|is_stored| !is_stored);
+        }
         if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
             (report.error, report.pending_bytes) = (None, None);
         }

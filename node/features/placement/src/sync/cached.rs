@@ -1,4 +1,4 @@
-//! Policies in proxy caches: follows their tags at the upstream, and fetches their images through the cache.
+//! Policies in proxy caches: follows their tags at the upstream.
 //!
 //! State: the last check of each tag. The selected sites and the authorities check a tag as the project's freshness
 //! setting says, and at once when another site records that it has moved.
@@ -6,20 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::replication_status::ReplicationState as State;
 use base::backoff::Backoff;
 use cache::{CacheError, ProxiedRepository};
-use content::{ArtifactError, ImageParts, ManifestError};
+use content::{ArtifactError, FetchObstacle, ImageFetch, ManifestError, Purpose};
 use futures::future::join_all;
 use model::{Freshness, PlacementRules, ProjectEntry, cache_policy};
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::governed::PlacementPolicy;
-use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-use transfer::DownloadPace as _;
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
 
-use super::image::{ImagePace, ROUNDS};
-use super::work_queue::{Outcome, Share};
+use super::work_queue::Share;
 use crate::Placement;
 
 /// The interval between looks at the policies and the records.
@@ -30,9 +27,6 @@ const CHECK: Duration = Duration::from_secs(300);
 
 /// Tags that are checked at once.
 const AT_ONCE: usize = 8;
-
-/// Most referrers that are fetched with an image.
-const MAX_REFERRERS: usize = 32;
 
 /// A tag of a proxy cache.
 pub(crate) type CachedTag = (RepositoryName, Tag);
@@ -176,74 +170,24 @@ impl Placement {
         if !platforms.is_empty() {
             let digest = self.cache.revalidate(proxied, tag).await?;
             for platforms in platforms {
-                self.cache_manifests(proxied, digest, platforms).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Fetches the missing manifests of an image, and returns its parts.
-    async fn cache_manifests(
-        &self,
-        proxied: &ProxiedRepository,
-        image: Digest,
-        platforms: &BTreeSet<String>,
-    ) -> Result<ImageParts, CacheError> {
-        let mut asked = BTreeSet::new();
-        for _ in 0..ROUNDS {
-            let parts = self.content.image_parts(&proxied.repository, image, platforms).await;
-            let parts = parts.map_err(|error| CacheError::Here(error.to_string()))?;
-            if parts.is_known() {
-                return Ok(parts);
-            }
-            for part in parts.parts {
-                if part.is_manifest && !part.is_here && asked.insert(part.digest) {
-                    Box::pin(self.cache.manifest(proxied, &Reference::Digest(part.digest), false)).await?;
+                let manifests = ImageFetch::of(&proxied.repository, digest, platforms).manifests();
+                let image = self
+                    .content
+                    .complete_image(ImageFetch { cache: Some(proxied), purpose: Purpose::Placement, ..manifests })
+                    .await;
+                match image.map_err(|error| CacheError::Here(error.to_string()))?.obstacle {
+                    None => {}
+                    Some(FetchObstacle::Upstream(error)) => return Err(error),
+                    Some(_) => return Err(CacheError::Here("the cache has no room for its manifests".into())),
                 }
             }
         }
-        Err(CacheError::Here("the cache has no room for its manifests".into()))
-    }
-
-    /// Makes one attempt to complete an image. Its referrers come first, as far as the upstream has them.
-    pub(super) async fn fetch_cached_image(
-        &self,
-        proxied: &ProxiedRepository,
-        (image, platforms): (Digest, &BTreeSet<String>),
-        pace: &ImagePace,
-    ) -> Outcome {
-        let referrers = self.cache.referrers(proxied, &image).await.unwrap_or_default();
-        for referrer in referrers.iter().take(MAX_REFERRERS) {
-            drop(self.cache_image(proxied, (referrer.digest, &BTreeSet::new()), pace).await);
-        }
-        let outcome = self.cache_image(proxied, (image, platforms), pace).await;
-        outcome.unwrap_or_else(|error| Outcome::Failed(State::Failing, error.to_string()))
-    }
-
-    async fn cache_image(
-        &self,
-        proxied: &ProxiedRepository,
-        (image, platforms): (Digest, &BTreeSet<String>),
-        pace: &ImagePace,
-    ) -> Result<Outcome, CacheError> {
-        let parts = self.cache_manifests(proxied, image, platforms).await?;
-        let missing: Vec<_> = parts.missing().map(|part| (part.digest, part.size)).collect();
-        if self.bytes_to_go(missing.iter().copied()) > self.disk.spare() {
-            return Ok(Outcome::DiskFull);
-        }
-        for (digest, size) in missing {
-            // The cache downloads whole blobs, so windows and priorities apply between them.
-            let Ok(allowed) = pace.allow(0..1).await else { return Ok(Outcome::Paused) };
-            pace.give_back(allowed);
-            let fetched = Box::pin(self.cache.fetch_blob(proxied, &digest)).await?;
-            pace.arrived(&digest, size, fetched.bytes);
-        }
-        Ok(parts.platform_warning().map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning)))
+        Ok(())
     }
 }
 
 /// An image without tags, labels or type.
 pub(crate) fn bare_image(digest: Digest, pushed: Timestamp) -> PlacedImage {
     let (tags, labels, types, indexes) = Default::default();
-    PlacedImage { digest, tags, labels, types, pushed, first_pushed: pushed, indexes }
+    PlacedImage { digest, tags, labels, types, pushed, first_pushed: pushed, indexes, is_refused: false }
 }

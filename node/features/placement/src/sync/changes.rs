@@ -12,6 +12,10 @@ use crate::Placement;
 /// The most changed manifests tracked individually per repository, and the most records waiting for their value.
 const MAX_TRACKED: usize = 1024;
 
+/// The kinds that decide which images are refused, and so which are the newest that may be pulled.
+const REFUSING: [RecordKind; 4] =
+    [RecordKind::DENIAL, RecordKind::GATE, RecordKind::GATE_EXCEPTION, RecordKind::TRUST_ENTRY];
+
 /// The images of a repository that count as present but must be checked again.
 #[derive(Clone, Debug)]
 pub(super) enum Recheck {
@@ -54,6 +58,8 @@ pub(super) struct Changes {
     pub(super) everywhere: bool,
     /// Records whose value has not arrived. The store does not report them again.
     pub(super) late: Vec<RecordId>,
+    /// Whether any policy counts the newest images, and so depends on refusals.
+    counts_newest: bool,
 }
 
 /// The manifest to which a tag such as `sha256-<hex>.sig` attaches something.
@@ -68,9 +74,13 @@ impl Changes {
             RecordKind::TAG => body.key.as_tag().map(|(repository, tag)| (repository, attached_to(&tag))),
             RecordKind::UPSTREAM_TAG => body.key.as_tag().map(|(repository, _)| (repository, None)),
             RecordKind::MANIFEST => body.key.as_manifest().map(|(repository, digest)| (repository, Some(digest))),
+            RecordKind::VERDICT if self.counts_newest => {
+                body.key.as_manifest().map(|(repository, _)| (repository, None))
+            }
             RecordKind::LABELLED => LabelAssignmentKey::read(&body.key).map(|key| (key.repository, None)),
             kind => {
-                self.everywhere |= matches!(kind, RecordKind::LABEL | RecordKind::PROJECT);
+                self.everywhere |= matches!(kind, RecordKind::LABEL | RecordKind::PROJECT)
+                    || self.counts_newest && REFUSING.contains(&kind);
                 None
             }
         };
@@ -86,6 +96,7 @@ impl Placement {
     /// Reads the records that have arrived.
     pub(super) async fn read_changes(&self, changes: &mut Changes) -> Result<(), MetaError> {
         let meta = self.store.meta();
+        changes.counts_newest = self.model.placement_rules().all().any(|(_, rule)| rule.policy().newest > 0);
         if !changes.late.is_empty() {
             for held in meta.held_records(changes.late.clone()).await?.iter().filter(|held| held.value.is_some()) {
                 changes.late.retain(|id| *id != held.record.id());

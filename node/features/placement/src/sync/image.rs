@@ -1,19 +1,17 @@
 //! Fetches the missing parts of one image, within its policy's rate limit. State: [`ImagePace`], for one attempt.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
-use base::cost::Mutex;
-use content::ImagePart;
-use futures::future::join_all;
+use cache::ProxiedRepository;
+use content::{FetchObstacle, ImageFetch, ImagePart, Purpose};
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use protocol::transfer::SMALL_BLOB;
 use tokio::sync::watch;
 use transfer::{DownloadPace, FetchError, SourceError, SourceFuture};
 
@@ -21,15 +19,11 @@ use super::meter::{Allowance, PolicyMeter};
 use super::work_queue::{Claim, Outcome};
 use crate::Placement;
 
-/// The most times an image's parts are listed in one attempt. Each level of nested indexes takes a round.
-pub(super) const ROUNDS: usize = 16;
+/// Most referrers that are fetched with a cached image.
+const MAX_REFERRERS: usize = 32;
 
 /// The longest sleep of a download that waits: the policy may change meanwhile.
 const NAP: Duration = Duration::from_millis(200);
-
-/// The number of an image's large parts fetched at once, and the number including small ones.
-const LARGE_AT_ONCE: usize = 3;
-const AT_ONCE: usize = 8;
 
 /// The rate limiter for the downloads of one image.
 #[derive(Debug)]
@@ -112,6 +106,10 @@ impl DownloadPace for ImagePace {
         self.placement.metrics.fetched_bytes.inc_by(bytes);
     }
 
+    fn received(&self, digest: &Digest) -> u64 {
+        self.placement.sync.partial.lock().get(digest).copied().unwrap_or(0)
+    }
+
     fn saved(&self, bytes: u64) {
         self.meter.count_saved(bytes);
     }
@@ -145,72 +143,44 @@ fn failed(error: &FetchError) -> Outcome {
 impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
     pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
-        let (policy, mut error) = (pace.meter.policy(), None);
-        if let Some(proxied) = self.cache.proxied(&claim.repository).filter(|_| claim.pulled_for.is_none()) {
-            return Box::pin(self.fetch_cached_image(&proxied.prefetching(), (claim.digest, &policy.platforms), pace))
-                .await;
-        }
-        for round in 0..ROUNDS {
-            let parts = match &claim.pulled_for {
-                Some(platforms) => self.content.pull_parts(&claim.repository, claim.digest, platforms).await,
-                None => self.content.image_parts(&claim.repository, claim.digest, &policy.platforms).await,
-            };
-            let (missing, warning): (Vec<ImagePart>, _) = match parts {
-                Ok(parts) => (parts.missing().copied().collect(), parts.platform_warning()),
-                Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
-            };
-            if missing.is_empty() {
-                return warning.map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning));
-            } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.disk.spare() {
-                return Outcome::DiskFull;
-            } else if round == 0
-                && let Some(leader) = self.region_leader(claim).await
-            {
-                pace.leader.get_or_init(|| leader);
-            }
-            let (mut manifests, blobs): (VecDeque<_>, VecDeque<_>) = missing.into_iter().partition(|it| it.is_manifest);
-            if manifests.iter().any(|part| !part.is_accessory) {
-                manifests.retain(|part| !part.is_accessory);
-            }
-            let is_last = error.is_some() || manifests.is_empty();
-            let parts = if is_last { blobs } else { manifests };
-            let small = parts.iter().filter(|part| part.size <= SMALL_BLOB).count();
-            // One download is enough to saturate a rate limit.
-            let (at_once, parts) =
-                (if policy.rate == 0 { AT_ONCE.min(LARGE_AT_ONCE + small) } else { 1 }, Mutex::new(parts));
-            let errors = join_all((0..at_once).map(|_| self.fetch_parts(claim, &parts, pace))).await;
-            error = error.or(errors.into_iter().flatten().next());
-            match (&error, pace.refusal.get()) {
-                (Some(_), Some(refusal)) => return refusal.clone(),
-                (Some(error), None) if is_last => return failed(error),
-                (Some(_), None) | (None, _) => {}
-            }
-        }
-        Outcome::Failed(State::Failing, "parts that were fetched are still missing".into())
-    }
-
-    /// Fetches parts from the queue until it is empty or one fails.
-    async fn fetch_parts(
-        &self,
-        claim: &Claim,
-        parts: &Mutex<VecDeque<ImagePart>>,
-        pace: &Arc<ImagePace>,
-    ) -> Option<FetchError> {
+        let (policy, name, all) = (pace.meter.policy(), &claim.repository, BTreeSet::new());
+        let cache = self.cache.proxied(name).filter(|_| claim.pulled_for.is_none()).map(ProxiedRepository::prefetching);
+        let progress = |part: &ImagePart| _ = self.sync.partial.lock().remove(&part.digest);
+        let fetch = |digest, platforms| ImageFetch {
+            purpose: if claim.pulled_for.is_some() { Purpose::Pull } else { Purpose::Placement },
+            cache: cache.as_ref(),
+            pace: Some(Arc::<ImagePace>::clone(pace)),
+            progress: &progress,
+            ..ImageFetch::of(name, digest, platforms)
+        };
         pace.is_for_image.store(true, Ordering::Relaxed);
-        loop {
-            let ImagePart { digest, is_manifest, .. } = parts.lock().pop_front()?;
-            let pace: Arc<dyn DownloadPace> = Arc::<ImagePace>::clone(pace);
-            let fetched = if is_manifest {
-                self.transfers.paced_manifest(&claim.repository, &digest, pace).await
-            } else {
-                Box::pin(self.transfers.paced_blob(&claim.repository, &digest, pace)).await
-            };
-            if !matches!(fetched, Err(FetchError::Unreachable(_))) {
-                self.sync.partial.lock().remove(&digest);
+        if let Some(cache) = &cache {
+            // No record names them, and the image does without those that the upstream fails to deliver.
+            for referrer in
+                self.cache.referrers(cache, &claim.digest).await.unwrap_or_default().iter().take(MAX_REFERRERS)
+            {
+                drop(self.content.complete_image(fetch(referrer.digest, &all)).await);
             }
-            if let Err(error) = fetched {
-                return Some(error);
+        } else if let Some(leader) = self.region_leader(claim).await {
+            pace.leader.get_or_init(|| leader);
+        }
+        let image = match self
+            .content
+            .complete_image(fetch(claim.digest, claim.pulled_for.as_ref().unwrap_or(&policy.platforms)))
+            .await
+        {
+            Ok(image) => image,
+            Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
+        };
+        match (image.obstacle, pace.refusal.get()) {
+            (None, _) => {
+                image.parts.platform_warning().map_or(Outcome::Whole, |why| Outcome::Failed(State::NoPlatform, why))
             }
+            (Some(_), Some(refusal)) => refusal.clone(),
+            (Some(FetchObstacle::DiskFull), None) => Outcome::DiskFull,
+            (Some(FetchObstacle::Paused(_)), None) => Outcome::Paused,
+            (Some(FetchObstacle::Sites(error)), None) => failed(&error),
+            (Some(FetchObstacle::Upstream(error)), None) => Outcome::Failed(State::Failing, error.to_string()),
         }
     }
 

@@ -69,6 +69,8 @@ impl StoredImages {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ImageReport {
     pub(crate) at: Timestamp,
+    /// Whether the site had the same images and tags as this one.
+    pub(crate) is_current: bool,
     /// `None` if the report does not determine it.
     pub(crate) is_stored: Option<bool>,
     /// The state of the policy, if the site knew that the image was missing.
@@ -205,6 +207,7 @@ impl LastReports {
         let is_queued = lagging.is_some() || !held && !names_all_missing && image.pushed <= last.at;
         Some(ImageReport {
             at: last.at,
+            is_current: self.current.contains(&(*site, key)),
             is_stored: is_certain.then_some(held),
             activity: is_queued.then_some(last.figures.state),
             until: last.figures.until,

@@ -1,0 +1,214 @@
+//! Completes an image: lists its parts, fetches the missing ones from other sites or through the cache, and lists again.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use api_types::replication_status::ReplicationState;
+use base::cost::Mutex;
+use cache::{CacheError, ProxiedRepository};
+use futures::future::{BoxFuture, join_all};
+use protocol::transfer::SMALL_BLOB;
+use protocol::{Digest, Reference, RepositoryName};
+use transfer::{DownloadPace, FetchError};
+
+use crate::{ArtifactError, Content, ImagePart, ImageParts, Purpose};
+
+/// Concurrent downloads of large parts, and of all parts.
+const LARGE_CONCURRENCY: usize = 3;
+const CONCURRENCY: usize = 8;
+
+/// An attempt ends after this many failed downloads. Until then a missing part does not hold back the others.
+const MAX_FAILURES: usize = 8;
+
+/// An image, and the way to fetch it.
+pub struct ImageFetch<'a> {
+    /// Its repository.
+    pub name: &'a RepositoryName,
+    /// Its manifest or index.
+    pub digest: Digest,
+    /// The platforms of an index; none means all.
+    pub platforms: &'a BTreeSet<String>,
+    /// Decides whether accessories belong to it.
+    pub purpose: Purpose,
+    /// Selects the parts to fetch.
+    pub filter: &'a (dyn Fn(&ImagePart) -> bool + Sync),
+    /// The source; `None`: other sites.
+    pub cache: Option<&'a ProxiedRepository>,
+    /// The windows, rate and budget; `None`: those of a pull.
+    pub pace: Option<Arc<dyn DownloadPace>>,
+    /// Whether it stops when the site's monthly allowance is used up, also without a pace.
+    pub is_background: bool,
+    /// Called for each part that has arrived.
+    pub progress: &'a (dyn Fn(&ImagePart) + Sync),
+}
+
+impl<'a> ImageFetch<'a> {
+    /// All that a pull requests, from other sites.
+    #[must_use]
+    pub fn of(name: &'a RepositoryName, digest: Digest, platforms: &'a BTreeSet<String>) -> Self {
+        Self {
+            name,
+            digest,
+            platforms,
+            purpose: Purpose::Pull,
+            filter: &|_| true,
+            cache: None,
+            pace: None,
+            is_background: false,
+            progress: &|_| {},
+        }
+    }
+
+    /// Only its manifests, after which its parts are known.
+    #[must_use]
+    pub fn manifests(self) -> Self {
+        Self { filter: &|part| part.is_manifest, ..self }
+    }
+}
+
+/// The cause of a part that is still missing.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FetchObstacle {
+    /// The blobs do not fit. Room has been requested.
+    #[error("{}", ReplicationState::DiskFull.words())]
+    DiskFull,
+    /// A window or a budget stops the downloads.
+    #[error("{0}")]
+    Paused(String),
+    /// Other sites did not deliver.
+    #[error(transparent)]
+    Sites(#[from] FetchError),
+    /// The upstream did not deliver.
+    #[error(transparent)]
+    Upstream(#[from] CacheError),
+}
+
+impl FetchObstacle {
+    /// The text for a client, without the hosts and files in an upstream's error.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        if let Self::Upstream(error) = self { error.summary() } else { self.to_string() }
+    }
+
+    /// Its share of [`MAX_FAILURES`]: none for a quick answer, and all if the other parts would fail too.
+    const fn weight(&self) -> usize {
+        match self {
+            Self::Sites(FetchError::Absent) => 0,
+            Self::Sites(FetchError::Unreachable(_) | FetchError::Wrong(_)) => 1,
+            Self::Sites(FetchError::Unkept(_) | FetchError::Forbidden(_))
+            | Self::Upstream(_)
+            | Self::DiskFull
+            | Self::Paused(_) => MAX_FAILURES,
+        }
+    }
+}
+
+/// The result of one attempt.
+#[derive(Debug, Default)]
+pub struct FetchedImage {
+    /// The image as it is now.
+    pub parts: ImageParts,
+    /// The parts that this attempt downloaded.
+    pub fetched: Vec<ImagePart>,
+    /// The gravest cause, if a selected part is missing.
+    pub obstacle: Option<FetchObstacle>,
+    queue: VecDeque<ImagePart>,
+    failures: usize,
+}
+
+impl FetchedImage {
+    fn fail(&mut self, obstacle: FetchObstacle) {
+        self.failures += obstacle.weight();
+        self.obstacle = self.obstacle.take().filter(|known| known.weight() >= obstacle.weight()).or(Some(obstacle));
+    }
+
+    fn next_part(&mut self) -> Option<ImagePart> {
+        self.queue.pop_front().filter(|_| self.failures < MAX_FAILURES)
+    }
+}
+
+impl Content {
+    /// Makes one attempt to complete an image, in which each part is tried once. Gates and blocks are for the caller to
+    /// check: a refused image still needs its copies.
+    pub fn complete_image<'a>(&'a self, image: ImageFetch<'a>) -> BoxFuture<'a, Result<FetchedImage, ArtifactError>> {
+        Box::pin(async move {
+            let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
+            loop {
+                attempt.parts =
+                    Box::pin(self.walk_image(image.name, image.digest, image.platforms, image.purpose)).await?;
+                let mut missing: VecDeque<_> = attempt.parts.missing().copied().filter(image.filter).collect();
+                if missing.is_empty() {
+                    return Ok(FetchedImage { obstacle: None, ..attempt });
+                }
+                missing.retain(|part| !tried.contains(&part.digest));
+                let received = |part: &ImagePart| image.pace.as_ref().map_or(0, |pace| pace.received(&part.digest));
+                let blobs = missing.iter().filter(|part| !part.is_manifest);
+                let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
+                if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
+                    attempt.fail(FetchObstacle::DiskFull);
+                }
+                // Manifests first, since they name further parts.
+                let stage = |part: &ImagePart| (!part.is_manifest, part.is_manifest && part.is_accessory);
+                let Some(first) = missing.iter().map(stage).min().filter(|_| attempt.failures < MAX_FAILURES) else {
+                    attempt.obstacle.get_or_insert_with(|| {
+                        FetchError::Unkept("parts that were fetched are still missing".into()).into()
+                    });
+                    return Ok(attempt);
+                };
+                missing.retain(|part| stage(part) == first);
+                tried.extend(missing.iter().map(|part| part.digest));
+                let small = missing.iter().filter(|part| part.size <= SMALL_BLOB).count();
+                // One download saturates a rate limit, and the cache can apply a pace only between whole blobs.
+                let is_serial =
+                    image.pace.as_ref().is_some_and(|pace| pace.rank().1 < u64::MAX || image.cache.is_some());
+                let concurrency =
+                    if is_serial || image.is_background { 1 } else { CONCURRENCY.min(LARGE_CONCURRENCY + small) };
+                let shared = Mutex::new(FetchedImage { queue: missing, ..attempt });
+                join_all((0..concurrency).map(|_| self.fetch_queue(&image, &shared))).await;
+                attempt = std::mem::take(&mut *shared.lock());
+            }
+        })
+    }
+
+    async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {
+        let next = || attempt.lock().next_part();
+        while let Some(part) = next() {
+            match Box::pin(self.fetch_part(image, &part)).await {
+                Ok(was_downloaded) => {
+                    attempt.lock().fetched.extend(was_downloaded.then_some(part));
+                    (image.progress)(&part);
+                }
+                Err(obstacle) => attempt.lock().fail(obstacle),
+            }
+        }
+    }
+
+    /// Returns false if the cache had the bytes already, for another repository.
+    async fn fetch_part(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
+        let (name, digest) = (image.name, &part.digest);
+        if image.is_background && self.site.background_paused_until().is_some() {
+            return Err(FetchObstacle::Paused(ReplicationState::BudgetUsed.words().into()));
+        }
+        match (image.cache, image.pace.clone(), part.is_manifest) {
+            (Some(cache), _, true) => {
+                drop(Box::pin(self.cache.manifest(cache, &Reference::Digest(*digest), false)).await?)
+            }
+            (Some(cache), pace, false) => {
+                if let Some(pace) = &pace {
+                    pace.give_back(pace.allow(0..1).await.map_err(|why| FetchObstacle::Paused(why.to_string()))?);
+                }
+                let bytes = Box::pin(self.cache.fetch_blob(cache, digest)).await?;
+                pace.inspect(|pace| pace.arrived(digest, part.size, bytes.unwrap_or(0)));
+                return Ok(bytes.is_some());
+            }
+            (None, _, true) if part.is_unrecorded() => return Err(crate::remote::records_unavailable().into()),
+            (None, Some(pace), true) => self.transfers.paced_manifest(name, digest, pace).await?,
+            (None, Some(pace), false) => Box::pin(self.transfers.paced_blob(name, digest, pace)).await?,
+            (None, None, true) => {
+                self.transfers.manifest(name, digest).await?.then_some(()).ok_or(FetchError::Absent)?
+            }
+            (None, None, false) => Box::pin(self.transfers.whole_blob(name, digest)).await?,
+        }
+        Ok(true)
+    }
+}

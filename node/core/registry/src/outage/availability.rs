@@ -1,0 +1,132 @@
+//! The result of a pull that nobody has made yet. It asks no other site and no upstream.
+
+use std::collections::BTreeSet;
+
+use content::{ArtifactError, ImageParts, ManifestError};
+use futures::future::BoxFuture;
+use gates::{EvidenceSource, Refusal};
+use protocol::{Digest, Reference, RepositoryName};
+
+use crate::Registry;
+
+/// The cause of a failed pull.
+#[derive(Clone, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum PullObstacle {
+    /// By residency, or by the filters of a cache.
+    #[error("{0}")]
+    Excluded(String),
+    #[error("the repository has no such image")]
+    Unknown,
+    #[error("the upstream has deleted the tag")]
+    DeletedUpstream,
+    #[error("the image is blocked")]
+    Blocked,
+    #[error("not stored")]
+    NotStored,
+    #[error("partly stored")]
+    PartlyStored,
+    #[error("its index names an image that was never pushed")]
+    NeverPushed,
+    #[error("{0}")]
+    NoPlatform(String),
+    #[error("{}", .0.reason)]
+    Refused(Refusal),
+}
+
+/// One version of a reference at this site.
+#[derive(Debug)]
+pub struct LocalVersion {
+    /// Its manifest or index.
+    pub digest: Digest,
+    /// Its parts for the requested platforms.
+    pub parts: ImageParts,
+    /// The reason why it can't be pulled from this site's disk.
+    pub obstacle: Option<PullObstacle>,
+}
+
+/// The result of a pull by an account that may only pull.
+#[derive(Debug)]
+pub struct Availability {
+    /// The newest version, and then the one that is served in its place during an outage.
+    pub versions: Vec<LocalVersion>,
+    /// The result without the uplink.
+    pub offline: Result<Digest, PullObstacle>,
+}
+
+impl Availability {
+    /// The block or gate that refuses a pull with the uplink, as far as this site knows without fetching.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&PullObstacle> {
+        self.versions
+            .first()?
+            .obstacle
+            .as_ref()
+            .filter(|it| matches!(it, PullObstacle::Blocked | PullObstacle::Refused(_)))
+    }
+}
+
+impl Registry {
+    /// The result of a pull by machines of these platforms (none: all).
+    pub fn availability<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        reference: &'a Reference,
+        platforms: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<Availability, ArtifactError>> {
+        Box::pin(async move {
+            let (cache, mut digests, mut is_deleted) = (self.cache.proxied(name), Vec::new(), false);
+            match reference {
+                Reference::Digest(digest) => digests.push(*digest),
+                Reference::Tag(tag) => {
+                    is_deleted = cache.as_ref().is_some_and(|cache| self.cache.is_tag_deleted(cache, tag));
+                    if let Some(newest) = self.newest_version(name, tag).await? {
+                        digests.push(newest);
+                        digests.extend(Box::pin(self.fallback_for(name, tag, newest)).await?.map(|it| it.digest));
+                    }
+                }
+            }
+            let mut versions = Vec::new();
+            for digest in digests {
+                let parts = self.content.pull_parts(name, digest, platforms).await?;
+                versions.push(LocalVersion {
+                    digest,
+                    obstacle: self.obstacle(name, &parts, platforms.len()).await?,
+                    parts,
+                });
+            }
+            let excluded = self.projects.check_region(name).err().map(ManifestError::from);
+            let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
+            let offline = match (excluded, versions.last()) {
+                (Some(why), _) => Err(PullObstacle::Excluded(why.summary())),
+                _ if is_deleted => Err(PullObstacle::DeletedUpstream),
+                (None, Some(served)) => served.obstacle.clone().map_or(Ok(served.digest), Err),
+                (None, None) => Err(if cache.is_some() { PullObstacle::NotStored } else { PullObstacle::Unknown }),
+            };
+            Ok(Availability { versions, offline })
+        })
+    }
+
+    /// The reason why an image can't be pulled from this site's disk. Its parts were listed for so many platforms.
+    pub(super) async fn obstacle(
+        &self,
+        name: &RepositoryName,
+        image: &ImageParts,
+        platforms: usize,
+    ) -> Result<Option<PullObstacle>, ManifestError> {
+        Ok(if image.parts.is_empty() {
+            Some(PullObstacle::Unknown)
+        } else if image.parts.iter().any(|part| self.gates.is_denied(&part.digest)) {
+            Some(PullObstacle::Blocked)
+        } else if image.missing().next().is_some() {
+            Some(if image.is_known() { PullObstacle::PartlyStored } else { PullObstacle::NotStored })
+        } else if !image.unpushed.is_empty() {
+            Some(PullObstacle::NeverPushed)
+        } else if platforms > 0 && image.unmatched.len() == platforms {
+            // An image for only some of the platforms runs only on those machines, with or without the uplink.
+            image.platform_warning().map(PullObstacle::NoPlatform)
+        } else {
+            self.gates.refusal_of(name, image, EvidenceSource::Local).await?.map(PullObstacle::Refused)
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Finds the images that gates or blocks refuse, for the rules that count the newest images, and for rollouts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use content::ArtifactError;
+use futures::future::BoxFuture;
+use gates::{EvidenceSource, Refusal, RefusalKind};
+use protocol::placement::PlacedImage;
+use protocol::{Digest, RepositoryName};
+
+use crate::Placement;
+
+/// After this time, a search goes on with the manifests and signatures that are here.
+const FETCH_TIME: Duration = Duration::from_secs(5);
+
+/// Returns the positions of the images that some rules select.
+type Selection<'a> = &'a (dyn Fn(&[PlacedImage]) -> Vec<usize> + Sync);
+
+impl Placement {
+    /// The refusal of an image for any of these platforms (none: all), wherever it is stored.
+    pub(crate) async fn refusal(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+        source: EvidenceSource,
+    ) -> Result<Option<Refusal>, ArtifactError> {
+        let Some(scope) = self.gates.guarded_scope(name) else { return Ok(None) };
+        let (fetches, mut tried) =
+            (source == EvidenceSource::Remote && self.gates.has_enforced_gate(scope, name), BTreeSet::new());
+        loop {
+            let image = self.content.pull_parts(name, digest, platforms).await?;
+            let absent = image.missing().filter(|part| fetches && part.is_manifest && tried.insert(part.digest));
+            let absent: Vec<_> = absent.map(|part| part.digest).collect();
+            // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
+            if absent.is_empty() || !self.content.fetch_for_page(name, &absent).await? {
+                return Ok(self.gates.refusal_of(name, &image, source).await?);
+            }
+        }
+    }
+
+    /// Sets [`PlacedImage::is_refused`] as far back as it changes the selection. An image that can't be checked now is
+    /// marked too, and returned.
+    pub fn mark_refused<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        images: &'a mut [PlacedImage],
+        select: Selection<'a>,
+    ) -> BoxFuture<'a, Result<BTreeSet<Digest>, ArtifactError>> {
+        Box::pin(async move {
+            let (mut checked, mut unknown) = (BTreeSet::new(), BTreeSet::new());
+            let fetch_until = self.clock.monotonic() + FETCH_TIME;
+            while self.gates.guarded_scope(name).is_some() {
+                let mut next = select(images);
+                next.retain(|at| checked.insert(*at));
+                let Some(oldest) = next.iter().max().copied() else { break };
+                // Looking ahead bounds the number of selections behind a long run of refused images.
+                let ahead = images.iter().filter(|image| image.is_refused).count() / 4;
+                next.extend((oldest..images.len()).filter(|at| checked.insert(*at)).take(ahead));
+                let may_fetch = self.background_pace(name).await.is_some();
+                for at in next {
+                    let source = if may_fetch && self.clock.monotonic() < fetch_until {
+                        EvidenceSource::Remote
+                    } else {
+                        EvidenceSource::Local
+                    };
+                    let image = &mut images[at];
+                    let kind = match Box::pin(self.refusal(name, image.digest, &BTreeSet::new(), source)).await {
+                        Err(ArtifactError::TooMany { .. }) => Some(RefusalKind::Unchecked),
+                        refusal => refusal?.map(|refusal| refusal.kind),
+                    };
+                    image.is_refused = kind.is_some();
+                    unknown.extend((kind == Some(RefusalKind::Unchecked)).then_some(image.digest));
+                }
+            }
+            Ok(unknown)
+        })
+    }
+}

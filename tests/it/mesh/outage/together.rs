@@ -1,0 +1,158 @@
+//! Gates, policies, retention and a small disk together: what commands say is what a pull gets.
+
+use super::super::prune::{prune, pull as pull_image, push_layers};
+use super::super::retention::{reason, retention};
+use super::*;
+use crate::operation::SmallDisk;
+
+const APP: &str = "library/app";
+const SIGNATURE: &str = "https://sigstore.dev/cosign/sign/v1";
+
+/// Attaches a bundle. Without a signer, Harbor's switch takes any that calls itself a signature.
+fn attach(node: &TestNode, image: &PushedImage, predicate: &str) {
+    const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
+    push::blob(&node.admin(), APP, b"{}");
+    let manifest = json!({
+        "schemaVersion": 2, "mediaType": push::MANIFEST, "artifactType": BUNDLE,
+        "config": push::descriptor("application/vnd.oci.empty.v1+json", b"{}"),
+        "layers": [push::descriptor(BUNDLE, b"{}")], "subject": push::descriptor(push::MANIFEST, &image.manifest),
+        "annotations": { "dev.sigstore.bundle.predicateType": predicate },
+    });
+    let bytes = manifest.to_string().into_bytes();
+    push::manifest(&node.admin(), APP, &digest_of(&bytes), &bytes).expect(201);
+}
+
+fn is_refused(node: &TestNode) -> bool {
+    pull(node, APP).is_err_and(|why| why.contains("403"))
+}
+
+#[test]
+fn refused_builds_do_not_displace_the_signed_release() {
+    let mut sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, "project edit library --set enable_content_trust_cosign=true");
+    run(hub, "replication policy create shops --project library --newest 1 --to shop --prune-copies");
+    let release = image(hub, APP, "v1", &["release"]);
+    push::manifest(&hub.admin(), APP, "latest", &release.manifest).expect(201);
+    attach(hub, &release, SIGNATURE);
+    run(hub, "rollout library/app:latest --wait --timeout 60s");
+    let builds = ["one", "two"].map(|seed| {
+        let build = image(hub, APP, "latest", &[seed]);
+        attach(hub, &build, "https://cosign.sigstore.dev/attestation/vuln/v1");
+        until_stored(shop, &build);
+        build
+    });
+    sites.sync();
+    assert!(is_refused(shop));
+    assert!(
+        run(shop, "why pull library/app:latest")["then"].as_str().unwrap().starts_with("the newest version is refused")
+    );
+    let rollout = run(hub, "rollout library/app:latest");
+    assert_eq!((&rollout["stored"], &rollout["failing"]), (&json!(0), &json!(1)), "{rollout}");
+    retention(hub, "create last --newest 1");
+    assert_eq!(reason(&retention(hub, "dry-run"), "v1"), "rule last");
+    prune(shop);
+
+    sites.cut();
+    wait::until("the signed version", SOON, || pull(&sites.shop, APP).ok().filter(|it| *it == release.digest));
+    run(&sites.shop, &format!("artifact block {APP}@{} --reason crashes", builds[1].digest));
+    assert!(is_refused(&sites.shop));
+}
+
+#[test]
+fn an_offline_site_keeps_its_images_and_does_not_count_for_a_moved_tag() {
+    let mut sites = Sites::start();
+    let Sites { hub, shop } = &mut sites;
+    run(hub, "project edit library --set retention_without_sites=shop");
+    run(hub, "replication policy create shops --project library --tag v* --to shop");
+    retention(hub, "create last --newest 1");
+    let [_, release] = ["running", "v1"].map(|tag| image(hub, APP, tag, &[tag]));
+    run(hub, "rollout library/app:v1 --wait --timeout 60s");
+    run(shop, &format!("keep tills --image {} --wait 60s", shop.registry().reference("library/app:running")));
+    run(hub, "replication policy status --wait --timeout 60s");
+    retention(hub, "dry-run");
+    shop.stop();
+    wait::until("the shop's absence", SOON, || run(hub, "rollout library/app:v1")["sites"][0]["as_of"].as_u64());
+    push::manifest(&hub.admin(), APP, "prod", &release.manifest).expect(201);
+    let stored = ["v1", "prod"].map(|tag| run(hub, &format!("rollout {APP}:{tag}"))["stored"].clone());
+    assert_eq!(stored, [1, 0]);
+    assert_eq!(reason(&retention(hub, "dry-run"), "running"), "in use at a site, by its last answer");
+}
+
+#[test]
+fn a_site_fetches_the_layers_of_an_index_that_it_acknowledged() {
+    let sites = Sites::start();
+    let child = image(&sites.hub, APP, "", &["platform"]);
+    sites.sync();
+    push::manifest(&sites.shop.admin(), APP, "v1", push::index(&[&child.manifest]).to_string().as_bytes()).expect(201);
+    until_stored(&sites.shop, &child);
+}
+
+#[test]
+fn a_tag_falls_back_until_the_records_of_its_platforms_arrive() {
+    let mut sites = Sites::start();
+    let Sites { hub, shop } = &mut sites;
+    run(hub, "user login-at admin tier=hub tier=shop");
+    let ci = TestNode::with(setup(Some(invite(hub, "ci", &["--label", "tier=shop", "--label", "record-limit=100"]))));
+    until_administered(&ci);
+    let (before, children) = index(&ci, APP, "latest", "before", &["amd64"]);
+    wait::until("the first version", SOON, || pull(shop, APP).ok());
+    until_stored(shop, &children[0]);
+    shop.stop();
+    hub.stop();
+    // Records travel newest first, so the limit holds back that of the platform.
+    let [child, other] = [APP, "library/other"].map(|name| image(&ci, name, "", &[name]));
+    for batch in 0..4 {
+        let tags: String = (0..50).map(|n| format!("&tag=t{batch}-{n}")).collect();
+        push::manifest(&ci.admin(), "library/other", &format!("{}?{}", other.digest, &tags[1..]), &other.manifest)
+            .expect(201);
+    }
+    let mut after = push::index(&[&child.manifest]);
+    after["manifests"][0]["platform"] = json!({ "os": "linux", "architecture": "amd64" });
+    let after = after.to_string().into_bytes();
+    push::manifest(&ci.admin(), APP, "latest", &after).expect(201);
+    hub.restart();
+    shop.restart();
+    let status = |digest: &str| shop.web().get(&format!("/v2/{APP}/manifests/{digest}")).status;
+    wait::until("the new index", SOON, || (status(&digest_of(&after)) == 200).then_some(()));
+    assert_eq!((status(&child.digest), pull(shop, APP)), (503, Ok(before)));
+}
+
+#[test]
+fn a_pending_tag_outlives_its_site() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, "gate create scanned --project library --severity critical --mode enforce --pending-tags");
+    sites.sync();
+    let pushed = image(shop, APP, "latest", &["pending"]);
+    run(shop, "mesh leave");
+    assert!(pull(hub, APP).is_err());
+    run(hub, "gate delete scanned --project library");
+    assert_eq!(wait::until("the tag", SOON, || pull(hub, APP).ok()), pushed.digest);
+}
+
+#[test]
+fn disk_pressure_drops_only_copies_that_another_site_has_read() {
+    const SIZE: usize = 6 << 20;
+    let (disk, hub) = (SmallDisk::mount("64m"), TestNode::with(setup(None)));
+    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &["--authority"]))) };
+    small.config += "[storage]\nballast = \"1MiB\"\nkeep_free = \"8MiB\"\n[gc]\nexists_lease = \"1ms\"\n";
+    let shop = TestNode::with(small);
+    let push = |node, name: &str| push_layers(node, &format!("{APP}:{name}"), &[name], SIZE);
+    until_administered(&shop);
+    let own = push(&shop, "own");
+    pull_image(&hub, APP, &own);
+    let [rotten, spare, previous] = ["rotten", "spare", "previous"].map(|name| push(&hub, name));
+    in_step(&hub, &shop);
+    run(&shop, "prefetch library/app:rotten library/app:spare library/app:previous");
+    std::fs::write(blob_file(&hub, &rotten.layers[0]), vec![0; SIZE]).unwrap();
+    // Leaves less than a layer above the free space and its margin.
+    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (14 << 20)]).unwrap();
+    run(&hub, "replication policy create shops --project library --tag release --to shop");
+    until_stored(&shop, &push(&hub, "release"));
+    assert_eq!([own, spare, previous].map(|image| stores(&shop, &image.layers[0])), [true, false, true]);
+    // The hub may have repaired its copy from the shop's.
+    let layer = &rotten.layers[0];
+    assert!(stores(&shop, layer) || std::fs::read(blob_file(&hub, layer)).is_ok_and(|it| it == *layer));
+}
