@@ -164,8 +164,12 @@ proptest! {
             };
             group.run(secs(pause));
         }
-        group.run(secs(1800));
+        group.run(secs(60));
+        let end = group.now + 8 * REMIND;
         for (site, images) in truth.iter().enumerate() {
+            while !images.is_empty() && !group.all_know(0..8, site, ALL, images) && group.now < end {
+                group.run(REMIND);
+            }
             prop_assert!(images.is_empty() || group.all_know(0..8, site, ALL, images), "of {site}");
         }
         prop_assert_eq!((group.leaks, group.faults.len()), (0, 0));

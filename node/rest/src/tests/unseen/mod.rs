@@ -356,7 +356,8 @@ fn differing(outsider: &Outsider, askings: &[Asking], there: &[Option<Told>], go
 
 #[tokio::test]
 async fn private_things_show_nowhere() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.outsiders.retain(|it| it.who == "a stranger" || std::env::var_os("PORTOLAN_WHOLE_MATRIX").is_some());
     let routes = || table::all().iter().filter(|route| !FINDS_ACCOUNTS.contains(&route.operation));
     let askings: Vec<Asking> =
         routes().flat_map(|route| askings_of(route, &world)).chain(askings_of_clients(&world)).collect();
