@@ -49,8 +49,7 @@ stage_lint() {
     return 1
 }
 
-# The tests of `cargo test`. Naming the workspace keeps the features, and so the programs, of the stage `build`.
-stage_product() { built && cargo test --quiet --no-fail-fast --workspace --exclude simulations --exclude faults --lib --test verify; }
+stage_product() { built && cargo test --quiet --no-fail-fast; }
 
 # One end-to-end test of each feature, on the loopback.
 stage_scenarios() {
