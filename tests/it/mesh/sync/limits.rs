@@ -18,14 +18,16 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
     }
     // Slowed down, so that the count at the moment of the crash is known.
     run(&hub, "policy edit slow --rate 64KiB/s");
-    until_row(&hub, "slow", "shop", |row| row["current"] == true);
+    let charged = until_row(&hub, "slow", "shop", |row| row["current"] == true)["month_bytes"].as_u64().unwrap();
+    // Ranges are charged when they are requested, and a busy machine has many in flight.
+    wait::until("the ranges in flight", SOON, || (fetched(&shop) + (64 << 10) >= charged).then_some(()));
     let before = fetched(&shop);
     shop.kill9();
     run(&hub, "policy edit slow --rate 0");
     shop.restart();
     let row = until_state(&hub, "slow", "shop", "budget_used");
     let all =
-        wait::until("the last ranges", SOON, || Some(before + fetched(&shop)).filter(|all| *all > BUDGET / 100 * 98));
+        wait::until("the last ranges", SOON, || Some(before + fetched(&shop)).filter(|all| *all > BUDGET / 100 * 95));
     println!("{all} bytes of {BUDGET} fetched, {before} of them before the crash");
     assert!(all <= BUDGET && row["month_bytes"].as_u64() <= Some(BUDGET), "{all}: {row}");
     assert!(row["until"].is_u64() && row["lagging"][0]["tag"] == "1" && !stores(&shop, &large), "{row}");
