@@ -128,6 +128,7 @@ impl Group {
         for (one, other) in [(a, b), (b, a)] {
             self.links[one].push(other);
             let roster = self.roster(one);
+            self.sites[one].set_counting(self.keys[other], true);
             self.sites[one].up(self.keys[other], self.now, &roster);
         }
     }
@@ -187,7 +188,7 @@ impl Group {
             match effect {
                 PresenceEffect::Send(to, bytes) => {
                     let to = self.numbers[&to];
-                    if let Some(sent) = &mut self.sent {
+                    if let Some(sent) = self.sent.as_mut().filter(|_| bytes[0] != super::headcount::TAG) {
                         sent.push((from, to, Message::decode(&bytes).unwrap()));
                     }
                     self.flying.push((from, to, bytes));

@@ -102,6 +102,8 @@ pub(super) struct Known {
     signed: Option<Moment>,
     told: Option<Told>,
     lost: Option<Lost>,
+    /// Whether the last headcount missed it, and nothing was heard of it since. It is not passed on.
+    pub(super) is_cut_off: bool,
     /// The earliest time to relay its newest status, so that a site that sends too often is not amplified.
     pub(super) relay_from: Option<Duration>,
     /// The time of the last change.
@@ -128,7 +130,7 @@ impl Known {
     /// Records direct contact. Returns whether the site was lost until now.
     pub(super) fn spoke(&mut self, now: Duration) -> bool {
         self.first_hand = Some(Moment { learned: now, age: Duration::ZERO });
-        (self.changed, self.confirmed) = (now, now);
+        (self.changed, self.confirmed, self.is_cut_off) = (now, now, false);
         self.lost.take().is_some()
     }
 
@@ -158,13 +160,14 @@ impl Known {
         // A newer status is later than an older one, whatever the clock did in between.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
         self.signed = Some(Moment { learned: now, age });
-        (self.changed, self.confirmed) = (now, now);
+        (self.changed, self.confirmed, self.is_cut_off) = (now, now, false);
         self.lost.take().is_some()
     }
 
     /// Stores a report. Returns whether it changed the site from present to lost, or back.
     pub(super) fn told(&mut self, entry: &Entry, by: NodeKey, now: Duration) -> bool {
         self.receives(entry, by, now);
+        self.is_cut_off = false;
         if entry.ills.has(Ills::LOST) {
             return self.is_gone(Some(by), now);
         }
@@ -222,6 +225,9 @@ impl Known {
 
     /// Returns the summary entry to send to `to`. A report that came from `to` is not used.
     pub(super) fn entry(&self, site: NodeKey, to: NodeKey, now: Duration) -> Option<Entry> {
+        if self.is_cut_off && !self.is_lost() {
+            return None;
+        }
         let told = self.report(now).filter(|told| told.by != to && told.depth < MAX_DEPTH);
         let proven = if self.is_own_leaf { Some(Duration::ZERO) } else { self.seen(now).proven() };
         let is_leaf = self.is_own_leaf || self.is_leaf && self.is_lost();

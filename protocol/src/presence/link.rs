@@ -364,7 +364,8 @@ impl Presence {
     pub(super) fn grant_update(&mut self, peer: &NodeKey, now: Duration) {
         if self.links.get(peer).is_some_and(|link| link.takes_statuses() && now >= link.grants_from) {
             // The last status of a lost site would make it seem online to a neighbour that has just restarted.
-            let is_told = |about: &Known| about.status().is_some() && !about.is_beyond && !about.is_lost();
+            let is_told =
+                |about: &Known| about.status().is_some() && !about.is_beyond && !about.is_lost() && !about.is_cut_off;
             let held = self.known.iter().filter(|(site, about)| *site != peer && is_told(about));
             // Sites that were cut off together must not confirm each other's old statuses.
             let held = held.filter(|(site, about)| about.confirmed >= self.returned || self.links.contains_key(site));

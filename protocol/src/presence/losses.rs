@@ -1,9 +1,10 @@
 //! Lost sites, and the sites that are cut off with them. State lives in [`Presence`].
 //!
-//! Only a neighbour can report a loss, so nobody reports the sites behind a lost one. Three rules find them:
+//! Only a neighbour can report a loss, so nobody reports the sites behind a lost one. Four rules find them:
 //!
 //! - A hub names its leaves to its neighbours, which report those as lost when they lose the leaves' last hub.
-//! - After the loss of a site that is no leaf, every site signs a status: a *roll call*. Older proofs then expire early.
+//! - The loss of a site that is no leaf starts a `headcount`, which is quick, but needs every site to take part.
+//! - After such a loss every site also signs a status: a *roll call*. Older proofs then expire early.
 //! - A site that had no neighbour, or lost its last hub, has missed reports, and has its stored statuses confirmed.
 
 use std::collections::BTreeSet;
@@ -57,6 +58,9 @@ impl Presence {
     pub fn lost(&mut self, site: &NodeKey, now: Duration) {
         if self.links.contains_key(site) {
             return;
+        }
+        if self.known.get(site).is_some_and(|about| !about.is_leaf && !about.is_lost_to_us()) {
+            self.headcount.plan(now);
         }
         let is_last_hub =
             self.last_hub == Some(*site) && !self.known.get(site).is_some_and(super::Known::is_lost_to_us);

@@ -21,6 +21,7 @@
 mod costs;
 #[cfg(test)]
 pub(crate) mod group;
+mod headcount;
 #[cfg(test)]
 mod hostile;
 mod intervals;
@@ -132,6 +133,7 @@ pub struct Presence {
     known: BTreeMap<NodeKey, Known>,
     links: BTreeMap<NodeKey, Link>,
     census: Census,
+    headcount: headcount::Headcount,
     /// The remaining requests for all statuses, and the earliest time of the next.
     wants: (u8, Duration),
     next_work: Duration,
@@ -167,6 +169,7 @@ impl Presence {
             known: BTreeMap::new(),
             links: BTreeMap::new(),
             census: Census::default(),
+            headcount: headcount::Headcount::default(),
             wants: (link::WANTS, Duration::ZERO),
             next_work: Duration::ZERO,
             #[cfg(test)]
@@ -202,6 +205,9 @@ impl Presence {
             self.return_from_outage(now);
         }
         let is_first_contact = !self.known.contains_key(&peer);
+        let was_away = self.known.get(&peer).is_none_or(|about| about.is_cut_off || about.is_lost());
+        let others_are = || self.known.iter().any(|(site, about)| about.is_cut_off && *site != peer);
+        self.headcount.linked(&peer, was_away && others_are(), now);
         self.receives(peer, now);
         let mut link = Link::new(&here, &there, now, &self.plan, &mut self.draw);
         if self.known.get(&self.me).is_some_and(|me| me.status().is_some()) && link.takes_status_of_sender() {
@@ -231,7 +237,7 @@ impl Presence {
     /// counts as lost.
     #[must_use]
     pub fn is_lost(&self, site: &NodeKey) -> bool {
-        !self.links.contains_key(site) && self.known.get(site).is_some_and(Known::is_lost)
+        !self.links.contains_key(site) && self.known.get(site).is_some_and(|about| about.is_lost() || about.is_cut_off)
     }
 
     /// Records direct contact with a neighbour.
@@ -254,9 +260,9 @@ impl Presence {
         }
     }
 
-    /// Runs the work that is due. Call it every few seconds. More frequent calls are harmless and cost little.
+    /// Runs the work that is due. Call it every second. More frequent calls are harmless and cost little.
     pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
-        let mut effects = Vec::new();
+        let mut effects = self.tick_headcount(now, roster);
         if now < self.next_work {
             return effects;
         }
@@ -392,6 +398,7 @@ impl Presence {
                     self.census.drops(status);
                 }
                 self.links.remove(&site);
+                self.headcount.forget(&site);
             }
         }
     }

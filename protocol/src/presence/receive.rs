@@ -19,6 +19,12 @@ impl Presence {
         if !self.links.contains_key(&peer) {
             return effects;
         }
+        if let [super::headcount::TAG, body @ ..] = bytes
+            && bytes.len() <= super::MAX_MESSAGE
+        {
+            let fault = self.receive_headcount(peer, body, now, roster).err();
+            return Vec::from_iter(fault.map(|fault| PresenceEffect::Failed(peer, fault)));
+        }
         let message = match Message::decode(bytes) {
             Ok(message) => message,
             Err(fault) => return vec![PresenceEffect::Failed(peer, fault)],

@@ -361,3 +361,56 @@ fn reports_expire_with_their_reporter() {
     group.run(secs(901));
     assert_eq!(group.sites[0].seen(&group.keys[2], group.now), None);
 }
+
+/// A chain of twelve sites in these two regions, with a metered one at each end.
+fn chain(regions: [&'static str; 2]) -> Group {
+    let mut group = Group::new(&Vec::from_iter((0..12).map(|site| (regions[site / 6], site % 11 == 0))));
+    (0..12).for_each(|site| group.publish(site, fields(site as u64)));
+    (1..12).for_each(|site| group.link(site - 1, site));
+    group.run(secs(1800));
+    group
+}
+
+fn break_link(group: &mut Group, a: usize, b: usize) {
+    group.unlink(a, b);
+    for (site, other) in [(a, b), (b, a)] {
+        group.sites[site].lost(&group.keys[other], group.now);
+    }
+}
+
+#[test]
+fn cut_off_group_is_lost_within_a_minute_and_back_with_its_link() {
+    for (regions, outage) in [
+        (["north"; 2], 0),
+        (["north"; 2], 7200),
+        (["north", "south"], 0),
+        (["north", "south"], 20),
+        (["north", "south"], 7200),
+    ] {
+        let mut group = chain(regions);
+        break_link(&mut group, 5, 6);
+        for seconds in [60, outage] {
+            group.run(secs(seconds));
+            for (site, other) in (0..12).flat_map(|site| (0..12).map(move |other| (site, other))) {
+                let (at, key) = (&group.sites[site], &group.keys[other]);
+                let is_away = at.is_lost(key) || at.seen(key, group.now).is_none();
+                assert_eq!(is_away, site / 6 != other / 6, "{regions:?}, {seconds} s: {other} at {site}");
+            }
+        }
+        group.link(5, 6);
+        group.run(secs(60));
+        assert_eq!(Vec::from_iter((0..12).map(|site| group.who_miss(site))), [0; 12], "{regions:?}, {outage} s");
+    }
+}
+
+#[test]
+fn headcount_concludes_nothing_beside_an_older_or_a_silent_site() {
+    for is_older in [true, false] {
+        let mut group = chain(["north"; 2]);
+        group.sites[3].set_counting(group.keys[2], !is_older);
+        group.asleep[2] = !is_older;
+        break_link(&mut group, 5, 6);
+        group.run(secs(120));
+        assert!(!group.sites[5].is_lost(&group.keys[1]) && group.faults.is_empty());
+    }
+}

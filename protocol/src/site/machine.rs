@@ -165,6 +165,7 @@ impl SiteMachine {
                 self.follow_labels(step);
             }
             SiteInput::Connected { peer, dialled, knows_leaves } => {
+                self.presence.set_counting(peer, knows_leaves);
                 if !self.connected.insert(peer) {
                     self.end_all_with(peer, step);
                 }
