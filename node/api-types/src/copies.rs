@@ -114,6 +114,12 @@ pub struct LastCopies {
     pub offline: Vec<String>,
     /// The reason why the site can go only by force; null if it can go.
     pub refusal: Option<String>,
+    /// The settings and pending tags that depend on the site, a sentence each. They do not stop its departure.
+    #[serde(default)]
+    pub dependents: Vec<String>,
+    /// Whether to run the job `hand-over` even without last copies: it has other sites read theirs, and keeps up `push_copies`.
+    #[serde(default)]
+    pub verifies_copies: bool,
 }
 
 /// An image with a part that only the departing site has.

@@ -279,6 +279,27 @@ pub struct DiskStatus {
     pub ballast: bool,
     /// Reported only while the disk is nearly full.
     pub coming: Option<ReclaimableSpace>,
+    /// Null until the first count has ended.
+    pub content: Option<ContentUsage>,
+}
+
+/// The bytes of the stored blobs, by their reason to stay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ContentUsage {
+    /// The time when the count began, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub counted: Timestamp,
+    /// The largest first. A blob counts once, for the first of its reasons.
+    pub shares: Vec<ContentShare>,
+}
+
+/// The bytes of one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ContentShare {
+    /// `policy`, `pending_tag`, `in_use`, `fallback`, `unchecked`, `pushed_here`, `recent_pull`, `rollback`, `cache`,
+    /// `spare` or `unreferenced`.
+    pub reason: String,
+    pub bytes: u64,
 }
 
 /// The last run of a periodic task.

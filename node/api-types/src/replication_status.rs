@@ -55,7 +55,7 @@ pub struct PolicyAtSite {
     pub month_bytes: u64,
     /// Bytes that deltas saved it in this calendar month.
     pub month_saved_bytes: u64,
-    /// The newest error of an image that is still missing.
+    /// The newest error of an image that is still missing, or else a refusal.
     pub last_error: Option<String>,
     /// The first few missing images: those with errors, then the oldest.
     pub lagging: Vec<LaggingImage>,
@@ -85,6 +85,8 @@ pub enum ReplicationState {
     Failing,
     /// All that exists is there, but an index has no image for a platform of the policy.
     NoPlatform,
+    /// All is there, but a gate or a block refuses the newest image of a repository.
+    Refused,
     /// An administrator stopped the job.
     Stopped,
     Disabled,
@@ -127,6 +129,7 @@ impl ReplicationState {
             Self::NoSource => "no reachable site has the images",
             Self::Failing => "failing",
             Self::NoPlatform => "an image lacks a platform",
+            Self::Refused => "stored, but refused",
             Self::Stopped => "stopped",
             Self::Disabled => "disabled",
             Self::Unreadable => "can't read the policy",

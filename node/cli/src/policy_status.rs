@@ -60,8 +60,8 @@ impl MinSites {
 /// The subcommands.
 pub(crate) fn commands() -> [Command; 2] {
     let name = || Arg::new(NAME).value_name("NAME");
-    let wait = "Wait until every selected site stores all that it should; an offline site does not. Exits with 7 on \
-                timeout, and if a policy is disabled or selects no site";
+    let wait = "Wait until every selected site stores all that it should, and refuses no newest image; an \
+                offline site does not. Exits with 7 on timeout, and if a policy is disabled or selects no site";
     let waiting = [
         Arg::new(WAIT).long(WAIT).action(ArgAction::SetTrue).help(wait),
         Arg::new(TIMEOUT)
@@ -240,7 +240,13 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
             0 => "images".to_owned(),
             missing => count(missing, "image", "images"),
         };
-        let lacks = if has_answered(site) { "lacks" } else { "is not known to have" };
+        let lacks = if site.state == State::Refused {
+            "refuses"
+        } else if has_answered(site) {
+            "lacks"
+        } else {
+            "is not known to have"
+        };
         let _ = writeln!(text, "\n{} {lacks} {missing} of {}:", line(&site.site), line(&title(policy)));
         for image in &site.lagging {
             let reference = image.tag.as_ref().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));

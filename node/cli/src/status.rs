@@ -3,7 +3,7 @@
 use api_types::Received;
 use api_types::images::{IncompleteImage, OutageStatus};
 use api_types::in_use::{ImageSets, InUseState};
-use api_types::node::{LastRun, NodeStatus, WorkerStatus};
+use api_types::node::{ContentUsage, LastRun, NodeStatus, WorkerStatus};
 use api_types::sites::MeshOverview;
 use api_types::uplink::{AllowanceState, UplinkUsage};
 use protocol::Timestamp;
@@ -82,8 +82,9 @@ fn screen(
     ]);
     let coming = status.disk.coming.as_ref().map(coming_text).unwrap_or_default();
     rows.extend(coming.lines().map(|line| row("", line.into())));
+    rows.push(row("content", content(status)));
+    rows.extend(status.disk.content.iter().flat_map(|usage| by_reason(usage, now)));
     rows.extend([
-        row("content", content(status)),
         row("uploads", format!("{} open", status.uploads)),
         row("gc", last(status.gc.as_ref(), now, |report| gc_text(report, false))),
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
@@ -110,6 +111,29 @@ fn screen(
     }
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// The stored bytes by their reason to stay, and the age of an old count.
+fn by_reason(usage: &ContentUsage, now: Timestamp) -> Vec<Vec<String>> {
+    let shares = usage.shares.iter().map(|share| {
+        let reason = match share.reason.as_str() {
+            "policy" => "wanted by replication policies",
+            "pending_tag" => "awaited by pending tags",
+            "in_use" => "in use",
+            "fallback" => "fallbacks of tags",
+            "unchecked" => "kept until gates can be checked",
+            "pushed_here" => "pushed here",
+            "recent_pull" => "pulled just now",
+            "rollback" => "kept for rollbacks",
+            "cache" => "proxy caches",
+            "spare" => "other copies, which can go if another site keeps them",
+            "unreferenced" => "deleted, or not part of an image yet",
+            other => other,
+        };
+        format!("{reason}: {}", bytes(share.bytes))
+    });
+    let age = (now.since(usage.counted).as_secs() > 60).then(|| format!("counted {}", ago(now, usage.counted)));
+    shares.chain(age).map(|text| row("", text)).collect()
 }
 
 /// The row of a worker that has panicked, or whose last round failed.

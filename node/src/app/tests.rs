@@ -7,6 +7,7 @@ mod joining;
 mod mechanisms;
 mod metrics;
 mod quiet;
+mod record_order;
 mod taken_port;
 
 use std::sync::atomic::Ordering;

@@ -53,6 +53,7 @@ impl LastCopyFlags {
             }
             Err(failure) => return Err(failure),
         };
+        found.dependents.iter().for_each(|it| session.terminal.warn(&line(it)));
         if self.dry_run {
             session.terminal.answer(&format!("{}nothing was changed\n", text(&found)), &found)?;
             return Ok(if found.refusal.is_some() { Exit::Degraded } else { Exit::Ok });
@@ -65,8 +66,10 @@ impl LastCopyFlags {
         }
         let first = if hands_over { " These images are first copied to other sites." } else { "" };
         session.sure(&format!("{question}{first}"))?;
-        if hands_over {
+        if hands_over || found.verifies_copies && !self.no_hand_over {
+            let shown = std::mem::take(&mut found.dependents);
             found = hand_over(session, &found.checked_by, site)?;
+            found.dependents.iter().filter(|it| !shown.contains(it)).for_each(|it| session.terminal.warn(&line(it)));
             self.accept(&found)?;
         }
         let exit = depart(session, self.force)?;
@@ -83,12 +86,17 @@ impl LastCopyFlags {
     }
 }
 
-/// Names the images that are lost with a site that can't hand them over. The removal itself reports any error.
+/// Names what depends on a site that can't hand its images over. The removal itself reports any error.
 pub(super) fn warn_of_loss(session: &mut Session<'_>, site: &str) -> Result<(), Failure> {
     let request = LastCopiesReq { site: Some(site.to_owned()) };
     let found = session.connection()?.call::<LastCopies>(&format!("{API}/mesh/last-copies"), &request, LONG);
-    if let Some(loss) = found.ok().filter(|found| found.total > 0).and_then(|found| found.typed.refusal) {
-        session.terminal.warn(&line(&loss));
+    if let Ok(found) = found {
+        found
+            .refusal
+            .iter()
+            .filter(|_| found.total > 0)
+            .chain(&found.dependents)
+            .for_each(|it| session.terminal.warn(&line(it)));
     }
     Ok(())
 }

@@ -54,7 +54,9 @@ pub(super) fn revoke(
     }
     let which = if since.is_some() { "had not arrived by that time" } else { "did not arrive in time" };
     session.sure(&format!("{action}, and discard its records that {which}? The time can be corrected later."))?;
-    end(session, &request(false))
+    let exit = end(session, &request(false))?;
+    super::last_copies::warn_of_loss(session, site)?;
+    Ok(exit)
 }
 
 pub(super) fn suspend(session: &mut Session<'_>, site: &str) -> Result<Exit, Failure> {

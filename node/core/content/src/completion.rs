@@ -93,7 +93,7 @@ impl FetchObstacle {
     /// Its share of [`MAX_FAILURES`]: none for a quick answer, and all if the other parts would fail too.
     const fn weight(&self) -> usize {
         match self {
-            Self::Sites(FetchError::Absent) => 0,
+            Self::Sites(FetchError::Absent) | Self::Upstream(CacheError::Absent(_)) => 0,
             Self::Sites(FetchError::Unreachable(_) | FetchError::Wrong(_)) => 1,
             Self::Sites(FetchError::Unkept(_) | FetchError::Forbidden(_))
             | Self::Upstream(_)

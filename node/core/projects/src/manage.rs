@@ -89,6 +89,12 @@ impl Projects {
         if permit.is_robot() {
             new.metadata.insert(model::MADE_BY_ROBOT.into(), "true".into());
         }
+        let is_ordinary = |id| !self.model.read(|snapshot| rights::is_administrator(snapshot, PrincipalKind::User(id)));
+        if new.metadata.contains_key(crate::PUSH_COPIES)
+            && (permit.is_robot() || permit.owner().is_some_and(is_ordinary))
+        {
+            new.metadata.insert(crate::PACED_COPIES.into(), "true".into());
+        }
         self.make_project(&act, new, permit.owner()).await
     }
 

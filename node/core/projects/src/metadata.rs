@@ -35,6 +35,9 @@ pub const ALLOWLIST: &str = "cve_allowlist";
 /// The key of the id of the project's scanner. It is not a metadata name either.
 pub const SCANNER: &str = "scanner_id";
 
+/// The key that is set if no system administrator chose [`PUSH_COPIES`]. The copies then obey windows and budgets.
+pub const PACED_COPIES: &str = "push_copies_paced";
+
 /// The highest value of [`PUSH_COPIES`].
 const MAX_COPIES: i32 = 8;
 
@@ -181,6 +184,18 @@ fn check_retention_right(
     }
 }
 
+/// Adds [`PACED_COPIES`] to a change of [`PUSH_COPIES`]. Forms send all settings, so an equal value changes nothing.
+fn with_pace(snapshot: &ModelSnapshot, permit: &ProjectPermit, change: &ProjectChange) -> ProjectChange {
+    let (mut change, old) = (change.clone(), snapshot.project(permit.name()).map_or(1, |it| push_copies(&it.settings)));
+    let new = change.metadata.iter().rfind(|(name, _)| name == PUSH_COPIES);
+    let new = new.map_or(old, |(_, value)| value.as_ref().and_then(|it| it.parse().ok()).unwrap_or(1));
+    if new != old {
+        let is_paced = new > 1 && !rights::is_administrator(snapshot, permit.holder());
+        change.metadata.push((PACED_COPIES.into(), is_paced.then(|| "true".into())));
+    }
+    change
+}
+
 impl Projects {
     /// Adds a setting that is not set yet.
     pub async fn add_metadata(
@@ -201,7 +216,7 @@ impl Projects {
                 return Err(ModelError::Exists(name.to_owned()));
             }
             check_retention_right(draft.snapshot, permit, &change)?;
-            draft.change_project(permit.name(), &change)
+            draft.change_project(permit.name(), &with_pace(draft.snapshot, permit, &change))
         };
         self.model.change(&act, decide).await
     }
@@ -218,7 +233,7 @@ impl Projects {
         let decide = |draft: &mut ModelTransaction<'_>| {
             recheck_permit(draft.snapshot, permit)?;
             check_retention_right(draft.snapshot, permit, &change)?;
-            draft.change_project(permit.name(), &change)
+            draft.change_project(permit.name(), &with_pace(draft.snapshot, permit, &change))
         };
         self.model.change(&act, decide).await
     }

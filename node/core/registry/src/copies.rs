@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use auth::policy::{Permit, PullRight, PushRight};
 use base::backoff::Backoff;
-use content::{ArtifactError, ImageParts};
+use content::{ArtifactError, ImageFetch, ImageParts};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protocol::identity::NodeKey;
@@ -307,7 +307,7 @@ impl Copying<'_> {
         self.stored = usize::from(parts.is_whole());
         self.hand_over(&request, sites).await;
         if !parts.is_whole() && self.stored + 1 == self.needed {
-            let is_whole = Box::pin(self.fetch_here(&parts)).await?;
+            let is_whole = Box::pin(self.fetch_here()).await?;
             self.stored += usize::from(is_whole);
         }
         Ok(self.stored >= self.needed)
@@ -364,15 +364,11 @@ impl Copying<'_> {
     }
 
     /// Makes the last copy at this site, which may have taken an index without the layers of its platforms.
-    async fn fetch_here(&mut self, parts: &ImageParts) -> Result<bool, ArtifactError> {
+    async fn fetch_here(&mut self) -> Result<bool, ArtifactError> {
         let Registry { site, content, .. } = self.registry;
-        let [blobs, manifests] = [false, true].map(|is_manifest| {
-            Vec::from_iter(parts.missing().filter(|part| part.is_manifest == is_manifest).map(|part| part.digest))
-        });
         self.states.insert(site.name(), "receiving".into());
-        if let Err(error) = Box::pin(content.fetch(self.repository, &blobs, &manifests)).await {
-            self.states.insert(site.name(), error.to_string());
-        }
-        Ok(self.parts().await?.is_whole())
+        let image = content.complete_image(ImageFetch::of(self.repository, self.image, &BTreeSet::new())).await?;
+        self.states.extend(image.obstacle.map(|obstacle| (site.name(), obstacle.summary())));
+        Ok(image.parts.is_whole())
     }
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::node::WorkerStatus;
-use api_types::node::{DiskStatus, LastRun, NodeStatus as Status};
+use api_types::node::{DiskStatus, LastRun, NodeStatus as Status, WorkerStatus};
 use auth::policy::AdminPermit;
 use base::workers::WorkerHealth;
 use lifecycle::{GcJob, ScrubJob};
@@ -16,7 +15,7 @@ use crate::Admin;
 
 fn disk_status(room: disk_space::DiskUsage) -> DiskStatus {
     let disk_space::DiskUsage { total, available, refusing_uploads, ballast } = room;
-    DiskStatus { total, available, refusing_uploads, ballast, coming: None }
+    DiskStatus { total, available, refusing_uploads, ballast, coming: None, content: None }
 }
 
 fn worker_status(WorkerHealth { name, last_success, last_error, panics, is_failing }: WorkerHealth) -> WorkerStatus {
@@ -96,7 +95,9 @@ impl Admin {
             (self.site.is_catching_up(), self.registry.outage_status(), self.placement.copy_counts());
         self.placement.review_images_in_use().await?;
         let in_use = self.placement.images_in_use().await?;
-        let status = Status { held, deleted_unseen, catching_up, outage, in_use, copies, ..self.local_status().await? };
+        let mut status =
+            Status { held, deleted_unseen, catching_up, outage, in_use, copies, ..self.local_status().await? };
+        status.disk.content = Box::pin(self.placement.content_usage()).await;
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 

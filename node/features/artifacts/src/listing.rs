@@ -349,7 +349,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
+    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own, and
+    /// an attestation loses the type that it shares with signatures.
     pub(crate) async fn accessory_views(
         &self,
         name: &RepositoryName,
@@ -365,6 +366,15 @@ impl Artifacts {
                     .is_some_and(|it| it.annotations().contains_key(MADE_BY))
             {
                 view.artifact_type = HARBOR_SBOM.parse().ok();
+            } else if let Some(kind) =
+                view.artifact_type.as_ref().filter(|it| signatures::format_of(it.as_str()).is_some())
+                && self
+                    .gates
+                    .manifest_here(name, &view.digest)
+                    .await?
+                    .is_some_and(|it| signatures::is_attestation(kind.as_str(), it.annotations()))
+            {
+                view.artifact_type = None;
             }
         }
         Ok(views)

@@ -36,6 +36,7 @@ use registry::{Core, Registry};
 use resources::Resources;
 use site::Site;
 use storage::Store;
+use storage::disk_space::DiskSpace;
 use storage::snapshots::Snapshots;
 use tokio::sync::Semaphore;
 use webhooks::Webhooks;
@@ -56,6 +57,7 @@ pub use untagged::UntaggedFilter;
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
     store: Arc<Store>,
+    disk: DiskSpace,
     model: Arc<Model>,
     site: Arc<Site>,
     audit: Arc<AuditTrail>,
@@ -93,6 +95,7 @@ impl Lifecycle {
     ) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::clone(&node.store),
+            disk: node.disk.clone(),
             model: Arc::clone(&node.model),
             site: Arc::clone(&node.site),
             audit: Arc::clone(&node.audit),

@@ -1,5 +1,7 @@
 //! The job `snapshot`: saves what changed in the metadata, on the disk and in the bucket.
 
+use std::time::Duration;
+
 use api_types::jobs::JobTrigger;
 use auth::policy::AdminPermit;
 use base::config::Config;
@@ -9,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
 
 use crate::Lifecycle;
+
+/// The seconds that a snapshot waits for room on the disk.
+const ROOM_WAIT: u32 = 15;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,7 +37,14 @@ impl JobKind for SnapshotJob {
         if job.info().trigger == JobTrigger::Manual {
             snapshots.distrust_newest();
         }
-        snapshots.publish(now).await?;
+        let mut outcome = Box::pin(snapshots.publish(now)).await;
+        if outcome.is_err() && lifecycle.disk.request_for_snapshot() {
+            for _ in (0..ROOM_WAIT).take_while(|_| lifecycle.disk.request_for_snapshot()) {
+                lifecycle.clock.sleep(Duration::from_secs(1)).await;
+            }
+            outcome = Box::pin(snapshots.publish(now)).await;
+        }
+        outcome?;
         Ok(now)
     }
 

@@ -8,10 +8,11 @@
 //! the deleted image stay for the period of a hold. An image stays if a site uses it, or serves it in place of its
 //! tag's newest version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::workers::yield_now;
+use content::KeepReason;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 use storage::error::InternalError;
@@ -115,7 +116,7 @@ impl Lifecycle {
                         goes = self.is_old_enough(*pushed, left.get(digest), older_than)
                             && !late.any_between(repository, *pushed, since);
                     }
-                    goes = goes && !placed.contains(digest) && !self.gates.is_awaited(repository, digest);
+                    goes = goes && !self.is_kept(repository, digest, &placed, None);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
                     if goes && needed.is_none() {
                         match Box::pin(self.needed_at_sites(repository)).await {
@@ -126,7 +127,7 @@ impl Lifecycle {
                             }
                         }
                     }
-                    goes = goes && !needed.as_ref().is_some_and(|found| found.contains(digest));
+                    goes = goes && !self.is_kept(repository, digest, &placed, needed.as_ref());
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;
                     }
@@ -141,6 +142,26 @@ impl Lifecycle {
                 return Ok(deleted);
             }
         }
+    }
+
+    /// `needed` is `None` until the sites have been asked.
+    fn is_kept(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        placed: &BTreeSet<Digest>,
+        needed: Option<&BTreeSet<Digest>>,
+    ) -> bool {
+        KeepReason::ALL.iter().any(|reason| match reason {
+            KeepReason::Policy | KeepReason::Unchecked => placed.contains(digest),
+            KeepReason::PendingTag => self.gates.is_awaited(repository, digest),
+            KeepReason::InUse | KeepReason::Rollback | KeepReason::Fallback => {
+                needed.is_some_and(|it| it.contains(digest))
+            }
+            // A tag names such an image.
+            KeepReason::Immutable | KeepReason::Conflict => false,
+            KeepReason::RecentPull | KeepReason::PushedHere => false,
+        })
     }
 
     fn is_old_enough(&self, pushed: Timestamp, left: Option<&Timestamp>, older_than: Duration) -> bool {

@@ -10,6 +10,7 @@ use crate::Placement;
 pub(crate) struct PlacementMetrics {
     pub(crate) wanted: Level,
     pub(crate) held: Level,
+    pub(crate) refused: Level,
     pub(crate) pending_bytes: Level,
     pub(crate) lag: Level,
     pub(crate) troubled: Level,
@@ -19,11 +20,12 @@ pub(crate) struct PlacementMetrics {
 
 impl MetricSource for Placement {
     async fn collect(&self, out: &mut Scrape) {
-        let PlacementMetrics { wanted, held, pending_bytes, lag, troubled, budget_used, fetched_bytes } =
+        let PlacementMetrics { wanted, held, refused, pending_bytes, lag, troubled, budget_used, fetched_bytes } =
             &*self.metrics;
         for (name, help, level) in [
             ("portolan_replication_wanted_images", "Images that policies want here, once for each policy", wanted),
             ("portolan_replication_held_images", "Wanted images that are stored here", held),
+            ("portolan_replication_refused_images", "Newest stored images that a gate or a block refuses", refused),
             ("portolan_replication_pending_bytes", "Bytes of wanted images still to be fetched", pending_bytes),
             ("portolan_replication_lag_seconds", "Time for which the oldest missing image has been missing", lag),
             ("portolan_replication_troubled_policies", "Policies that fail or lag here", troubled),

@@ -23,6 +23,9 @@ const MARGIN: u64 = 32;
 /// The largest margin: far more than arrives in the seconds between two readings.
 const MAX_MARGIN: u64 = 8 << 30;
 
+/// The disk space that a snapshot leaves free: enough for several full commit groups.
+pub(crate) const SNAPSHOT_LEAVES: u64 = 128 * 1024 * 1024;
+
 /// The limits at which uploads are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskLimits {
@@ -198,6 +201,17 @@ impl DiskSpace {
             state.requested = Some(bytes.min(state.requested.unwrap_or(u64::MAX)));
         }
         fits
+    }
+
+    /// Whether a full snapshot lacks room that this disk could have. If so, [`Self::take_shortfall`] reports it.
+    pub fn request_for_snapshot(&self) -> bool {
+        let metadata = self.0.fs.file_len(&self.0.dir.join(crate::layout::METADATA)).ok().flatten().unwrap_or(0);
+        let needed = metadata.saturating_add(SNAPSHOT_LEAVES);
+        self.look(true).is_ok_and(|space| {
+            space.available < needed
+                && needed < space.total
+                && !self.request(self.spare().saturating_add(needed - space.available))
+        })
     }
 
     /// Returns the bytes to free for a download that did not fit since the last call.

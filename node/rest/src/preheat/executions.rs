@@ -22,7 +22,7 @@ const STATUSES: [&str; 6] = ["Running", "Error", "Pending", "Scheduled", "Stoppe
 
 const fn status(state: State) -> &'static str {
     match state {
-        State::Complete => "Success",
+        State::Complete | State::Refused => "Success",
         State::Copying | State::CatchingUp => "Running",
         State::WaitingForWindow | State::WaitingForSchedule => "Scheduled",
         State::Stopped | State::Disabled => "Stopped",

@@ -145,7 +145,7 @@ impl Running {
         .await;
     }
 
-    async fn make_project(&self, name: &str) {
+    pub(super) async fn make_project(&self, name: &str) {
         let new = model::NewProjectEntry {
             name: name.parse().unwrap(),
             public: true,
@@ -159,7 +159,7 @@ impl Running {
         model.change(&act(&self.env), |draft| draft.create_project(&new)).await.unwrap();
     }
 
-    async fn learns_of(&self, project: &str) {
+    pub(super) async fn learns_of(&self, project: &str) {
         let name = project.parse().unwrap();
         let model = &self.node.services.model;
         eventually(project, async || model.read(|snapshot| snapshot.project(&name).is_some())).await;

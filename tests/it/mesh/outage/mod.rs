@@ -1,9 +1,11 @@
 //! A site serves what it had while its uplink is down, and never reports a failure as absence.
 
+mod awkward;
 mod completion;
 mod failures;
 mod fallback;
 mod in_use;
+mod soak;
 mod table;
 mod together;
 

@@ -6,16 +6,17 @@ use super::*;
 use crate::operation::SmallDisk;
 
 const APP: &str = "library/app";
-const SIGNATURE: &str = "https://sigstore.dev/cosign/sign/v1";
+pub(super) const ATTESTATION: &str = "https://cosign.sigstore.dev/attestation/vuln/v1";
+pub(super) const SIGNATURE: &str = "https://sigstore.dev/cosign/sign/v1";
 
 /// Attaches a bundle. Without a signer, Harbor's switch takes any that calls itself a signature.
-fn attach(node: &TestNode, image: &PushedImage, predicate: &str) {
+pub(super) fn attach(node: &TestNode, subject: &[u8], predicate: &str) {
     const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
     push::blob(&node.admin(), APP, b"{}");
     let manifest = json!({
         "schemaVersion": 2, "mediaType": push::MANIFEST, "artifactType": BUNDLE,
         "config": push::descriptor("application/vnd.oci.empty.v1+json", b"{}"),
-        "layers": [push::descriptor(BUNDLE, b"{}")], "subject": push::descriptor(push::MANIFEST, &image.manifest),
+        "layers": [push::descriptor(BUNDLE, b"{}")], "subject": push::descriptor(push::MANIFEST, subject),
         "annotations": { "dev.sigstore.bundle.predicateType": predicate },
     });
     let bytes = manifest.to_string().into_bytes();
@@ -34,11 +35,11 @@ fn refused_builds_do_not_displace_the_signed_release() {
     run(hub, "replication policy create shops --project library --newest 1 --to shop --prune-copies");
     let release = image(hub, APP, "v1", &["release"]);
     push::manifest(&hub.admin(), APP, "latest", &release.manifest).expect(201);
-    attach(hub, &release, SIGNATURE);
+    attach(hub, &release.manifest, SIGNATURE);
     run(hub, "rollout library/app:latest --wait --timeout 60s");
     let builds = ["one", "two"].map(|seed| {
         let build = image(hub, APP, "latest", &[seed]);
-        attach(hub, &build, "https://cosign.sigstore.dev/attestation/vuln/v1");
+        attach(hub, &build.manifest, ATTESTATION);
         until_stored(shop, &build);
         build
     });
@@ -49,6 +50,15 @@ fn refused_builds_do_not_displace_the_signed_release() {
     );
     let rollout = run(hub, "rollout library/app:latest");
     assert_eq!((&rollout["stored"], &rollout["failing"]), (&json!(0), &json!(1)), "{rollout}");
+    wait::until("the refusal in the policy's status", SOON, || {
+        let status = hub.cli(&["replication", "policy", "status", "--wait", "--timeout", "1ms"]);
+        assert_eq!(status.code(), Some(7));
+        status.stdout().contains("stored, but refused").then_some(())
+    });
+    let accessory = |tag| {
+        hub.admin().get(&format!("/api/v2.0/projects/library/repositories/app/artifacts/{tag}/accessories")).json()[0]["type"].take()
+    };
+    assert_eq!(["v1", "latest"].map(accessory), ["signature.cosign", "subject.accessory"]);
     retention(hub, "create last --newest 1");
     assert_eq!(reason(&retention(hub, "dry-run"), "v1"), "rule last");
     prune(shop);
@@ -70,7 +80,13 @@ fn an_offline_site_keeps_its_images_and_does_not_count_for_a_moved_tag() {
     run(hub, "rollout library/app:v1 --wait --timeout 60s");
     run(shop, &format!("keep tills --image {} --wait 60s", shop.registry().reference("library/app:running")));
     run(hub, "replication policy status --wait --timeout 60s");
-    retention(hub, "dry-run");
+    // A site sends its next figures only after it has announced its images.
+    for (total, image) in [(2, "second"), (3, "third")] {
+        run(shop, &format!("keep {image} --image {image}"));
+        let figures =
+            || hub.admin().get("/api/v2.0/mesh/site-list?site=shop").json()["sites"][0]["in_use"]["figures"].take();
+        wait::until("the figures", SOON, || (figures()["total"] == total).then_some(()));
+    }
     shop.stop();
     wait::until("the shop's absence", SOON, || run(hub, "rollout library/app:v1")["sites"][0]["as_of"].as_u64());
     push::manifest(&hub.admin(), APP, "prod", &release.manifest).expect(201);
@@ -125,6 +141,15 @@ fn a_pending_tag_outlives_its_site() {
     run(hub, "gate create scanned --project library --severity critical --mode enforce --pending-tags");
     sites.sync();
     let pushed = image(shop, APP, "latest", &["pending"]);
+    run(hub, "project edit library --set tag_home=shop --set push_copies=2");
+    sites.sync();
+    for (node, command) in [(shop, "leave"), (hub, "remove shop"), (hub, "revoke shop")] {
+        let report = node.cli(&Vec::from_iter(format!("mesh {command} --dry-run").split(' '))).everything();
+        let lines =
+            ["last copy of 1 image", "library/app:latest is pending", "tag_home of library", "push_copies of library"];
+        assert!(lines.iter().all(|line| report.contains(line)), "{command}: {report}");
+    }
+    hub.admin().send("DELETE", "/api/v2.0/projects/library/metadatas/tag_home", &[], &[]).expect(200);
     run(shop, "mesh leave");
     assert!(pull(hub, APP).is_err());
     run(hub, "gate delete scanned --project library");
@@ -145,6 +170,10 @@ fn disk_pressure_drops_only_copies_that_another_site_has_read() {
     let [rotten, spare, previous] = ["rotten", "spare", "previous"].map(|name| push(&hub, name));
     in_step(&hub, &shop);
     run(&shop, "prefetch library/app:rotten library/app:spare library/app:previous");
+    wait::until("the bytes by reason", SOON, || {
+        let status = shop.cli(&["status"]).stdout();
+        (status.contains("pushed here: 6") && status.contains("keeps them: 18")).then_some(())
+    });
     std::fs::write(blob_file(&hub, &rotten.layers[0]), vec![0; SIZE]).unwrap();
     // Leaves less than a layer above the free space and its margin.
     let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
@@ -155,4 +184,57 @@ fn disk_pressure_drops_only_copies_that_another_site_has_read() {
     // The hub may have repaired its copy from the shop's.
     let layer = &rotten.layers[0];
     assert!(stores(&shop, layer) || std::fs::read(blob_file(&hub, layer)).is_ok_and(|it| it == *layer));
+}
+
+#[test]
+fn a_departure_relies_only_on_read_copies_and_keeps_up_push_copies() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, "project create safe");
+    run(hub, "project edit safe --set push_copies=2");
+    sites.sync();
+    let [rotten, safe] = [APP, "safe/app"].map(|name| image(shop, name, "1", &[name]));
+    pull_image(hub, APP, &rotten);
+    std::fs::write(blob_file(hub, &rotten.layers[0]), vec![0; LAYER]).unwrap();
+    let third = TestNode::with(setup(Some(invite(hub, "third", &[]))));
+    in_step(shop, &third);
+    wait::until("a way to the third site", SOON, || shop.cli(&["mesh", "ping", "third"]).succeeded().then_some(()));
+    run(shop, "mesh leave");
+    assert!(std::fs::read(blob_file(hub, &rotten.layers[0])).unwrap() == rotten.layers[0]);
+    assert!(stores(&third, &safe.layers[0]) && !stores(&third, &rotten.layers[0]));
+}
+
+#[test]
+fn push_copies_obey_windows_unless_a_system_administrator_set_them() {
+    use crate::mesh_accounts::{PILOT, enrol};
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    enrol(&hub.admin(), "ann");
+    run(hub, &format!("replication policy create night --tag none --to shop --window {}", closed_window(hub)));
+    for (name, web) in [("ordered", hub.admin()), ("own", hub.web().signed_in("ann", PILOT))] {
+        web.post_json("/api/v2.0/projects", &json!({ "project_name": name, "metadata": { "push_copies": "2" } }))
+            .expect(201);
+    }
+    sites.sync();
+    assert!(stores(shop, &image(hub, "ordered/app", "1", &["ordered"]).layers[0]));
+    let layer = layer("own");
+    push::blob(&hub.admin(), "own/app", &layer);
+    let put = || push::manifest(&hub.admin(), "own/app", "1", push::image_manifest(&layer, &[]).to_string().as_bytes());
+    assert!(put().expect(503).text().contains("shop: waiting for its window") && !stores(shop, &layer));
+    run(hub, "replication policy delete night");
+    put().expect(201);
+}
+
+#[test]
+fn a_snapshot_gets_its_room_from_spare_copies() {
+    let (disk, hub) = (SmallDisk::mount("192m"), TestNode::with(setup(None)));
+    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
+    small.config += "[gc]\nexists_lease = \"1ms\"\n";
+    let (shop, spare) = (TestNode::with(small), push_layers(&hub, "library/app:spare", &["spare"], 16 << 20));
+    in_step(&hub, &shop);
+    run(&shop, "prefetch library/app:spare");
+    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (127 << 20)]).unwrap();
+    run(&shop, "job run snapshot --wait");
+    assert!(!stores(&shop, &spare.layers[0]));
 }

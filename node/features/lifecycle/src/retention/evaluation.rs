@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
-use content::{ArtifactError, PlacementView};
+use content::{ArtifactError, KeepReason, PlacementView};
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use placement::MANUAL;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
@@ -258,11 +258,7 @@ impl RetentionSurvey {
         let unchecked = placement.mark_refused(name, &mut images, &counted).await?;
         let is_shared = view.sites_for(&self.project).nth(1).is_some();
         let fallbacks = if is_shared { Box::pin(placement.fallbacks_at_sites(name)).await? } else { BTreeSet::new() };
-        let guards = [
-            (Arc::clone(&self.in_use), "in use at a site, by its last answer"),
-            (Arc::new(fallbacks), "a site serves it while it can't get the tag's newest version"),
-            (Arc::new(unchecked), "may be among the newest that can be pulled: its gates can't be checked now"),
-        ];
+
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
         let missing = self.lifecycle.model.read(|snapshot| missing_label(snapshot, &self.project));
@@ -282,7 +278,9 @@ impl RetentionSurvey {
             name: name.clone(),
             rules: Arc::clone(&self.rules),
             pulls,
-            guards,
+            in_use: Arc::clone(&self.in_use),
+            fallbacks,
+            unchecked,
             disputed: self.disputed.remove(name).unwrap_or_default(),
             began: self.began,
             view,
@@ -315,8 +313,9 @@ struct RepositoryJudging {
     name: RepositoryName,
     rules: Arc<RetentionRules>,
     pulls: LastPulls,
-    /// Images that stay, with the reason.
-    guards: [(Arc<BTreeSet<Digest>>, &'static str); 3],
+    in_use: Arc<BTreeSet<Digest>>,
+    fallbacks: BTreeSet<Digest>,
+    unchecked: BTreeSet<Digest>,
     disputed: BTreeSet<Digest>,
     began: Timestamp,
     view: PlacementView,
@@ -368,17 +367,32 @@ impl RepositoryJudging {
         let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
-            let frozen = || image.tags.iter().find_map(|tag| immutable.rule_for(name, tag));
+            let among = |kept: &BTreeSet<Digest>, why: &str| kept.contains(&image.digest).then(|| why.to_owned());
+            let guard = |reason: &KeepReason| match reason {
+                KeepReason::Immutable => image
+                    .tags
+                    .iter()
+                    .find_map(|tag| immutable.rule_for(name, tag))
+                    .map(|rule| format!("immutable by the rule {rule}")),
+                KeepReason::Conflict => among(&self.disputed, "a tag in conflict names it"),
+                KeepReason::Policy => policy.map(|policy| format!("wanted by the replication policy {policy}")),
+                KeepReason::PendingTag => {
+                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
+                }
+                KeepReason::InUse | KeepReason::Rollback => among(&self.in_use, "in use at a site, by its last answer"),
+                KeepReason::Fallback => {
+                    among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
+                }
+                KeepReason::Unchecked => {
+                    among(&self.unchecked, "may be among the newest that can be pulled: its gates can't be checked now")
+                }
+                // The rules have judged the pulls, and a delete is for all sites.
+                KeepReason::RecentPull | KeepReason::PushedHere => None,
+            };
             let may_be_a_part = image.tags.is_empty() && !lifecycle.store.is_past_lease(image.pushed, self.began);
             let reason = by_rule
                 .map(words)
-                .or_else(|| frozen().map(|rule| format!("immutable by the rule {rule}")))
-                .or_else(|| self.disputed.contains(&image.digest).then(|| "a tag in conflict names it".to_owned()))
-                .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
-                .or_else(|| {
-                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
-                })
-                .or_else(|| self.guards.iter().find(|(kept, _)| kept.contains(&image.digest)).map(|it| it.1.to_owned()))
+                .or_else(|| KeepReason::ALL.iter().find_map(guard))
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))

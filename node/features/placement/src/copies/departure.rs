@@ -147,7 +147,13 @@ impl Placement {
         job: Option<&JobHandle>,
     ) -> Result<DepartureCheck, MeshError> {
         let (site, checked_by) = (self.site.name_of(&node), self.site.name());
-        let summary = LastCopies { site, checked_by, reachable: true, ..LastCopies::default() };
+        let summary = LastCopies {
+            site,
+            checked_by,
+            reachable: true,
+            dependents: self.dependents_of(node),
+            ..LastCopies::default()
+        };
         let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
         // A site that was already removed causes no further loss.
         if self.site.records().trust().lasting(&node).is_none()
@@ -163,6 +169,8 @@ impl Placement {
         let walked = Box::pin(self.find_endangered(&mut survey, node, job, &mut found)).await;
         walked.map_err(|error| MetaError::Engine(error.to_string()))?;
         found.summary.reachable = !survey.offline.remove(&node);
+        found.summary.verifies_copies = found.summary.reachable;
+
         found.summary.offline = survey.offline_names();
         Ok(found)
     }

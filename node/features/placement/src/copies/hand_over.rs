@@ -1,5 +1,5 @@
-//! The job `hand-over`: other sites fetch the images that only a departing site has. No state: a repeated run finds what
-//! is left.
+//! The job `hand-over`: other sites read their copies of a departing site's images, and fetch those that only it has. No
+//! state: a repeated run finds what is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,15 +7,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api_types::copies::HandOverReport;
+use content::ArtifactError;
 use jobs::{JobHandle, JobKind, JobRules};
 use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 use site::MeshError;
 use site::hand_over::{HandOverOutcome, HandOverRequest};
+use storage::meta::MetaError;
 
 use super::departure::EndangeredImage;
+use super::survey::CopySurvey;
 use crate::Placement;
+use crate::walk::{ImageBatch, ImageWalk, ListedImage, RepositoryWalk};
 
 /// Most rounds, if one check lists all images. Each is followed by a check, which also finds what was pushed meanwhile.
 const ROUNDS: u64 = 3;
@@ -51,6 +57,12 @@ impl JobKind for HandOverJob {
         let source = placement.departing_node(self.site.as_deref())?;
         let mut run = HandOver { placement, job, source, silent: BTreeSet::new() };
         let (mut handed_over, mut receivers, mut problems) = (0, BTreeSet::new(), BTreeMap::new());
+        let short = Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        let unread = site::some(
+            Vec::from_iter(std::mem::take(&mut run.silent).iter().map(|it| placement.site.name_of(it)))
+                .iter()
+                .map(String::as_str),
+        );
         let mut check = Box::pin(placement.check_departure(source, Some(job))).await?;
         for _ in 0..ROUNDS + check.extra_rounds() {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
@@ -75,6 +87,12 @@ impl JobKind for HandOverJob {
             check = Box::pin(placement.check_departure(source, Some(job))).await?;
         }
         let mut remaining = check.report();
+        remaining
+            .dependents
+            .extend((short > 0).then(|| format!("images left with fewer copies than push_copies: {short}")));
+        remaining
+            .dependents
+            .extend((!unread.is_empty()).then(|| format!("copies were not read at {unread}: no answer")));
         for image in &mut remaining.images {
             image.problem = image.problem.take().or_else(|| problems.remove(&image.image));
         }
@@ -96,6 +114,83 @@ struct HandOver<'a> {
 }
 
 impl HandOver<'_> {
+    /// Has the remaining sites read their copies, so that the check finds the damaged ones missing, and adds copies up to
+    /// each project's `push_copies`. Returns the number of images that stay below that.
+    async fn secure_copies(&mut self) -> Result<u64, ArtifactError> {
+        let (placement, me) = (self.placement, self.placement.store.meta().author());
+        let (mut survey, mut repositories) =
+            (CopySurvey::new(placement, Some(self.source)).await, RepositoryWalk::default());
+        let (mut done, mut short) = (0, 0);
+        while let Some((project, name)) =
+            repositories.next(placement).await?.filter(|_| !survey.offline.contains(&self.source))
+        {
+            if !survey.roster.may_hold(&self.source, &project.scope) {
+                continue;
+            }
+            let (mut images, needed) =
+                (ImageWalk::open(placement, project.scope, &name).await?, projects::push_copies(&project.settings));
+            while let Some(batch) = Box::pin(images.next(placement)).await? {
+                let blobs = || batch.parts().filter(|part| !part.is_manifest);
+                let here: BTreeSet<_> = blobs().filter(|part| part.is_here).map(|part| part.digest).collect();
+                let (leaving, staying) = if self.source == me {
+                    (here, BTreeSet::new())
+                } else {
+                    let held =
+                        survey.ask(batch.scope, vec![(self.source, blobs().map(|part| part.digest).collect())]).await;
+                    (held.into_iter().flat_map(|(_, held)| held).collect(), here)
+                };
+                let mut copies = leaving.iter().map(|blob| (*blob, usize::from(staying.contains(blob)))).collect();
+                let others = Box::pin(survey.add_copies(&batch, &mut copies, needed)).await;
+                let keepers: Vec<_> = [(me, staying)].into_iter().chain(others).collect();
+                for image in
+                    batch.images.iter().filter(|image| image.parts.iter().any(|part| leaving.contains(&part.digest)))
+                {
+                    self.job.progress(done, None, "images read at other sites");
+                    let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, needed)).await;
+                    (done, short) = (done + 1, short + u64::from(needed > 1 && !is_secured));
+                }
+            }
+        }
+        Ok(short)
+    }
+
+    /// Returns whether so many sites have confirmed a whole and sound copy.
+    async fn secure_image(
+        &mut self,
+        batch: &ImageBatch,
+        image: &ListedImage,
+        keepers: &[(NodeKey, BTreeSet<Digest>)],
+        needed: usize,
+    ) -> bool {
+        let keepers = keepers.iter().filter(|(_, blobs)| image.parts.iter().any(|part| blobs.contains(&part.digest)));
+        let mut offers: Vec<_> = keepers.map(|(site, _)| (*site, None)).collect();
+        if needed > 1 {
+            let unmetered = self
+                .receivers(batch.scope, &batch.repository)
+                .await
+                .into_iter()
+                .filter(|site| !self.placement.site.is_metered(site));
+            offers.extend(unmetered.take(needed + MAX_REFUSALS).map(|site| (site, Some(self.source))));
+        }
+        let mut whole = BTreeSet::new();
+        for (site, source) in offers {
+            if whole.len() < needed && !whole.contains(&site) && !self.silent.contains(&site) {
+                let request = HandOverRequest {
+                    scope: batch.scope,
+                    repository: batch.repository.clone(),
+                    image: image.digest,
+                    source,
+                    records: Vec::new(),
+                };
+                match offer(self.placement, site, &request, &Arc::default()).await {
+                    Some(outcome) => whole.extend(outcome.ok().map(|()| site)),
+                    None => self.silent.extend([site]),
+                }
+            }
+        }
+        whole.len() >= needed
+    }
+
     /// Offers an image to one site after another. Returns the name of the site that has all of it, or the reason none
     /// does.
     async fn image(&mut self, image: &EndangeredImage, (done, total): (u64, u64)) -> Result<String, String> {
@@ -108,7 +203,7 @@ impl HandOver<'_> {
             records: Vec::new(),
         };
         let (mut refusals, mut silent) = (Vec::new(), Vec::new());
-        for peer in self.receivers(image).await {
+        for peer in self.receivers(image.scope, &image.repository).await {
             let (site, received) = (placement.site.name_of(&peer), Arc::new(AtomicU64::new(0)));
             if !self.silent.contains(&peer) {
                 let mut offer = Box::pin(offer(placement, peer, &request, &received));
@@ -139,14 +234,14 @@ impl HandOver<'_> {
 
     /// The sites whose rights and region allow an image. Metered ones come last; before that authorities come first, and
     /// then the departing site's region.
-    async fn receivers(&self, image: &EndangeredImage) -> Vec<NodeKey> {
+    async fn receivers(&self, scope: ScopeId, repository: &RepositoryName) -> Vec<NodeKey> {
         let (placement, roster) = (self.placement, self.placement.site.records().present());
         let mut sites = vec![roster.me()];
         sites.extend(placement.site.neighbours(|_| true).await);
         sites.retain(|site| {
             *site != self.source
-                && roster.may_hold(site, &image.scope)
-                && placement.projects.check_region_of(site, &image.repository).is_ok()
+                && roster.may_hold(site, &scope)
+                && placement.projects.check_region_of(site, repository).is_ok()
         });
         let region = placement.site.region_of(&self.source);
         sites.sort_by_cached_key(|site| {

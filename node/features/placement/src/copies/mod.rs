@@ -5,7 +5,7 @@
 //!
 //! - `survey`: walks the images, and asks sites for their parts;
 //! - `count`: the background count for `status`, `doctor`, the list of problems and the metrics;
-//! - `departure`: the last copies of a site, and the refusal to let it go;
+//! - `departure`: the last copies of a site, and the refusal to let it go; `dependents`: what else needs it;
 //! - `hand_over`: the job that moves them to other sites;
 //! - `receive`: the receiver's side of that, and of a push that waits for copies.
 //!
@@ -13,6 +13,7 @@
 
 mod count;
 mod departure;
+mod dependents;
 pub(crate) mod hand_over;
 mod metered_answers;
 mod receive;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::backoff::Backoff;
 use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, Purpose};
+use model::ModelSnapshot;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use site::hand_over::{HandOverOutcome, HandOverRequest};
@@ -56,6 +57,15 @@ impl Placement {
     pub(crate) async fn receive_image(&self, request: HandOverRequest, received: Arc<AtomicU64>) -> HandOverOutcome {
         let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
         let mut parts = self.requested_parts(&request).await?;
+        if request.records.is_empty() {
+            // A departing site gives up its copy on this answer. A damaged blob is set aside, and then counts as missing.
+            for blob in parts.parts.iter().filter(|part| part.is_here && !part.is_manifest) {
+                if !self.is_sound(blob.digest).await && request.source.is_none() {
+                    return Err(format!("its copy of {} is damaged", blob.digest));
+                }
+                received.fetch_add(blob.size, Ordering::Relaxed);
+            }
+        }
         if let Some(source) = request.source {
             let (end, mut pause) = (self.clock.monotonic() + RECORDS_ARRIVE, LOOK.first);
             while (parts.parts.is_empty() || parts.missing().any(ImagePart::is_unrecorded))
@@ -65,7 +75,16 @@ impl Placement {
                 pause = LOOK.after(pause);
                 parts = self.requested_parts(&request).await?;
             }
-            if !parts.parts.is_empty() {
+            let is_paced = |snapshot: &ModelSnapshot| {
+                snapshot
+                    .project_of(&request.scope)
+                    .is_some_and(|it| it.settings.metadata.contains_key(projects::PACED_COPIES))
+            };
+            if parts.missing().next().is_some() && !request.records.is_empty() && self.model.read(is_paced) {
+                Box::pin(self.fetch_within_limits((&request.repository, request.image), &BTreeSet::new(), &received))
+                    .await?;
+                parts = self.requested_parts(&request).await?;
+            } else if !parts.parts.is_empty() {
                 let (pace, all) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
                 let purpose = if request.records.is_empty() { Purpose::Placement } else { Purpose::Pull };
                 let fetch = ImageFetch {

@@ -65,7 +65,14 @@ impl<'a> CopySurvey<'a> {
 
     /// Adds the copies at other sites to those parts of a batch that `copies` lists, until each has `enough`. Likely
     /// holders are asked first, and all others only for parts without any copy: so a healthy mesh dials few sites.
-    pub(super) async fn add_copies(&mut self, batch: &ImageBatch, copies: &mut BTreeMap<Digest, usize>, enough: usize) {
+    /// Returns the sites that were counted, with their parts.
+    pub(super) async fn add_copies(
+        &mut self,
+        batch: &ImageBatch,
+        copies: &mut BTreeMap<Digest, usize>,
+        enough: usize,
+    ) -> BTreeMap<NodeKey, BTreeSet<Digest>> {
+        let mut keepers = BTreeMap::<_, BTreeSet<_>>::new();
         let holders = self.holders(&batch.scope, &batch.repository);
         let likely = self.likely_parts(batch, &holders, copies).await;
         for (asks_likely, needed) in [(true, enough), (false, 1)] {
@@ -78,11 +85,13 @@ impl<'a> CopySurvey<'a> {
                 }
                 for (peer, held) in self.ask(batch.scope, questions).await {
                     if !held.is_empty() && self.is_staying(peer, batch).await {
+                        keepers.entry(peer).or_default().extend(held.iter().copied());
                         held.into_iter().for_each(|part| *copies.entry(part).or_default() += 1);
                     }
                 }
             }
         }
+        keepers
     }
 
     /// For each site, the parts of the images that it announces, has pushed or gets by a policy. An authority may well

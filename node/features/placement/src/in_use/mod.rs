@@ -22,6 +22,7 @@ use api_types::live::ChangeTopic;
 use base::config::Config;
 use base::cost::Mutex;
 use base::workers::report;
+use content::KeepReason;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,27 @@ pub struct KeptVersion {
     pub digest: Digest,
     /// The time when it left the set; `None` while it is in use.
     pub left: Option<Timestamp>,
+}
+
+impl KeptVersion {
+    pub(crate) fn reason(&self) -> KeepReason {
+        self.left.map_or(KeepReason::InUse, |_| KeepReason::Rollback)
+    }
+}
+
+/// Whether a cache is handed a pin for this reason.
+const fn pins_in_cache(reason: KeepReason) -> bool {
+    match reason {
+        KeepReason::InUse | KeepReason::Rollback => true,
+        // The cache pins the tags of policies itself, and evicts by last use, in which fallbacks count.
+        KeepReason::Policy | KeepReason::Fallback | KeepReason::RecentPull => false,
+        // Only pushed images have these.
+        KeepReason::Immutable
+        | KeepReason::Conflict
+        | KeepReason::PendingTag
+        | KeepReason::Unchecked
+        | KeepReason::PushedHere => false,
+    }
 }
 
 #[derive(Debug)]
@@ -88,13 +110,17 @@ impl Placement {
 
     /// The versions in a project that this site's sets protect now.
     pub async fn kept_versions(&self, project: ScopeId) -> Result<Vec<KeptVersion>, MetaError> {
+        Ok(self.all_kept_versions().await?.into_iter().filter(|it| it.scope == project).collect())
+    }
+
+    pub(crate) async fn all_kept_versions(&self) -> Result<Vec<KeptVersion>, MetaError> {
         let sets = self.loaded_sets().await?;
         if sets.values().any(|set| set.stored.is_damaged) {
             return Err(MetaError::Damaged(
                 "a set of images in use can't be read: report it again, or delete it".into(),
             ));
         }
-        Ok(sets.values().flat_map(|set| &set.stored.kept).filter(|it| it.scope == project).cloned().collect())
+        Ok(sets.values().flat_map(|set| &set.stored.kept).cloned().collect())
     }
 
     /// Reviews the sets routinely, after downloads, and when projects, rights or gates change.
@@ -115,7 +141,7 @@ impl Placement {
     /// Puts new sets in force. The caller holds the turn.
     fn publish_sets(&self, sets: Sets) {
         let mut pins = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
-        for version in sets.values().flat_map(|set| &set.stored.kept) {
+        for version in sets.values().flat_map(|set| &set.stored.kept).filter(|it| pins_in_cache(it.reason())) {
             pins.entry(version.scope).or_default().insert(version.digest);
         }
         // The cache evicts nothing until it has its first pins.

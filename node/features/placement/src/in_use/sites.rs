@@ -14,6 +14,7 @@ use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
 use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{AdminPermit, ProjectPermit};
+use base::backoff::Backoff;
 use base::workers::report;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -65,6 +66,8 @@ enum Request {
     InUse { project: Option<ScopeId>, blocked: BTreeSet<Digest> },
     /// Asks for the versions that the sets protect.
     Kept(ScopeId),
+    /// Those versions have changed at the sender, in these projects. An authority asks for them. Since 0.5.0.
+    Changed(Vec<ScopeId>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +93,18 @@ struct LastKept {
     digests: BTreeSet<Digest>,
     /// The time at which the node was first found missing from the project's sites.
     gone: Option<Timestamp>,
+}
+
+/// The projects of one [`Request::Changed`]. Each costs a round trip within its timeout.
+const MAX_CHANGED: usize = 2;
+const ANNOUNCE_BACKOFF: Backoff = Backoff::seconds(2, 6 * 3600);
+
+/// The protected versions that one authority has fetched, and the back-off after a failure.
+#[derive(Default)]
+struct Announced {
+    versions: BTreeSet<(ScopeId, Digest)>,
+    due: Duration,
+    delay: Duration,
 }
 
 /// A site's answer.
@@ -209,12 +224,58 @@ impl Placement {
 
     /// Keeps the authorities informed, for as long as the node runs. A site that never had sets sends nothing.
     pub(super) async fn send_figures(&self) {
-        let mut sent = BTreeMap::new();
+        let (mut sent, mut announced) = (BTreeMap::new(), BTreeMap::new());
         loop {
             self.clock.within(REPEAT, self.in_use.send.notified()).await;
             report("the figures of images in use were not sent", Box::pin(self.send_due_figures(&mut sent)).await);
+            report("the images in use were not announced", Box::pin(self.announce_kept(&mut announced)).await);
             self.clock.sleep(PAUSE).await;
         }
+    }
+
+    /// Has the authorities remember the protected versions, since this site may be silent when they next delete.
+    async fn announce_kept(&self, announced: &mut BTreeMap<NodeKey, Announced>) -> Result<(), MetaError> {
+        let (mut kept, roster) = (self.all_kept_versions().await?, self.site.records().present());
+        kept.retain(|version| self.cache.proxied(&version.repository).is_none());
+        for site in roster.keys().iter().filter(|site| **site != roster.me() && roster.administers(site)) {
+            let versions: BTreeSet<_> =
+                kept.iter().filter(|it| roster.may_hold(site, &it.scope)).map(|it| (it.scope, it.digest)).collect();
+            let last = announced.entry(*site).or_default();
+            let changed: BTreeSet<_> = versions.symmetric_difference(&last.versions).map(|(scope, _)| *scope).collect();
+            if changed.is_empty()
+                || self.clock.monotonic() < last.due
+                || self.site.waits_for_link().await
+                || self.reachable(vec![*site]).await.is_empty()
+            {
+                continue;
+            }
+            for projects in Vec::from_iter(changed).chunks(MAX_CHANGED) {
+                if self
+                    .ask_one_about_use(*site, &Request::Changed(projects.to_vec()), &AtomicUsize::new(0))
+                    .await
+                    .is_err()
+                {
+                    last.delay = ANNOUNCE_BACKOFF.after(last.delay);
+                    last.due = self.clock.monotonic() + last.delay;
+                    break;
+                }
+                last.versions.retain(|(scope, _)| !projects.contains(scope));
+                last.versions.extend(versions.iter().filter(|(scope, _)| projects.contains(scope)));
+                last.delay = Duration::ZERO;
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks a site for its protected versions in a project, and stores the answer.
+    async fn fetch_kept(&self, site: NodeKey, project: ScopeId) -> io::Result<()> {
+        let is_known = self.model.read(|snapshot| snapshot.project_of(&project).is_some());
+        if !is_known || !self.site.administers() || !self.site.records().present().may_hold(&site, &project) {
+            return Ok(());
+        }
+        let answer = self.ask_one_about_use(site, &Request::Kept(project), &AtomicUsize::new(0)).await;
+        let last = LastKept { digests: answer.map_err(io::Error::other)?.digests, gone: None };
+        LAST_KEPT.put(self.store.meta(), format!("{project} {site}"), &last).await.map_err(io::Error::other)
     }
 
     /// `sent` has the figures last sent to each authority, and the monotonic time to repeat them.
@@ -254,13 +315,18 @@ impl Placement {
         Ok(())
     }
 
-    /// The complete answers of those other sites that are not known to be offline.
-    async fn ask_about_use(&self, mut sites: Vec<NodeKey>, request: &Request) -> BTreeMap<NodeKey, Answer> {
+    /// Those of the other sites that are not known to be offline.
+    async fn reachable(&self, mut sites: Vec<NodeKey>) -> Vec<NodeKey> {
         let shown = if sites.is_empty() { Vec::new() } else { self.site.shown().await.sites };
         let reachable: BTreeSet<String> =
             shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();
         sites.retain(|site| reachable.contains(&site.to_string()));
-        let total = AtomicUsize::new(0);
+        sites
+    }
+
+    /// Their complete answers.
+    async fn ask_about_use(&self, sites: Vec<NodeKey>, request: &Request) -> BTreeMap<NodeKey, Answer> {
+        let (sites, total) = (self.reachable(sites).await, AtomicUsize::new(0));
         let responses =
             ROUND.call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total))).await;
         responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
@@ -304,7 +370,7 @@ impl Placement {
                 digests.extend(self.kept_versions(*project).await?.iter().map(|version| version.digest));
                 reporters.extend(self.received_figures().await?.into_keys());
             }
-            Request::Figures(_) | Request::Kept(_) => {}
+            Request::Figures(_) | Request::Kept(_) | Request::Changed(_) => {}
             Request::InUse { project, blocked } => {
                 for (scope, used) in sets.values().flat_map(|set| &set.used) {
                     // An image whose name leads to no project may be one of this project.
@@ -336,6 +402,10 @@ impl Placement {
             let row = figures.map_or(FIGURES.removal(peer), |figures| FIGURES.row(peer, &SiteInUse { figures, as_of }));
             self.store.meta().put_locals(vec![row]).await.map_err(io::Error::other)?;
             self.audit.announce(ChangeTopic::Mesh);
+        } else if let Request::Changed(projects) = &request {
+            for project in projects.iter().take(MAX_CHANGED) {
+                Box::pin(self.fetch_kept(peer, *project)).await?;
+            }
         }
         let roster = self.site.records().present();
         let is_shown = |scope: Option<ScopeId>| scope.map_or(roster.holds_all(&peer), |it| roster.may_hold(&peer, &it));

@@ -7,6 +7,7 @@ mod dropping;
 mod promises;
 pub(crate) mod room;
 mod unwanted;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub(super) struct PruneState {
     /// The policies for which a run was last started.
     started_for: Mutex<PlacementRules>,
     search: Mutex<room::RoomSearch>,
+    usage: usage::UsageCount,
     /// The monotonic time at which each promised blob was last read and found sound. Locked while blobs are read.
     verified: Arc<tokio::sync::Mutex<BTreeMap<Digest, Duration>>>,
     /// The time for which a reading counts.

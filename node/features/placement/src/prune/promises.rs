@@ -5,7 +5,6 @@
 //!
 //! State: [`KeepLedger`]. Promises are local rows; after a restart each lasts its full time again.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::AtomicU64;
@@ -148,24 +147,9 @@ impl Placement {
         let reading = async {
             let mut verified = Arc::clone(&self.pruning.verified).lock_owned().await;
             let read = async move {
-                let oldest = this.clock.monotonic().saturating_sub(this.pruning.verified_for);
-                let has_room = verified.len() < MAX_FOR_ALL;
-                verified.retain(|_, at| has_room && *at >= oldest);
                 for blob in blobs {
-                    if let Entry::Vacant(unread) = verified.entry(blob) {
-                        let scrub = Scrub::new(
-                            Arc::clone(&this.store),
-                            Arc::clone(&this.clock),
-                            this.scope.clone(),
-                            this.pruning.read_rate,
-                        );
-                        if !Box::pin(scrub.check(&blob))
-                            .await
-                            .is_ok_and(|it| it.blobs > 0 && it.quarantined + it.missing == 0)
-                        {
-                            continue;
-                        }
-                        unread.insert(this.clock.monotonic());
+                    if !this.read_once(&mut verified, blob).await {
+                        continue;
                     }
                     found.send_modify(|sound| _ = sound.insert(blob));
                 }
@@ -174,6 +158,26 @@ impl Placement {
         };
         self.clock.within(READ_WAIT, reading).await.transpose()?;
         Ok(sound.borrow().clone())
+    }
+
+    /// Whether this site has read a blob and found it sound, lately or now.
+    pub(crate) async fn is_sound(&self, blob: Digest) -> bool {
+        self.read_once(&mut *self.pruning.verified.lock().await, blob).await
+    }
+
+    async fn read_once(&self, verified: &mut BTreeMap<Digest, Duration>, blob: Digest) -> bool {
+        if verified.get(&blob).is_some_and(|at| self.clock.monotonic() < *at + self.pruning.verified_for) {
+            return true;
+        }
+        if verified.len() >= MAX_FOR_ALL {
+            verified.clear();
+        }
+        let scrub =
+            Scrub::new(Arc::clone(&self.store), Arc::clone(&self.clock), self.scope.clone(), self.pruning.read_rate);
+        let is_sound =
+            Box::pin(scrub.check(&blob)).await.is_ok_and(|it| it.blobs > 0 && it.quarantined + it.missing == 0);
+        verified.extend(is_sound.then(|| (blob, self.clock.monotonic())));
+        is_sound
     }
 
     /// Whether the manifest is stored and pins these blobs, so that garbage collection leaves them, and their files are here.

@@ -20,8 +20,10 @@ pub(crate) const PERIOD: Duration = Duration::from_secs(2);
 /// The delay after an attempt that left the disk short. An attempt reads all repositories, and asks other sites.
 const BACKOFF: Backoff = Backoff::seconds(2, 3600);
 
+/// The time without pressure that ends the back-off. Downloads that lack room repeat their requests more often.
+const CALM: Duration = Duration::from_secs(30);
 /// A copy that was pulled within this time may still be on its way to a machine.
-const IN_FLIGHT: Duration = Duration::from_secs(600);
+pub(super) const IN_FLIGHT: Duration = Duration::from_secs(600);
 
 /// The back-off after a failed attempt.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +56,10 @@ impl Placement {
     pub(crate) async fn make_room(&self) -> Result<(), ArtifactError> {
         let (margin, requested) = (self.store.short_of_room(), self.disk.take_shortfall());
         if margin == 0 && requested == 0 {
+            let mut search = self.pruning.search.lock();
+            if self.clock.monotonic() >= search.due + CALM {
+                *search = RoomSearch::default();
+            }
             return Ok(());
         }
         let available = || self.disk.status().map_or(u64::MAX, |disk| disk.available);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::workers::yield_now;
-use content::{ArtifactError, ImagePart, PlacementView, SMALL_BLOB};
+use content::{ArtifactError, ImagePart, KeepReason, PlacementView, SMALL_BLOB};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
 use protocol::record::ScopeId;
@@ -46,22 +46,6 @@ pub(super) enum Remover {
     Pressure,
 }
 
-/// A reason to keep this site's copy of an image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KeepReason {
-    /// A policy wants it here, or it stands in for a wanted image that has not arrived.
-    Policy,
-    /// A tag that no policy wants here falls back to it.
-    Fallback,
-    /// Its gates can't be checked now, so it may be among the newest that can be pulled.
-    Unchecked,
-    InUse,
-    Rollback,
-    PendingTag,
-    RecentPull,
-    PushedHere,
-}
-
 impl Remover {
     const fn respects(self, reason: KeepReason) -> bool {
         match reason {
@@ -73,6 +57,8 @@ impl Remover {
             KeepReason::Rollback => matches!(self, Self::Policy),
             // An administrator's policy may move an image away from its site. A full disk may not.
             KeepReason::PushedHere | KeepReason::Fallback => matches!(self, Self::Pressure),
+            // These guard the tag, which stays when a copy goes.
+            KeepReason::Immutable | KeepReason::Conflict => false,
         }
     }
 }
@@ -120,7 +106,7 @@ impl Placement {
                 .map_err(InternalError::from)?
                 .into_iter()
                 .filter(|it| it.repository == *name);
-            reasons.extend(in_sets.map(|it| (it.digest, it.left.map_or(KeepReason::InUse, |_| KeepReason::Rollback))));
+            reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
             for (image, reason) in reasons {
                 let parts = self.content.image_parts(name, image, &BTreeSet::new()).await?.parts;
@@ -161,7 +147,7 @@ impl Placement {
     }
 
     /// The stored manifests of a repository that have blobs here, with those blobs.
-    async fn stored_blobs(
+    pub(super) async fn stored_blobs(
         &self,
         name: &RepositoryName,
         larger_than: Option<u64>,
@@ -186,7 +172,7 @@ impl Placement {
     }
 
     /// The images of a repository that stay with all platforms, apart from those of sets.
-    async fn keep_reasons(
+    pub(super) async fn keep_reasons(
         &self,
         view: &PlacementView,
         placement: &ProjectPlacement<'_>,
@@ -210,7 +196,9 @@ impl Placement {
                         && self.content.is_pushed_here(name, &image.digest).await?,
                 ),
             ];
-            reasons.extend(own.into_iter().find(|(_, applies)| *applies).map(|(reason, _)| (image.digest, reason)));
+            reasons.extend(
+                own.into_iter().filter(|(_, applies)| *applies).map(|(reason, _)| (image.digest, reason)).min(),
+            );
             let reason = if wanted.contains_key(&at) { KeepReason::Policy } else { KeepReason::Fallback };
             for tag in &image.tags {
                 if remover.respects(reason)
@@ -298,8 +286,14 @@ impl Placement {
         if selecting.is_empty() {
             return Some(BTreeSet::new());
         }
-        let images = self.inventory(&rules, name).await.ok()?.images;
+        let RepositoryInventory { images, unchecked, .. } = self.inventory(&rules, name).await.ok()?;
         let evaluated = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.clock.now())));
-        Some(evaluated.filter(|(_, mismatch)| mismatch.is_none()).map(|(image, _)| image.digest).collect())
+        Some(
+            evaluated
+                .filter(|(_, mismatch)| mismatch.is_none())
+                .map(|(image, _)| image.digest)
+                .chain(unchecked)
+                .collect(),
+        )
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gates::Gates;
 use protocol::record::governed::LabelAssignmentKey;
 use protocol::record::{RecordId, RecordKind, StoredRecord};
 use protocol::{Digest, Reference, RepositoryName, Tag};
@@ -12,7 +13,7 @@ use crate::Placement;
 /// The most changed manifests tracked individually per repository, and the most records waiting for their value.
 const MAX_TRACKED: usize = 1024;
 
-/// The kinds that decide which images are refused, and so which are the newest that may be pulled.
+/// The kinds that decide which images are refused.
 const REFUSING: [RecordKind; 4] =
     [RecordKind::DENIAL, RecordKind::GATE, RecordKind::GATE_EXCEPTION, RecordKind::TRUST_ENTRY];
 
@@ -58,8 +59,6 @@ pub(super) struct Changes {
     pub(super) everywhere: bool,
     /// Records whose value has not arrived. The store does not report them again.
     pub(super) late: Vec<RecordId>,
-    /// Whether any policy counts the newest images, and so depends on refusals.
-    counts_newest: bool,
 }
 
 /// The manifest to which a tag such as `sha256-<hex>.sig` attaches something.
@@ -68,19 +67,20 @@ fn attached_to(tag: &Tag) -> Option<Digest> {
 }
 
 impl Changes {
-    fn record(&mut self, held: &StoredRecord) {
+    fn record(&mut self, held: &StoredRecord, gates: &Gates) {
         let Some(body) = held.record.body() else { return };
         let about = match body.kind {
             RecordKind::TAG => body.key.as_tag().map(|(repository, tag)| (repository, attached_to(&tag))),
             RecordKind::UPSTREAM_TAG => body.key.as_tag().map(|(repository, _)| (repository, None)),
             RecordKind::MANIFEST => body.key.as_manifest().map(|(repository, digest)| (repository, Some(digest))),
-            RecordKind::VERDICT if self.counts_newest => {
-                body.key.as_manifest().map(|(repository, _)| (repository, None))
-            }
+            RecordKind::VERDICT => body
+                .key
+                .as_manifest()
+                .map(|(name, _)| (name, None))
+                .filter(|(name, _)| gates.guarded_scope(name).is_some()),
             RecordKind::LABELLED => LabelAssignmentKey::read(&body.key).map(|key| (key.repository, None)),
             kind => {
-                self.everywhere |= matches!(kind, RecordKind::LABEL | RecordKind::PROJECT)
-                    || self.counts_newest && REFUSING.contains(&kind);
+                self.everywhere |= matches!(kind, RecordKind::LABEL | RecordKind::PROJECT) || REFUSING.contains(&kind);
                 None
             }
         };
@@ -96,14 +96,14 @@ impl Placement {
     /// Reads the records that have arrived.
     pub(super) async fn read_changes(&self, changes: &mut Changes) -> Result<(), MetaError> {
         let meta = self.store.meta();
-        changes.counts_newest = self.model.placement_rules().all().any(|(_, rule)| rule.policy().newest > 0);
+
         if !changes.late.is_empty() {
             for held in meta.held_records(changes.late.clone()).await?.iter().filter(|held| held.value.is_some()) {
                 changes.late.retain(|id| *id != held.record.id());
-                changes.record(held);
+                changes.record(held, &self.gates);
             }
         }
-        changes.place = meta.feed(changes.place).drain(&mut |_, held| changes.record(held)).await?;
+        changes.place = meta.feed(changes.place).drain(&mut |_, held| changes.record(held, &self.gates)).await?;
         Ok(())
     }
 

@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use content::{ArtifactError, PlacementView};
+use gates::RefusalKind;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, ProjectPlacement};
-use protocol::{Digest, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
+use registry::PullObstacle;
 use serde_json::json;
 use storage::error::InternalError;
 
@@ -124,6 +126,7 @@ impl Placement {
                     share.held.insert(image.digest, image.pushed);
                 }
             }
+            Box::pin(self.judge_newest(name, images, rule, share)).await?;
             if is_cache && rule.is_active() && view.site(view.me()).is_some_and(|here| rule.selects_site(here)) {
                 self.note_unresolved_tags(name, rule, share);
             }
@@ -133,6 +136,35 @@ impl Placement {
                     image.leader = leaders.get(digest).map(|(_, site)| *site).filter(|site| site != view.me());
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Notes the refusal of the newest wanted image. An older one that is blocked must not fail the policy for good.
+    async fn judge_newest(
+        &self,
+        name: &RepositoryName,
+        images: &[PlacedImage],
+        rule: &PlacementRule,
+        share: &mut Share,
+    ) -> Result<(), ArtifactError> {
+        let wanted =
+            images.iter().filter(|it| share.held.contains_key(&it.digest) || share.missing.contains_key(&it.digest));
+        let Some(newest) = self.gates.guarded_scope(name).and_then(|_| wanted.max_by_key(|it| (it.pushed, it.digest)))
+        else {
+            return Ok(());
+        };
+        share.is_pending = share.missing.contains_key(&newest.digest);
+        if !share.is_pending {
+            let pull =
+                self.registry.availability(name, &Reference::Digest(newest.digest), &rule.policy().platforms).await?;
+            // A cache gets signatures and verdicts only at the first pull.
+            let awaits_pull = |why: &PullObstacle| {
+                self.cache.proxied(name).is_some()
+                    && matches!(why, PullObstacle::Refused(it) if it.kind != RefusalKind::Final)
+            };
+            let version = newest.tags.first().map_or_else(|| format!("@{}", newest.digest), |tag| format!(":{tag}"));
+            share.refusal = pull.refusal().filter(|why| !awaits_pull(why)).map(|why| format!("{name}{version}: {why}"));
         }
         Ok(())
     }

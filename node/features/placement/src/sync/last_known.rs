@@ -164,7 +164,7 @@ impl LastReports {
         (now, again): (Timestamp, Duration),
     ) -> bool {
         self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
-            let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
+            let is_final = matches!(last.figures.state, State::Complete | State::Refused | State::Disabled);
             let is_moving = matches!(
                 last.figures.state,
                 State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
@@ -39,6 +40,16 @@ impl Placement {
         digest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<(), String> {
+        Box::pin(self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0))).await
+    }
+
+    /// The same, with the bytes so far in `received`.
+    pub(crate) async fn fetch_within_limits(
+        &self,
+        (name, digest): (&RepositoryName, Digest),
+        platforms: &BTreeSet<String>,
+        received: &AtomicU64,
+    ) -> Result<(), String> {
         let (key, meter) = self.meter_for(name).await.map_err(State::words)?;
         let pace = ImagePace::new(self.clone(), Arc::clone(&meter));
         let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
@@ -48,6 +59,7 @@ impl Placement {
             if let Some(outcome) = self.clock.within(TICK, &mut attempt).await {
                 break outcome;
             }
+            received.store(pace.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
             // Ranges already charged to the budget are not interrupted.
             if let Some(barrier) = barrier().filter(|barrier| *barrier != State::BudgetUsed) {
                 pace.halt(barrier.words());

@@ -251,7 +251,7 @@ impl Placement {
                     Some(Ok(Some(Report { basis, figures, .. }))) => {
                         let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
                         let current = is_caught_up && basis.is_some() && agrees;
-                        let is_doubtful = !current && figures.state == State::Complete;
+                        let is_doubtful = !current && matches!(figures.state, State::Complete | State::Refused);
                         let state = if is_doubtful { State::CatchingUp } else { figures.state };
                         PolicyAtSite { current, state, as_of: None, ..figures.clone() }
                     }

@@ -64,11 +64,13 @@ impl WorkQueue {
         let images = || missing.iter().map(|(_, _, image)| *image);
         let held: u64 = shares().map(|(_, share)| share.held.len() as u64).sum();
         let unread = shares().find_map(|(_, share)| share.error.as_deref());
+        let refusal = shares().find_map(|(_, share)| share.refusal.as_deref());
         let (state, until) = match work.barrier {
             Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
             _ if self.is_stale || missing.is_empty() && shares().any(|(_, share)| share.is_pending) => {
                 (State::CatchingUp, None)
             }
+            _ if missing.is_empty() && unread.is_none() && refusal.is_some() => (State::Refused, None),
             _ if missing.is_empty() => (if unread.is_some() { State::Failing } else { State::Complete }, None),
             _ if images().all(|image| image.attempts.obstacle == Some(State::NoPlatform)) => (State::NoPlatform, None),
             _ if !images().any(|image| work.is_due(image)) => (State::WaitingForSchedule, work.meter.next_start(at)),
@@ -102,7 +104,7 @@ impl WorkQueue {
             eta_seconds: work.meter.speed().filter(|_| state == State::Copying).map(|it| pending_bytes.div_ceil(it)),
             month_bytes: work.meter.month_bytes(),
             month_saved_bytes: work.meter.month_saved_bytes(),
-            last_error: unread.or(last_error).map(shortened),
+            last_error: unread.or(last_error).or(refusal).map(shortened),
             lagging: lagging.collect(),
             ..PolicyAtSite::default()
         }
@@ -165,6 +167,8 @@ impl Placement {
         levels.held.set(sites().map(|it| it.held).sum());
         levels.pending_bytes.set(sites().map(|it| it.pending_bytes).fold(0, u64::saturating_add));
         levels.lag.set(sites().map(|it| it.lag_seconds).max().unwrap_or(0));
+        let shares = work_queue.policies.values().flat_map(|work| work.shares.values());
+        levels.refused.set(shares.filter(|share| share.refusal.is_some()).count() as u64);
         levels.troubled.set(troubles.len() as u64);
         levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
         let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();

@@ -93,7 +93,9 @@ pub(super) struct Share {
     pub(super) missing: BTreeMap<Digest, Missing>,
     /// The error if the repository could not be compared.
     pub(super) error: Option<String>,
-    /// Whether an upstream has yet to name the image of a tag.
+    /// The reason why the newest wanted image is stored and can't be pulled.
+    pub(super) refusal: Option<String>,
+    /// Whether an upstream has yet to name the image of a tag, or gates have yet to judge the newest image.
     pub(super) is_pending: bool,
     /// The push of the newest image that the policy sends to any site.
     pub(super) last_release: Option<Timestamp>,
@@ -104,7 +106,18 @@ pub(super) struct Share {
 impl Share {
     pub(super) fn new(scope: ScopeId) -> Self {
         let (held, missing, last_release, newest) = Default::default();
-        Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release, newest }
+        Self {
+            scope,
+            fingerprint: 0,
+            serial: 0,
+            held,
+            missing,
+            error: None,
+            refusal: None,
+            is_pending: false,
+            last_release,
+            newest,
+        }
     }
 
     fn queue_keys(&self, repository: &RepositoryName) -> impl Iterator<Item = QueueKey> {

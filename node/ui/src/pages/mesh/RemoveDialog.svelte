@@ -42,7 +42,7 @@
   }
 
   async function remove() {
-    if (handsOver) {
+    if (handsOver || (!remaining && found?.verifies_copies)) {
       remaining = await handOver(found!.checked_by).finally(() => (progress = undefined));
       if (remaining.refusal || !isOpen) return;
     }
@@ -90,6 +90,7 @@
       </ul>
       {#if found.offline.length}<p class="muted">{t.offline(found.offline)}</p>{/if}
     {/if}
+    {#each found?.dependents ?? [] as text (text)}<Notice tone="warning">{text}</Notice>{/each}
     {#if progress?.total}
       <Meter
         value={progress.done}

@@ -4,7 +4,7 @@
   import { bytes, percent } from '@/frame/format';
   import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
-  import { Badge, Card, Empty, Figure, Load, LocalTable, Meter, Page, SitePicker } from '@/parts';
+  import { Badge, Card, Empty, Figure, Load, LocalTable, Meter, Page, SitePicker, Table } from '@/parts';
   import t from '@text/operations';
   import Engines from './Engines.svelte';
   import { linkThere, there } from './site';
@@ -31,6 +31,16 @@
         <Figure label={t.metadata} value={bytes(disk.metadata)} note={t.withSnapshots(bytes(disk.snapshots))} />
         <Figure label={t.audit} value={bytes(disk.audit)} />
       </div>
+      {#if node.data?.disk.content?.shares.length}
+        <Card title={t.byReason} lead={t.byReasonLead}>
+          <Table label={t.byReason} columns={[t.reason, t.storedHere]} rows={node.data.disk.content.shares}>
+            {#snippet row({ reason, bytes: size })}
+              <td>{t.reasons[reason] ?? reason}</td>
+              <td><Meter value={size} max={disk.blobs} warns={false} text={bytes(size)} /></td>
+            {/snippet}
+          </Table>
+        </Card>
+      {/if}
       <Card title={t.byProject} lead={t.byProjectLead}>
         <LocalTable
           label={t.byProject}

@@ -15,6 +15,7 @@ export const STATE_TONES = {
   unreadable: 'error',
   budget_used: 'warning',
   no_platform: 'warning',
+  refused: 'warning',
   stopped: 'warning',
   old_version: 'warning',
   away: 'warning',

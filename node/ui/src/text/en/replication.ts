@@ -36,6 +36,7 @@ export default {
     disk_full: 'Disk full',
     no_source: 'No online site has the images',
     no_platform: 'An image lacks a platform',
+    refused: 'Stored, but refused',
     failing: 'Failing',
     stopped: 'Stopped',
     disabled: 'Disabled',

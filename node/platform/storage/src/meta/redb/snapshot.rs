@@ -24,13 +24,11 @@ use redb::{ReadTransaction, ReadableTable as _};
 use self::file::{ChainRows, ChangeWriter, CheckedFile};
 use super::failure::Failure;
 use super::{MetaStore, opening, tables};
+use crate::disk_space::SNAPSHOT_LEAVES;
 use crate::meta::MetaError;
 
 pub use folder::SnapshotFolder;
 pub use restore::MetadataSnapshot;
-
-/// The disk space that a snapshot leaves free: enough for several full commit groups.
-const LEAVES: u64 = 128 * 1024 * 1024;
 
 /// Bytes between two syncs of a new file. Commits wait for the disk while it takes them.
 const SYNC_STEP: u64 = 2 << 20;
@@ -154,7 +152,7 @@ fn split_key(key: &[u8]) -> (&[u8], Option<&[u8]>) {
 /// Fails if `len` more bytes would use the space that commits need. Succeeds if the disk does not report its free
 /// space.
 fn check_room(fs: &dyn FileSystem, dir: &Path, len: u64) -> io::Result<()> {
-    let is_full = fs.space(dir).is_ok_and(|space| space.available < len.saturating_add(LEAVES));
+    let is_full = fs.space(dir).is_ok_and(|space| space.available < len.saturating_add(SNAPSHOT_LEAVES));
     if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 

@@ -201,7 +201,7 @@ async fn a_failing_or_full_disk_costs_only_the_new_snapshot() {
     }
     site.change((200..900).map(|key| (key, Some(key)))).await;
     let (files, space) = (site.files(), site.disk.file_system().space(Path::new(DIR)).unwrap());
-    for free in [LEAVES / 2, LEAVES + 40_960] {
+    for free in [SNAPSHOT_LEAVES / 2, SNAPSHOT_LEAVES + 40_960] {
         site.disk.set_capacity(space.total - space.available + free);
         assert!(matches!(site.snapshot(1), Err(MetaError::Full)));
         assert_eq!(site.files(), files);

@@ -1,0 +1,258 @@
+//! The work of users, and the faults. Each action leaves all sites running, with their lines up.
+
+use super::*;
+use crate::mesh::prune::prune;
+use crate::mesh::retention;
+
+type Action = fn(&mut Fleet);
+
+macro_rules! actions {
+    ($($action:ident),*) => {
+        pub(super) const ACTIONS: &[(&str, Action)] = &[$((stringify!($action), $action)),*];
+    };
+}
+
+actions!(
+    release,
+    unsigned_builds,
+    late_signature,
+    index_of_another_site,
+    block,
+    delete,
+    clean_up,
+    cut_history,
+    cached_pull,
+    full_disk,
+    silent_leaf,
+    crash,
+    partition,
+    restore,
+    departure,
+    outage
+);
+
+impl Fleet {
+    /// Pushes an image or an index under a new tag, with a signature or only an attestation.
+    fn push(&mut self, at: usize, is_signed: bool) -> Version {
+        let (tag, is_index) = (self.name("v"), self.pick(0..3) == 0);
+        let (manifest, layers) = if is_index {
+            self.platforms(at, &tag)
+        } else {
+            let pushed = image(self.node(at), APP, "", &[&tag]);
+            (pushed.manifest, pushed.layers)
+        };
+        self.publish(at, Version { tag, digest: digest_of(&manifest), manifest, layers, is_signed, is_blocked: false })
+    }
+
+    /// Pushes two platforms. Returns their index, which is not pushed yet, and their layers.
+    fn platforms(&self, at: usize, seed: &str) -> (Vec<u8>, Vec<Vec<u8>>) {
+        let architectures = ["amd64", "arm64"];
+        let children = architectures.map(|it| image(self.node(at), APP, "", &[&format!("{seed} {it}")]));
+        let mut index = push::index(&children.each_ref().map(|child| child.manifest.as_slice()));
+        for (number, architecture) in architectures.iter().enumerate() {
+            index["manifests"][number]["platform"] = json!({ "os": "linux", "architecture": architecture });
+        }
+        (index.to_string().into_bytes(), children.into_iter().flat_map(|child| child.layers).collect())
+    }
+
+    fn publish(&mut self, at: usize, version: Version) -> Version {
+        self.tag(at, &version.tag, &version);
+        attach(self.node(at), &version.manifest, if version.is_signed { SIGNATURE } else { ATTESTATION });
+        self.live.push(version.clone());
+        version
+    }
+
+    /// A site asks for a retry while it can't reach the children of an index.
+    fn tag(&self, at: usize, tag: &str, version: &Version) {
+        let put = || push::manifest(&self.node(at).admin(), APP, tag, &version.manifest);
+        wait::until("an answer to a push", SOON, || Some(put()).filter(|it| it.status != 503)).expect(201);
+    }
+
+    /// Runs retention at the hub, which must have all records.
+    fn expire(&mut self) {
+        retention::run(self.hub());
+        let (left, protected) = (tags(self.hub(), APP), self.protected());
+        for gone in self.live.extract_if(.., |version| !left.contains(&version.tag)) {
+            assert!(!protected.contains(&gone.tag), "retention has deleted {}, one of {protected:?}", gone.tag);
+            self.deleted.push(gone);
+        }
+    }
+}
+
+pub(super) fn release(fleet: &mut Fleet) {
+    let version = fleet.push(0, true);
+    fleet.tag(0, "stable", &version);
+}
+
+/// CI moves `stable` and signs nothing. A shop that is then cut off still serves the release.
+fn unsigned_builds(fleet: &mut Fleet) {
+    release(fleet);
+    let released = fleet.live.last().unwrap().digest.clone();
+    for _ in 0..RETAINED {
+        let build = fleet.push(0, false);
+        fleet.tag(0, "stable", &build);
+    }
+    clean_up(fleet);
+    let shop = fleet.pick(SHOPS);
+    assert_eq!(fleet.check_offline(shop)["stable"], Ok(released), "stable does not fall back");
+}
+
+fn late_signature(fleet: &mut Fleet) {
+    let (builder, signer) = (fleet.pick(ALL), fleet.pick(ALL));
+    let version = fleet.push(builder, false);
+    attach(fleet.node(signer), &version.manifest, SIGNATURE);
+    fleet.live.last_mut().unwrap().is_signed = true;
+}
+
+/// No policy selects the second authority, so only its 201 makes it fetch.
+fn index_of_another_site(fleet: &mut Fleet) {
+    let tag = fleet.name("v");
+    let (manifest, layers) = fleet.platforms(0, &tag);
+    fleet.sync();
+    let version = fleet.publish(
+        1,
+        Version { tag, digest: digest_of(&manifest), manifest, layers, is_signed: true, is_blocked: false },
+    );
+    wait::until("the layers of an acknowledged index", SOON, || {
+        version.layers.iter().all(|it| stores(fleet.node(1), it)).then_some(())
+    });
+}
+
+fn block(fleet: &mut Fleet) {
+    fleet.sync();
+    let (authority, open) = (fleet.pick(0..2), fleet.live.iter().rposition(|it| !it.is_blocked));
+    let Some(version) = open.map(|at| &mut fleet.live[at]) else { return };
+    run(&fleet.sites[authority].node, &format!("artifact block {APP}@{} --reason crashes", version.digest));
+    version.is_blocked = true;
+}
+
+fn delete(fleet: &mut Fleet) {
+    release(fleet);
+    fleet.sync();
+    let (authority, at) = (fleet.pick(0..2), fleet.pick(0..fleet.live.len()));
+    let version = fleet.live.remove(at);
+    run(fleet.node(authority), &format!("artifact delete {APP}@{}", version.digest));
+    fleet.deleted.push(version);
+}
+
+/// Runs every remover.
+fn clean_up(fleet: &mut Fleet) {
+    fleet.settle();
+    fleet.expire();
+    run(fleet.hub(), "job run delete-untagged --set older_than=1ms --wait");
+    std::thread::scope(|threads| {
+        for site in &fleet.sites {
+            threads.spawn(|| (prune(&site.node), run(&site.node, "gc")));
+        }
+    });
+}
+
+/// Writes enough outdated records for a cut, and waits for it.
+fn cut_history(fleet: &mut Fleet) {
+    let (seed, hub) = (fleet.name("churn"), fleet.hub());
+    let last_cut = || hub.admin().get("/api/v2.0/mesh/node/status").json()["history"]["last_cut"].take();
+    let (before, churn) = (last_cut(), push::image(&hub.admin(), "library/churn", "0", &seed));
+    for batch in 0..2 {
+        let tags = Vec::from_iter((0..90).map(|number| format!("tag=t{batch}-{number}"))).join("&");
+        push::manifest(&hub.admin(), "library/churn", &format!("{}?{tags}", churn.digest), &churn.manifest).expect(201);
+    }
+    run(hub, &format!("artifact delete library/churn@{}", churn.digest));
+    wait::until("a cut", SOON, || (last_cut() != before).then_some(()));
+}
+
+fn cached_pull(fleet: &mut Fleet) {
+    let (tag, at) = (fleet.name("v"), fleet.pick(SHOPS));
+    let pushed = image(fleet.hub(), "open/base", &tag, &[&tag]);
+    let answer = wait::until("a pull through the cache", SOON, || {
+        pull_as(&fleet.node(at).web(), "cache/open/base", &tag, "amd64").ok()
+    });
+    assert_eq!(answer.header("Docker-Content-Digest"), pushed.digest);
+}
+
+/// Another program fills a leaf's disk. The hub's copy of one of its two spare images has rotted.
+fn full_disk(fleet: &mut Fleet) {
+    let (at, tags) = (fleet.pick(LEAVES), [fleet.name("v"), fleet.name("v")]);
+    let [rotten, spare] = tags.each_ref().map(|tag| image(fleet.hub(), "open/spare", tag, &[tag]));
+    fleet.settle();
+    let (leaf, disk) = (fleet.node(at), fleet.sites[at].disk.as_ref().unwrap().path());
+    run(leaf, &format!("prefetch open/spare:{} open/spare:{}", tags[0], tags[1]));
+    std::fs::write(blob_file(fleet.hub(), &rotten.layers[0]), vec![0; LAYER]).unwrap();
+    let free = rustix::fs::statvfs(disk).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    std::fs::write(disk.join("other"), vec![1; usize::try_from(free - ((KEEP_FREE_MIB + 4) << 20)).unwrap()]).unwrap();
+    wait::until("room on the disk", SOON, || (!stores(leaf, &spare.layers[0])).then_some(()));
+    std::fs::remove_file(disk.join("other")).unwrap();
+    fleet.sync();
+    assert!(fleet.has_copy(&rotten.layers[0]), "the last sound copy was given up");
+    for image in [rotten, spare] {
+        run(fleet.hub(), &format!("artifact delete open/spare@{}", image.digest));
+    }
+}
+
+/// A leaf reports what it runs, and is switched off during further pushes and retention.
+fn silent_leaf(fleet: &mut Fleet) {
+    let (at, running) = (fleet.pick(LEAVES), fleet.push(0, true));
+    fleet.sync();
+    let leaf = fleet.node(at);
+    run(
+        leaf,
+        &format!("keep tills --image {} --wait 120s", leaf.registry().reference(&format!("{APP}:{}", running.tag))),
+    );
+    fleet.in_use.insert(at, running.tag);
+    fleet.expire();
+    fleet.sites[at].node.stop();
+    (0..RETAINED).for_each(|_| drop(fleet.push(0, true)));
+    fleet.expire();
+    fleet.sites[at].node.restart();
+}
+
+fn crash(fleet: &mut Fleet) {
+    let at = fleet.pick(ALL);
+    fleet.push(at, true);
+    fleet.sites[at].node.kill9();
+    fleet.sites[at].node.restart();
+}
+
+/// Both sides take pushes.
+fn partition(fleet: &mut Fleet) {
+    let at = fleet.pick(1..ALL.end);
+    fleet.sites[at].host.link().cut();
+    fleet.push(at, true);
+    release(fleet);
+    fleet.sites[at].host.link().heal();
+}
+
+/// A site goes back to a back-up from before a push and a delete.
+fn restore(fleet: &mut Fleet) {
+    let (at, folder) = (fleet.pick(1..ALL.end), tempfile::tempdir().unwrap());
+    let file = folder.path().join("backup").display().to_string();
+    fleet.settle();
+    fleet.node(at).cli(&["backup", &file]).expect_success();
+    delete(fleet);
+    fleet.sync();
+    let node = &mut fleet.sites[at].node;
+    node.stop();
+    std::fs::remove_dir_all(node.data()).unwrap();
+    node.cli(&["restore", &file]).expect_success();
+    node.restart();
+}
+
+/// A shop leaves with a last copy, or is removed, and a new one joins.
+fn departure(fleet: &mut Fleet) {
+    let (at, tag, leaves) = (fleet.pick(SHOPS), fleet.name("v"), fleet.pick(0..2) == 0);
+    let own = image(fleet.node(at), "open/own", &tag, &[&tag]);
+    fleet.settle();
+    if leaves {
+        run(fleet.node(at), "mesh leave");
+    } else {
+        run(fleet.hub(), &format!("mesh remove {}", fleet.sites[at].name));
+    }
+    fleet.sites[at].node.stop();
+    fleet.sites[at] = fleet.new_site(at);
+    fleet.in_use.remove(&at);
+    assert!(fleet.has_copy(&own.layers[0]), "an image has gone with its site");
+}
+
+fn outage(fleet: &mut Fleet) {
+    let shop = fleet.pick(SHOPS);
+    fleet.check_offline(shop);
+}

@@ -1,0 +1,131 @@
+//! Compares the answers of commands and routes with real pulls, and both with what was acknowledged.
+
+use super::*;
+
+/// The digest that a pull got with all its layers, or the request that failed.
+type Pulled = Result<String, String>;
+
+impl Fleet {
+    fn pull(&self, at: usize, reference: &str) -> Pulled {
+        let web = self.node(at).web().signed_in(&self.probe[0], &self.probe[1]);
+        pull_as(&web, APP, reference, "arm64")?;
+        let digest = pull_as(&web, APP, reference, "amd64")?.header("Docker-Content-Digest").to_owned();
+        assert!(
+            self.live.iter().any(|it| it.digest == digest && it.passes()),
+            "{reference} serves a refused or deleted image"
+        );
+        Ok(digest)
+    }
+
+    /// The newest so many versions, and the newest so many that pass the gate.
+    fn newest(&self, count: usize) -> impl Iterator<Item = &Version> {
+        let all = self.live.iter().rev();
+        all.clone().take(count).chain(all.filter(|version| version.passes()).take(count))
+    }
+
+    /// The tags that retention must spare.
+    pub(super) fn protected(&self) -> Vec<String> {
+        self.newest(RETAINED).map(|version| &version.tag).chain(self.in_use.values()).cloned().collect()
+    }
+
+    pub(super) fn has_copy(&self, layer: &[u8]) -> bool {
+        // A copy may move to a site that was already looked at.
+        ALL.chain(ALL).any(|at| std::fs::read(blob_file(self.node(at), layer)).is_ok_and(|bytes| bytes == layer))
+    }
+
+    pub(super) fn check_copies(&self) {
+        for version in &self.live {
+            assert!(version.layers.iter().all(|layer| self.has_copy(layer)), "{} has lost a layer", version.tag);
+        }
+    }
+
+    /// Every site lists what is alive and nothing else, and one of them serves all of it that passes.
+    pub(super) fn check_online(&mut self) {
+        self.settle();
+        let mut expected = Vec::from_iter(self.live.iter().map(|version| version.tag.clone()));
+        expected.sort();
+        for Site { name, node, .. } in &self.sites {
+            assert_eq!(
+                Vec::from_iter(tags(node, APP).into_iter().filter(|tag| tag != "stable")),
+                expected,
+                "at {name}"
+            );
+            let web = node.web();
+            for version in &self.deleted {
+                let status = web.get(&format!("/v2/{APP}/manifests/{}", version.digest)).status;
+                assert!(
+                    status == 404 || version.is_blocked && status == 403,
+                    "{} is back at {name}: {status}",
+                    version.tag
+                );
+            }
+            let status = node.admin().get("/api/v2.0/mesh/node/status").json();
+            assert!(status["workers"].as_array().unwrap().iter().all(|it| it["panics"] == 0), "{status}");
+        }
+        let at = self.pick(ALL);
+        for version in &self.live {
+            let is_final = |pulled: &Pulled| !pulled.as_ref().is_err_and(|why| why.ends_with("(503)"));
+            let pulled = wait::until(&version.tag, SOON, || Some(self.pull(at, &version.tag)).filter(is_final));
+            let expected = if version.passes() { Ok(&version.digest) } else { Err(true) };
+            assert_eq!(
+                pulled.as_ref().map_err(|why| why.ends_with("(403)")),
+                expected,
+                "{} at {at}: {pulled:?}",
+                version.tag
+            );
+        }
+    }
+
+    /// Asks the hub about a shop, cuts the shop's line and power, asks it too, and pulls there. Returns the pulls by tag.
+    pub(super) fn check_offline(&mut self, at: usize) -> BTreeMap<String, Pulled> {
+        let name = self.sites[at].name.clone();
+        let policy = self.settle().into_iter().find(|row| row["site"] == name).unwrap();
+        let asked = self.protected();
+        let asked = tags(self.hub(), APP).into_iter().filter(|tag| tag == "stable" || asked.contains(tag));
+        let rollouts: Vec<_> =
+            asked.map(|tag| (run(self.hub(), &format!("rollout {APP}:{tag} --site {name}")), tag)).collect();
+        let site = &mut self.sites[at];
+        site.host.link().cut();
+        site.node.kill9();
+        site.node.restart();
+
+        let (fleet, shop) = (&*self, self.node(at));
+        let pulls: BTreeMap<_, _> = std::thread::scope(|threads| {
+            let pulls = Vec::from_iter(
+                rollouts.iter().map(|(_, tag)| threads.spawn(move || (tag.clone(), fleet.pull(at, tag)))),
+            );
+            pulls.into_iter().map(|thread| thread.join().unwrap()).collect()
+        });
+        for (rollout, tag) in &rollouts {
+            let (pulled, newest) = (pulls[tag].as_deref(), rollout["digest"].as_str());
+            assert_eq!(rollout["stored"] == 1, pulled.ok() == newest, "rollout of {tag}: {pulled:?}, {rollout}");
+            let why = run(shop, &format!("why pull {APP}:{tag}"));
+            let is_served = why["is_whole"] == true && !why["then"].as_str().unwrap().contains("is refused");
+            assert_eq!(
+                why["fallback"].as_str().or(newest.filter(|_| is_served)),
+                pulled.ok(),
+                "why pull {tag}: {pulled:?}, {why}"
+            );
+        }
+        let running = self.live.iter().filter(|version| self.in_use.get(&at) == Some(&version.tag));
+        for version in self.newest(PLACED).chain(running) {
+            assert_eq!(pulls[&version.tag].is_ok(), version.passes(), "{} at {name}: {pulls:?}", version.tag);
+        }
+        let serves_newest = pulls[&self.live.last().unwrap().tag].is_ok();
+        assert_eq!(policy["state"] == "complete", serves_newest, "policy status: {policy}");
+        wait::until("the metric of refusals", SOON, || {
+            (metric(shop, "replication_refused_images") == u64::from(!serves_newest)).then_some(())
+        });
+        if let Some(tag) = self.in_use.get(&at) {
+            let set = shop.admin().get("/api/v2.0/mesh/node/image-sets/tills").json();
+            let pullable = u64::from(pulls.get(tag).is_some_and(Result::is_ok));
+            assert_eq!(
+                (set["figures"]["pullable"].as_u64(), metric(shop, "images_in_use_pullable")),
+                (Some(pullable), pullable),
+                "keep: {set}"
+            );
+        }
+        self.sites[at].host.link().heal();
+        pulls
+    }
+}
