@@ -67,6 +67,10 @@ pub struct PullExplanation {
     #[schemars(with = "Option<String>")]
     #[serde(default)]
     pub fallback: Option<Digest>,
+    /// The result with the uplink, as far as this site knows without fetching.
+    pub online: Option<PullOutcome>,
+    /// The result without the uplink.
+    pub offline: Option<PullOutcome>,
     /// The node's next step, in words.
     pub then: String,
     /// Since when this site is cut off, and which sites of the project are offline. Sites are named only after a log-in.
@@ -120,4 +124,15 @@ pub struct IncompleteImage {
     pub since: Timestamp,
     /// The obstacle of the last attempt; null before there was one.
     pub obstacle: Option<String>,
+}
+
+/// The result of a pull by the platforms in use at a site, or by all while none is known: a digest, or else a cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PullOutcome {
+    #[schemars(with = "Option<String>")]
+    pub digest: Option<Digest>,
+    /// `absent`, `excluded`, `blocked`, `refused`, `no_platform`, or `not_stored`, which a pull with the uplink may mend.
+    pub cause: Option<String>,
+    /// The cause in words.
+    pub reason: Option<String>,
 }

@@ -108,6 +108,13 @@ fn at_pull(why: &PullExplanation) -> String {
         text.push_str(&format!("the tag pointed to {digest} {ago} ago; {here}\n"));
     }
     text.push_str(&format!("next pull: {}\n", line(&why.then)));
+    if let Some(offline) = &why.offline {
+        let result = offline
+            .reason
+            .as_ref()
+            .map_or_else(|| format!("gets {}", or_empty(offline.digest)), |why| format!("fails: {why}"));
+        text.push_str(&format!("a pull without the uplink {}\n", line(&result)));
+    }
     text.extend(why.outage.iter().map(|outage| format!("{}\n", line(outage))));
     text.extend(why.downloads.iter().filter(|downloads| !downloads.sources.is_empty()).map(downloaded));
     text

@@ -188,7 +188,7 @@ impl Group {
             match effect {
                 PresenceEffect::Send(to, bytes) => {
                     let to = self.numbers[&to];
-                    if let Some(sent) = self.sent.as_mut().filter(|_| bytes[0] != super::headcount::TAG) {
+                    if let Some(sent) = self.sent.as_mut().filter(|_| bytes[0] != headcount::TAG) {
                         sent.push((from, to, Message::decode(&bytes).unwrap()));
                     }
                     self.flying.push((from, to, bytes));

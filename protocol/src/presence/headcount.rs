@@ -16,6 +16,8 @@ use crate::roster::Roster;
 pub(super) const TAG: u8 = 0xff;
 /// Stands for the sites behind a neighbour that takes no part. A count that has it concludes nothing.
 const INCOMPLETE: Prefix = [0; 4];
+/// Begins the first message of a count on a link. Without it, the receiver has missed prefixes.
+const OPENING: Prefix = [2, 0, 0, 0];
 /// The delay after a loss, in which the other links to the same group time out, and leaves find another hub.
 const DELAY: Duration = Duration::from_secs(30);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,13 +35,17 @@ const fn prefix(&NodeKey([a, b, c, d, ..]): &NodeKey) -> Prefix {
     [a | 1, b, c, d]
 }
 
+fn message(to: NodeKey, prefixes: &[Prefix]) -> PresenceEffect {
+    PresenceEffect::Send(to, [&[TAG], prefixes.as_flattened()].concat())
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Headcount {
     /// The sites whose version takes part.
     capable: BTreeSet<NodeKey>,
     running: Option<Count>,
-    /// The time at which to start one.
-    due: Option<Duration>,
+    /// The time at which to start one, and whether a return calls for it.
+    due: Option<(Duration, bool)>,
     /// The time at which a new prefix last came.
     grown: Duration,
     /// The time at which the budget is full again.
@@ -60,13 +66,13 @@ struct Count {
 impl Headcount {
     /// Plans a count after the loss of a neighbour.
     pub(super) fn plan(&mut self, now: Duration) {
-        self.due.get_or_insert(now + DELAY);
+        self.due.get_or_insert((now + DELAY, false));
     }
 
     /// Notes a new link. With `is_return`, it may lead to sites that are cut off.
     pub(super) fn linked(&mut self, peer: &NodeKey, is_return: bool, now: Duration) {
         self.running.as_mut().map(|count| count.sent.remove(peer));
-        self.due = if is_return { Some(now) } else { self.due };
+        self.due = if is_return { Some((now, true)) } else { self.due };
     }
 
     pub(super) fn forget(&mut self, site: &NodeKey) {
@@ -109,20 +115,23 @@ impl Presence {
         body: &[u8],
         now: Duration,
         roster: &dyn Roster,
-    ) -> Result<(), Fault> {
-        let (prefixes, []) = body.as_chunks() else { return Err(Fault::Encoding) };
+    ) -> Option<PresenceEffect> {
+        let (prefixes, []) = body.as_chunks() else { return Some(PresenceEffect::Failed(peer, Fault::Encoding)) };
+        let is_opening = prefixes.first() == Some(&OPENING);
         // The starter has joined other counts than this site, so its budget may differ.
         self.headcount.begin(BURST + 2, roster.count(), now);
-        self.headcount.add(peer, prefixes.to_vec(), roster.count(), now);
-        self.headcount.running.as_mut().map(|count| count.responded.insert(peer));
-        Ok(())
+        let Some(count) = &mut self.headcount.running else { return is_opening.then(|| message(peer, &[INCOMPLETE])) };
+        let has_gap = count.responded.insert(peer) && !is_opening;
+        let prefixes = prefixes.iter().copied().filter(|it| *it != OPENING).chain(has_gap.then_some(INCOMPLETE));
+        self.headcount.add(peer, prefixes.collect(), roster.count(), now);
+        None
     }
 
     pub(super) fn tick_headcount(&mut self, now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
         let (state, mut effects) = (&mut self.headcount, Vec::new());
         state.running.take_if(|_| now >= state.grown + END || self.links.is_empty());
-        if state.due.is_some_and(|due| now >= due.max(state.grown + REST)) {
-            if self.links.is_empty() || self.losses.is_empty() && !self.known.values().any(|about| about.is_cut_off) {
+        if let Some((_, is_return)) = state.due.filter(|(due, _)| now >= *due && now >= state.grown + REST) {
+            if self.links.is_empty() || self.losses.is_empty() && !is_return {
                 state.due = None;
             } else {
                 state.begin(BURST, roster.count(), now);
@@ -143,9 +152,8 @@ impl Presence {
                 let (sent, _) = count.sent.entry(*peer).or_insert((0, now));
                 let unsent =
                     count.batches[*sent..].iter().filter(|(from, _)| from != peer).flat_map(|(_, batch)| batch);
-                let unsent: Vec<_> = unsent.copied().chain((*sent == 0).then(|| prefix(&self.me))).collect();
-                let messages = unsent.chunks(MAX_MESSAGE / 8).map(|chunk| [&[TAG], chunk.as_flattened()].concat());
-                effects.extend(messages.map(|bytes| PresenceEffect::Send(*peer, bytes)));
+                let unsent: Vec<_> = (*sent == 0).then_some(OPENING).into_iter().chain(unsent.copied()).collect();
+                effects.extend(unsent.chunks(MAX_MESSAGE / 8).map(|chunk| message(*peer, chunk)));
                 *sent = count.batches.len();
             }
         }

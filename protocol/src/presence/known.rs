@@ -130,8 +130,8 @@ impl Known {
     /// Records direct contact. Returns whether the site was lost until now.
     pub(super) fn spoke(&mut self, now: Duration) -> bool {
         self.first_hand = Some(Moment { learned: now, age: Duration::ZERO });
-        (self.changed, self.confirmed, self.is_cut_off) = (now, now, false);
-        self.lost.take().is_some()
+        (self.changed, self.confirmed) = (now, now);
+        self.lost.take().is_some() | std::mem::take(&mut self.is_cut_off)
     }
 
     /// Marks the site as lost, as reported by `by` or detected locally. Returns whether it was not lost before.
@@ -160,20 +160,20 @@ impl Known {
         // A newer status is later than an older one, whatever the clock did in between.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
         self.signed = Some(Moment { learned: now, age });
-        (self.changed, self.confirmed, self.is_cut_off) = (now, now, false);
-        self.lost.take().is_some()
+        (self.changed, self.confirmed) = (now, now);
+        self.lost.take().is_some() | std::mem::take(&mut self.is_cut_off)
     }
 
     /// Stores a report. Returns whether it changed the site from present to lost, or back.
     pub(super) fn told(&mut self, entry: &Entry, by: NodeKey, now: Duration) -> bool {
         self.receives(entry, by, now);
-        self.is_cut_off = false;
+        let was_cut_off = std::mem::take(&mut self.is_cut_off);
         if entry.ills.has(Ills::LOST) {
             return self.is_gone(Some(by), now);
         }
         // The reporter of the loss retracts it, or the site was seen since.
         let is_back = |lost: &mut Lost| lost.by == Some(by) || entry.ago() < now.saturating_sub(lost.since);
-        let is_found = self.lost.take_if(is_back).is_some();
+        let is_found = self.lost.take_if(is_back).is_some() || was_cut_off;
         self.changed = if is_found { now } else { self.changed };
         is_found
     }
@@ -206,8 +206,9 @@ impl Known {
         self.told.filter(|told| self.is_lost() || told.expiry.is_none_or(|expiry| now < expiry))
     }
 
-    /// Drops the report that the site is running.
+    /// Drops the report that the site is running, and the result of the last headcount.
     pub(super) fn forget_report(&mut self) {
+        self.is_cut_off = false;
         self.told = self.told.filter(|_| self.is_lost());
     }
 

@@ -205,7 +205,7 @@ impl Presence {
             self.return_from_outage(now);
         }
         let is_first_contact = !self.known.contains_key(&peer);
-        let was_away = self.known.get(&peer).is_none_or(|about| about.is_cut_off || about.is_lost());
+        let was_away = self.known.get(&peer).is_none_or(|about| about.is_cut_off || about.is_lost() && !about.is_leaf);
         let others_are = || self.known.iter().any(|(site, about)| about.is_cut_off && *site != peer);
         self.headcount.linked(&peer, was_away && others_are(), now);
         self.receives(peer, now);

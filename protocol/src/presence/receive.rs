@@ -22,8 +22,7 @@ impl Presence {
         if let [super::headcount::TAG, body @ ..] = bytes
             && bytes.len() <= super::MAX_MESSAGE
         {
-            let fault = self.receive_headcount(peer, body, now, roster).err();
-            return Vec::from_iter(fault.map(|fault| PresenceEffect::Failed(peer, fault)));
+            return Vec::from_iter(self.receive_headcount(peer, body, now, roster));
         }
         let message = match Message::decode(bytes) {
             Ok(message) => message,

@@ -286,7 +286,9 @@ impl Content {
     /// project an index is accepted only after its children.
     pub(crate) async fn awaits_record(&self, name: &RepositoryName, child: &Digest) -> Result<bool, InternalError> {
         let is_strict = |snapshot: &model::ModelSnapshot| {
-            snapshot.project(&name.project()).is_some_and(|it| !it.settings.sparse && it.proxied.is_none())
+            snapshot.project(&name.project()).is_some_and(|it| {
+                !it.settings.sparse && !it.settings.metadata.contains_key(model::WAS_SPARSE) && it.proxied.is_none()
+            })
         };
         if self.site.member().is_none() || !self.model.read(is_strict) {
             return Ok(false);

@@ -112,6 +112,11 @@ impl Gates {
         Ok(!self.evaluate(&at, &facts, Question::Pull).await?.is_empty())
     }
 
+    /// Refuses a blocked digest, of which this site need not have the bytes.
+    pub fn admit_digest(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<(), ManifestError> {
+        Ok(self.guarded(permit).map_or(Ok(()), |at| Self::check_denial(&at, digest))?)
+    }
+
     /// Admits a manifest for the permit's holder, with a warning if an objecting gate does not bind the holder. Returns
     /// false if `reserve` grants no memory for evaluating it.
     pub async fn admit_manifest<Share>(

@@ -172,10 +172,21 @@ impl Gates {
             held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
         });
         let (site, mut waits) = (self.site.name(), false);
-        let is_ours = |of: &str| of == site || self.site.administers() && self.site.node_let_in(of).is_none();
-        waiting.retain(|(_, (repository, _), held)| is_ours(&held.site) && only.is_none_or(|only| only == repository));
+
+        waiting.retain(|(_, (repository, _), _)| only.is_none_or(|only| only == repository));
         for (scope, (repository, tag), held) in waiting {
             base::workers::yield_now().await;
+            // The record's author decides: any site can write another's name into one.
+            let (meta, trust) = (self.store.meta(), self.site.records().trust());
+            let Ok(heads) = meta.heads(&topic(scope, &repository, &tag)).await else {
+                waits = true;
+                continue;
+            };
+            let is_heir = self.site.administers() || held.site == site;
+            let is_ours = |author| author == meta.author() || is_heir && trust.lasting(&author).is_none();
+            if !heads.first().is_some_and(|head| is_ours(head.record.author())) {
+                continue;
+            }
             match self.promote(scope, (&repository, &tag), &held).await {
                 Ok(has_ended) => waits |= !has_ended,
                 Err(why) => {

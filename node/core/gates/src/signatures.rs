@@ -9,7 +9,7 @@ use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
 use content::ManifestError;
 use protocol::record::ScopeId;
 use protocol::record::governed::{ScanVerdict, TrustEntry};
-use protocol::{Descriptor, Digest, Manifest, Timestamp};
+use protocol::{Descriptor, Digest, Manifest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, Verified, VexDismissal};
 use storage::error::InternalError;
@@ -111,13 +111,20 @@ pub(super) fn stored_name(scope: ScopeId, manifest: &Digest) -> String {
     format!("{scope}.{manifest}.")
 }
 
+/// Whether an envelope is an attestation; `None` if only its payload can tell.
+fn is_attestation_unread(manifest: &Manifest, layer: &Descriptor) -> Option<bool> {
+    let (kind, is_large) = (layer.media_type.as_str(), layer.size > MAX_SIGNATURE);
+    let is_declared = signatures::is_attestation(kind, manifest.annotations());
+    if signatures::is_bundle(kind) { (is_declared || is_large).then_some(true) } else { Some(is_declared) }
+}
+
 /// The layers of a manifest that are envelopes, each with its format and whether it is read.
 fn envelopes_of<'m>(manifest: &'m Manifest, rules: &ProjectRules) -> Vec<(&'m Descriptor, SignatureFormat, bool)> {
     let most = if rules.reads_attestations() { signatures::MAX_ENVELOPE } else { MAX_SIGNATURE };
     let envelopes = manifest.layers().iter().rev().filter_map(move |layer| {
         let format = signatures::format_of(layer.media_type.as_str())?;
         let has_signer = rules.signers.iter().any(|signer| format_of_kind(signer.entry.kind) == format);
-        Some((layer, format, has_signer && layer.size <= most))
+        Some((layer, format, has_signer && layer.size <= most || is_attestation_unread(manifest, layer).is_none()))
     });
     envelopes.take(MAX_ENVELOPES).collect()
 }
@@ -278,12 +285,33 @@ impl Gates {
                     *large = Statement::Other("one too many for its manifest".into());
                 }
             }
-            if signatures::is_attestation(layer.media_type.as_str(), manifest.annotations()) {
-                checked.statement.get_or_insert(Statement::Other(String::new()));
+            if checked.statement.is_none() {
+                let Some(attests) = self.is_attestation(&at.repository, &manifest, layer).await? else {
+                    return Ok(None);
+                };
+                checked.statement = attests.then(|| Statement::Other(String::new()));
             }
             envelopes.push(checked);
         }
         Ok(Some(envelopes))
+    }
+
+    /// Whether a layer is an attestation, before any key is tried; `None` if that takes bytes which are not here.
+    pub async fn is_attestation(
+        &self,
+        name: &RepositoryName,
+        manifest: &Manifest,
+        layer: &Descriptor,
+    ) -> Result<Option<bool>, ManifestError> {
+        let unread = is_attestation_unread(manifest, layer);
+        if unread.is_some() || !self.content.is_stored(&self.content.names_of(name), &layer.digest).await? {
+            return Ok(unread);
+        }
+        Ok(self
+            .store
+            .read_whole(&layer.digest, layer.size, &self.scope)
+            .await?
+            .map(|it| signatures::bundle_attests(&it)))
     }
 
     /// Adds the checks of some signers; `None` if the envelope is gone.

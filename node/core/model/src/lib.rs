@@ -80,7 +80,7 @@ pub use linking::AccountLink;
 pub use login_at::SiteSelector;
 pub use placement::PlacementRules;
 pub use presets::{KINDS, PRESETS, PublicRegistry};
-pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange};
+pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange, WAS_SPARSE};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;

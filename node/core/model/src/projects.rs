@@ -28,6 +28,9 @@ pub const MERGE: &str = "merge";
 /// Metadata key that no request can change: a robot created the project. As in Harbor, its owner is then `admin`.
 pub const MADE_BY_ROBOT: &str = "made_by_robot";
 
+/// The key that marks a project which may still have the indexes of a sparse one.
+pub const WAS_SPARSE: &str = "was_sparse";
+
 /// The parameters of a new project.
 #[derive(Clone, Debug)]
 pub struct NewProjectEntry {
@@ -109,6 +112,9 @@ impl ModelTransaction<'_> {
         let mut settings = old.settings.clone();
         settings.public = change.public.unwrap_or(settings.public);
         settings.sparse = change.sparse.unwrap_or(settings.sparse);
+        if old.settings.sparse && !settings.sparse {
+            settings.metadata.insert(WAS_SPARSE.into(), "true".into());
+        }
         if let Some(mode) = change.mode.as_ref().filter(|mode| **mode != settings.mode) {
             (settings.mode, settings.epoch) = (mode.clone(), settings.epoch + 1);
         }

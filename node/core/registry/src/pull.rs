@@ -94,6 +94,11 @@ impl Registry {
         {
             return Ok(Some(served));
         }
+        if let (Some(request), Err(ManifestError::Fetch(_))) = (&request, &newest)
+            && let Ok(Some(digest)) = Box::pin(self.newest_version(permit.repository(), request.tag)).await
+        {
+            self.gates.admit_digest(permit, &digest)?;
+        }
         let mut served = match newest {
             Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
             newest => newest,

@@ -184,7 +184,7 @@ impl Artifacts {
         for image in images.iter().filter(|image| image.subject.as_ref() == Some(subject)).take(MAX_IMAGES) {
             views.extend(self.cached_view(name, image).await?);
         }
-        Ok(views)
+        self.without_attestation_types(name, views).await
     }
 
     /// Looks up a pushed or cached artifact by reference.

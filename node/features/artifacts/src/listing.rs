@@ -349,8 +349,7 @@ impl Artifacts {
         Ok(())
     }
 
-    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own, and
-    /// an attestation loses the type that it shares with signatures.
+    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
     pub(crate) async fn accessory_views(
         &self,
         name: &RepositoryName,
@@ -366,13 +365,22 @@ impl Artifacts {
                     .is_some_and(|it| it.annotations().contains_key(MADE_BY))
             {
                 view.artifact_type = HARBOR_SBOM.parse().ok();
-            } else if let Some(kind) =
-                view.artifact_type.as_ref().filter(|it| signatures::format_of(it.as_str()).is_some())
-                && self
-                    .gates
-                    .manifest_here(name, &view.digest)
-                    .await?
-                    .is_some_and(|it| signatures::is_attestation(kind.as_str(), it.annotations()))
+            }
+        }
+        self.without_attestation_types(name, views).await
+    }
+
+    /// Takes from attestations the artifact type that they share with signatures.
+    pub(crate) async fn without_attestation_types(
+        &self,
+        name: &RepositoryName,
+        mut views: Vec<ArtifactView>,
+    ) -> Result<Vec<ArtifactView>, ArtifactError> {
+        for view in &mut views {
+            if view.artifact_type.as_ref().is_some_and(|it| signatures::is_bundle(it.as_str()))
+                && let Some(manifest) = self.gates.manifest_here(name, &view.digest).await?
+                && let Some(layer) = manifest.layers().first()
+                && Box::pin(self.gates.is_attestation(name, &manifest, layer)).await? == Some(true)
             {
                 view.artifact_type = None;
             }

@@ -55,6 +55,11 @@ struct DsseSignature {
     sig: String,
 }
 
+pub(crate) fn predicate_type(bundle: &[u8]) -> Option<String> {
+    let payload = from_base64(&serde_json::from_slice::<Bundle>(bundle).ok()?.dsse_envelope?.payload).ok()?;
+    Some(serde_json::from_slice::<serde_json::Value>(&payload).ok()?.get("predicateType")?.as_str()?.to_owned())
+}
+
 /// Returns the hint by which a bundle names its signing key.
 pub(crate) fn hint_of(spki: &[u8]) -> String {
     to_base64(Digest::sha256(spki).hash())

@@ -87,6 +87,19 @@ pub fn is_attestation(layer_media_type: &str, annotations: &BTreeMap<String, Str
     }
 }
 
+/// Whether a layer is a sigstore bundle, whose payload alone tells a signature from an attestation: cosign 3.0 annotates
+/// both as signatures.
+#[must_use]
+pub fn is_bundle(layer_media_type: &str) -> bool {
+    matches!(Form::of(layer_media_type), Some(Form::Cosign(cosign::Form::Bundle)))
+}
+
+/// Whether a bundle's unverified payload is an attestation.
+#[must_use]
+pub fn bundle_attests(bytes: &[u8]) -> bool {
+    cosign::predicate_type(bytes).is_some_and(|it| it != statement::SIGN_PREDICATE)
+}
+
 /// One layer of a signature's or an attestation's manifest.
 #[derive(Clone, Copy, Debug)]
 pub struct Envelope<'a> {

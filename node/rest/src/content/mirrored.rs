@@ -126,6 +126,8 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
         is_here: why.plan.as_ref().is_none_or(|plan| plan.is_here),
         is_whole: local.is_whole,
         fallback: local.fallback,
+        online: Some(local.online),
+        offline: Some(local.offline),
         then,
         outage,
         downloads,

@@ -1,5 +1,7 @@
 //! Gates, policies, retention and a small disk together: what commands say is what a pull gets.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use super::super::prune::{prune, pull as pull_image, push_layers};
 use super::super::retention::{reason, retention};
 use super::*;
@@ -9,15 +11,19 @@ const APP: &str = "library/app";
 pub(super) const ATTESTATION: &str = "https://cosign.sigstore.dev/attestation/vuln/v1";
 pub(super) const SIGNATURE: &str = "https://sigstore.dev/cosign/sign/v1";
 
-/// Attaches a bundle. Without a signer, Harbor's switch takes any that calls itself a signature.
+/// Attaches a bundle, annotated as cosign 3.0 does it. Without a signer, Harbor's switch takes any that holds a signature.
 pub(super) fn attach(node: &TestNode, subject: &[u8], predicate: &str) {
     const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
     push::blob(&node.admin(), APP, b"{}");
+    let payload =
+        BASE64_STANDARD.encode(json!({ "predicateType": predicate, "subject": digest_of(subject) }).to_string());
+    let bundle = json!({ "dsseEnvelope": { "payloadType": "", "payload": payload, "signatures": [] } }).to_string();
+    push::blob(&node.admin(), APP, bundle.as_bytes());
     let manifest = json!({
         "schemaVersion": 2, "mediaType": push::MANIFEST, "artifactType": BUNDLE,
         "config": push::descriptor("application/vnd.oci.empty.v1+json", b"{}"),
-        "layers": [push::descriptor(BUNDLE, b"{}")], "subject": push::descriptor(push::MANIFEST, subject),
-        "annotations": { "dev.sigstore.bundle.predicateType": predicate },
+        "layers": [push::descriptor(BUNDLE, bundle.as_bytes())], "subject": push::descriptor(push::MANIFEST, subject),
+        "annotations": { "dev.sigstore.bundle.predicateType": SIGNATURE },
     });
     let bytes = manifest.to_string().into_bytes();
     push::manifest(&node.admin(), APP, &digest_of(&bytes), &bytes).expect(201);
@@ -237,4 +243,39 @@ fn a_snapshot_gets_its_room_from_spare_copies() {
     std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (127 << 20)]).unwrap();
     run(&shop, "job run snapshot --wait");
     assert!(!stores(&shop, &spare.layers[0]));
+}
+
+#[test]
+fn a_blocked_version_does_not_fall_back_however_little_of_it_is_here() {
+    let (mut sites, names) = (Sites::start(), ["library/manifest", "library/nothing"]);
+    for name in names {
+        pull_image(&sites.shop, name, &image(&sites.hub, name, "latest", &[name]));
+        image(&sites.hub, name, "latest", &[name, "new"]);
+    }
+    sites.sync();
+    sites.shop.web().get("/v2/library/manifest/manifests/latest").expect(200);
+    names.iter().for_each(|name| drop(run(&sites.hub, &format!("artifact block {name}:latest --reason crashes"))));
+    sites.cut();
+    for name in names {
+        sites.shop.web().get(&format!("/v2/{name}/manifests/latest")).expect(403);
+        assert_eq!(run(&sites.shop, &format!("why pull {name}:latest"))["offline"]["cause"], "blocked");
+    }
+}
+
+#[test]
+fn sites_without_the_signature_or_the_project_are_not_reached() {
+    let mut sites = Sites::start();
+    let Sites { hub, shop } = &mut sites;
+    let _stranger = TestNode::with(setup(Some(invite(hub, "stranger", &["--project", "other"]))));
+    run(hub, "project edit library --set enable_content_trust_cosign=true");
+    run(hub, "replication policy create shops --project library --to shop --to stranger");
+    let release = image(hub, APP, "v1", &["release"]);
+    wait::until("both states", SOON, || {
+        let rows = run(hub, "replication policy status")["policies"][0]["sites"].take();
+        (rows[0]["state"] == "refused" && rows[1]["state"] == "failing").then_some(())
+    });
+    shop.stop();
+    attach(hub, &release.manifest, SIGNATURE);
+    let rollout = run(hub, "rollout library/app:v1");
+    assert_eq!([&rollout["stored"], &rollout["total"]], [0, 2], "{rollout}");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use content::{ArtifactError, ImageParts, ManifestError};
 use futures::future::BoxFuture;
-use gates::{EvidenceSource, Refusal};
+use gates::{EvidenceSource, Refusal, RefusalKind};
 use protocol::{Digest, Reference, RepositoryName};
 
 use crate::Registry;
@@ -34,6 +34,20 @@ pub enum PullObstacle {
     Refused(Refusal),
 }
 
+impl PullObstacle {
+    /// Its name in the API.
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Excluded(_) => "excluded",
+            Self::Unknown | Self::DeletedUpstream | Self::NeverPushed => "absent",
+            Self::Blocked => "blocked",
+            Self::NotStored | Self::PartlyStored => "not_stored",
+            Self::NoPlatform(_) => "no_platform",
+            Self::Refused(_) => "refused",
+        }
+    }
+}
+
 /// One version of a reference at this site.
 #[derive(Debug)]
 pub struct LocalVersion {
@@ -55,6 +69,14 @@ pub struct Availability {
 }
 
 impl Availability {
+    /// The result with the uplink. For an image that is not stored it is open: a pull fetches it, and then gates judge it.
+    pub fn online(&self) -> Result<Digest, PullObstacle> {
+        match (&self.offline, self.versions.first()) {
+            (Err(PullObstacle::Excluded(_) | PullObstacle::DeletedUpstream), _) | (_, None) => self.offline.clone(),
+            (_, Some(newest)) => newest.obstacle.clone().map_or(Ok(newest.digest), Err),
+        }
+    }
+
     /// The block or gate that refuses a pull with the uplink, as far as this site knows without fetching.
     #[must_use]
     pub fn refusal(&self) -> Option<&PullObstacle> {
@@ -114,10 +136,13 @@ impl Registry {
         image: &ImageParts,
         platforms: usize,
     ) -> Result<Option<PullObstacle>, ManifestError> {
+        let refusal = self.gates.refusal_of(name, image, EvidenceSource::Local).await?;
         Ok(if image.parts.is_empty() {
             Some(PullObstacle::Unknown)
         } else if image.parts.iter().any(|part| self.gates.is_denied(&part.digest)) {
             Some(PullObstacle::Blocked)
+        } else if refusal.as_ref().is_some_and(|it| it.kind == RefusalKind::Final) {
+            refusal.map(PullObstacle::Refused)
         } else if image.missing().next().is_some() {
             Some(if image.is_known() { PullObstacle::PartlyStored } else { PullObstacle::NotStored })
         } else if !image.unpushed.is_empty() {
@@ -126,7 +151,7 @@ impl Registry {
             // An image for only some of the platforms runs only on those machines, with or without the uplink.
             image.platform_warning().map(PullObstacle::NoPlatform)
         } else {
-            self.gates.refusal_of(name, image, EvidenceSource::Local).await?.map(PullObstacle::Refused)
+            refusal.map(PullObstacle::Refused)
         })
     }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api_types::images::PullOutcome;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use content::{ANY_PLATFORM, ArtifactError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use site::{period, some};
 
+use super::availability::PullObstacle;
 use crate::Registry;
 
 /// The newest version of a tag at this site, for the platforms that pull here.
@@ -22,8 +24,17 @@ pub struct LocalImage {
     pub fallback: Option<Digest>,
     /// The block or gate that refuses the newest version.
     pub refusal: Option<String>,
+    /// The result of a pull with the uplink.
+    pub online: PullOutcome,
+    /// The same without it.
+    pub offline: PullOutcome,
     /// Sentences about the fallback and about platforms without an image.
     pub notes: Vec<String>,
+}
+
+fn to_response(result: &Result<Digest, PullObstacle>) -> PullOutcome {
+    let (cause, reason) = result.as_ref().err().map(|why| (why.name().to_owned(), why.to_string())).unzip();
+    PullOutcome { digest: result.as_ref().ok().copied(), cause, reason }
 }
 
 impl Registry {
@@ -40,8 +51,9 @@ impl Registry {
             proof?;
             let pull =
                 this.availability(&name, &Reference::Tag(tag.clone()), &this.platforms_here(&name).await?).await?;
+            let [online, offline] = [&pull.online(), &pull.offline].map(to_response);
             let Some((newest, image)) = pull.versions.first().map(|it| (it.digest, &it.parts)) else {
-                return Ok(LocalImage::default());
+                return Ok(LocalImage { online, offline, ..LocalImage::default() });
             };
             let mut listed = this.content.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
             listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
@@ -64,6 +76,8 @@ impl Registry {
                 platforms: some(listed.keys().map(String::as_str)),
                 fallback,
                 refusal: pull.refusal().map(ToString::to_string),
+                online,
+                offline,
                 notes,
             })
         }

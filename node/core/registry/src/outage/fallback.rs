@@ -174,8 +174,9 @@ impl Registry {
         digest: Digest,
         image: &ImageParts,
     ) -> Result<bool, ArtifactError> {
-        Ok(image.missing().next().is_some()
-            || matches!(self.obstacle(name, image, 0).await?, Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final)
+        let obstacle = self.obstacle(name, image, 0).await?;
+        Ok(matches!(obstacle, Some(PullObstacle::NotStored | PullObstacle::PartlyStored))
+            || matches!(obstacle, Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final)
                 && !self.content.is_pushed_here(name, &digest).await?)
     }
 

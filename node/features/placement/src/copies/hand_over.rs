@@ -87,9 +87,9 @@ impl JobKind for HandOverJob {
             check = Box::pin(placement.check_departure(source, Some(job))).await?;
         }
         let mut remaining = check.report();
-        remaining
-            .dependents
-            .extend((short > 0).then(|| format!("images left with fewer copies than push_copies: {short}")));
+        remaining.dependents.extend(
+            (short > 0).then(|| format!("images of which too few other sites confirmed a whole copy: {short}")),
+        );
         remaining
             .dependents
             .extend((!unread.is_empty()).then(|| format!("copies were not read at {unread}: no answer")));
@@ -147,7 +147,7 @@ impl HandOver<'_> {
                 {
                     self.job.progress(done, None, "images read at other sites");
                     let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, needed)).await;
-                    (done, short) = (done + 1, short + u64::from(needed > 1 && !is_secured));
+                    (done, short) = (done + 1, short + u64::from(!is_secured));
                 }
             }
         }
@@ -164,14 +164,17 @@ impl HandOver<'_> {
     ) -> bool {
         let keepers = keepers.iter().filter(|(_, blobs)| image.parts.iter().any(|part| blobs.contains(&part.digest)));
         let mut offers: Vec<_> = keepers.map(|(site, _)| (*site, None)).collect();
-        if needed > 1 {
-            let unmetered = self
-                .receivers(batch.scope, &batch.repository)
-                .await
-                .into_iter()
-                .filter(|site| !self.placement.site.is_metered(site));
-            offers.extend(unmetered.take(needed + MAX_REFUSALS).map(|site| (site, Some(self.source))));
+        if needed == 1 && offers.is_empty() {
+            // The check finds it as a last copy.
+            return true;
         }
+
+        let unmetered = self
+            .receivers(batch.scope, &batch.repository)
+            .await
+            .into_iter()
+            .filter(|site| !self.placement.site.is_metered(site));
+        offers.extend(unmetered.take(needed + MAX_REFUSALS).map(|site| (site, Some(self.source))));
         let mut whole = BTreeSet::new();
         for (site, source) in offers {
             if whole.len() < needed && !whole.contains(&site) && !self.silent.contains(&site) {

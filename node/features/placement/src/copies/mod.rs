@@ -32,6 +32,8 @@ pub(super) struct CopiesState {
     counts: Mutex<Option<CopyCounts>>,
     metered_answers: Mutex<metered_answers::MeteredAnswers>,
     receiving: Semaphore,
+    /// The same for paced copies and for readings, which must not hold up the others.
+    receiving_slowly: Semaphore,
     /// Held from the check of a site until its removal, so that two removals do not rely on each other's copies.
     removal: tokio::sync::Mutex<()>,
 }
@@ -42,6 +44,7 @@ impl Default for CopiesState {
             counts: Mutex::default(),
             metered_answers: Mutex::default(),
             receiving: Semaphore::new(RECEIVING),
+            receiving_slowly: Semaphore::new(RECEIVING),
             removal: tokio::sync::Mutex::default(),
         }
     }

@@ -55,7 +55,15 @@ impl Placement {
     /// Completes an image here if the request names a source, and reports whether it is complete. `received` counts the
     /// bytes.
     pub(crate) async fn receive_image(&self, request: HandOverRequest, received: Arc<AtomicU64>) -> HandOverOutcome {
-        let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
+        let is_paced = |snapshot: &ModelSnapshot| {
+            snapshot
+                .project_of(&request.scope)
+                .is_some_and(|it| it.settings.metadata.contains_key(projects::PACED_COPIES))
+        };
+        let is_paced = !request.records.is_empty() && self.model.read(is_paced);
+        let turns =
+            if is_paced || request.source.is_none() { &self.copies.receiving_slowly } else { &self.copies.receiving };
+        let _turn = turns.acquire().await.map_err(|closed| closed.to_string())?;
         let mut parts = self.requested_parts(&request).await?;
         if request.records.is_empty() {
             // A departing site gives up its copy on this answer. A damaged blob is set aside, and then counts as missing.
@@ -75,12 +83,8 @@ impl Placement {
                 pause = LOOK.after(pause);
                 parts = self.requested_parts(&request).await?;
             }
-            let is_paced = |snapshot: &ModelSnapshot| {
-                snapshot
-                    .project_of(&request.scope)
-                    .is_some_and(|it| it.settings.metadata.contains_key(projects::PACED_COPIES))
-            };
-            if parts.missing().next().is_some() && !request.records.is_empty() && self.model.read(is_paced) {
+
+            if parts.missing().next().is_some() && is_paced {
                 Box::pin(self.fetch_within_limits((&request.repository, request.image), &BTreeSet::new(), &received))
                     .await?;
                 parts = self.requested_parts(&request).await?;

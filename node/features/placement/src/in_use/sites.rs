@@ -97,6 +97,8 @@ struct LastKept {
 
 /// The projects of one [`Request::Changed`]. Each costs a round trip within its timeout.
 const MAX_CHANGED: usize = 2;
+/// The digests of one project that are stored for it.
+const MAX_ANNOUNCED: usize = 20_000;
 const ANNOUNCE_BACKOFF: Backoff = Backoff::seconds(2, 6 * 3600);
 
 /// The protected versions that one authority has fetched, and the back-off after a failure.
@@ -171,9 +173,14 @@ impl Placement {
                 rows.push(LAST_KEPT.row(format!("{prefix}{site}"), &LastKept { digests: digests.clone(), gone: None }));
             }
         }
-        let (present, mut digests) = (BTreeSet::from_iter(sites.iter().map(NodeKey::to_string)), BTreeSet::new());
+        let (trust, roster, mut digests) =
+            (self.site.records().trust(), self.site.records().present(), BTreeSet::new());
+        // A site whose grant has lapsed is in no roster, and may yet return.
+        let is_gone =
+            |node: &NodeKey| !sites.contains(node) && (trust.lasting(node).is_none() || roster.place(node).is_some());
         for (node, mut last) in known {
-            let (key, gone) = (format!("{prefix}{node}"), (!present.contains(&node)).then(|| last.gone.unwrap_or(now)));
+            let Ok(node) = node.parse::<NodeKey>() else { continue };
+            let (key, gone) = (format!("{prefix}{node}"), is_gone(&node).then(|| last.gone.unwrap_or(now)));
             if gone.is_some_and(|gone| now.since(gone) > REPLACEMENT) {
                 rows.push(LAST_KEPT.removal(key));
                 continue;
@@ -274,7 +281,10 @@ impl Placement {
             return Ok(());
         }
         let answer = self.ask_one_about_use(site, &Request::Kept(project), &AtomicUsize::new(0)).await;
-        let last = LastKept { digests: answer.map_err(io::Error::other)?.digests, gone: None };
+        let last = LastKept {
+            digests: answer.map_err(io::Error::other)?.digests.into_iter().take(MAX_ANNOUNCED).collect(),
+            gone: None,
+        };
         LAST_KEPT.put(self.store.meta(), format!("{project} {site}"), &last).await.map_err(io::Error::other)
     }
 

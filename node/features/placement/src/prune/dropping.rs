@@ -146,8 +146,11 @@ impl Placement {
                 *hints.entry(peer).or_default() += usize::from(ground == CandidateGround::Hint);
             }
         }
+        // No administrator has asked an authority with a full disk to trust a shop.
+        let trusts_any = !unwanted.policy.is_empty() || !self.site.administers();
         let may_keep = |peer: &NodeKey| {
             peer != view.me()
+                && (trusts_any || roster.administers(peer))
                 && roster.may_hold(peer, &unwanted.scope)
                 && self.projects.check_region_of(peer, &unwanted.repository).is_ok()
         };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::workers::yield_now;
 use content::{ArtifactError, ImagePart, KeepReason, PlacementView, SMALL_BLOB};
+use gates::{EvidenceSource, RefusalKind};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
 use protocol::record::ScopeId;
@@ -216,7 +217,7 @@ impl Placement {
         Ok(reasons)
     }
 
-    /// For each wanted image that has not arrived, returns the index of one unwanted stored image, newest first.
+    /// For each wanted image that has not arrived, returns the index of one unwanted image that can be pulled, newest first.
     /// Without them a site that waits for its window would have no release at all. A policy keeps none if the new images need
     /// the space.
     async fn forerunners(
@@ -250,7 +251,12 @@ impl Placement {
             let mut parts: Vec<ImagePart> = self.content.image_parts(name, digest, platforms).await?.parts;
             parts.retain(|part| !part.is_accessory);
             // An image of small blobs alone stays anyway, and must not take the place of another.
-            if parts.iter().all(|part| part.is_here) && parts.iter().any(|part| part.size > SMALL_BLOB) {
+            if parts.iter().all(|part| part.is_here)
+                && parts.iter().any(|part| part.size > SMALL_BLOB)
+                && Box::pin(self.refusal(name, digest, platforms, EvidenceSource::Local))
+                    .await?
+                    .is_none_or(|it| it.kind == RefusalKind::Unchecked)
+            {
                 awaited.pop();
                 found.insert(at);
             }

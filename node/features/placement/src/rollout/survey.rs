@@ -75,17 +75,15 @@ impl<'a> Survey<'a> {
         let residency = placement.residency(name.path());
         let allowed = self.view.sites_for(project).filter(|site| residency.forbidding(site.region()).is_none());
         let allowed: BTreeSet<_> = allowed.map(|site| site.key).collect();
-        // A policy for all projects means at each site only those that it holds.
-        let is_for_project = |rule: &PlacementRule| {
-            !rule.policy().projects.is_empty()
-                || self.view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, rule))
+        let names_project = |rule: &&&PlacementRule| {
+            let is_own = self.view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, **rule));
+            !self.placement.projects_named_by(&(is_own.then_some(project.scope), rule.policy().id), rule).is_empty()
         };
+        let naming: Vec<_> = release.rules.iter().filter(names_project).collect();
         let is_left_out = |site: &PlacedSite| {
-            let mut naming =
-                release.rules.iter().filter(|rule| !rule.policy().sites.is_empty() && rule.policy().min_copies == 0);
             !allowed.contains(&site.key)
                 && residency.forbidding(site.region()).is_none()
-                && naming.any(|rule| rule.selects_site(site) && is_for_project(rule))
+                && naming.iter().any(|rule| rule.selects_site(site))
         };
         let is_sent = !wanted.is_empty() || self.view.sites().iter().any(is_left_out);
         let counts = |site: &&PlacedSite| match filter {

@@ -164,7 +164,10 @@ impl Placement {
                     && matches!(why, PullObstacle::Refused(it) if it.kind != RefusalKind::Final)
             };
             let version = newest.tags.first().map_or_else(|| format!("@{}", newest.digest), |tag| format!(":{tag}"));
-            share.refusal = pull.refusal().filter(|why| !awaits_pull(why)).map(|why| format!("{name}{version}: {why}"));
+            share.refusal = pull
+                .refusal()
+                .filter(|why| !awaits_pull(why))
+                .map(|why| (newest.digest, format!("{name}{version}: {why}")));
         }
         Ok(())
     }

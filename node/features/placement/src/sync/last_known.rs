@@ -34,7 +34,7 @@ const MAX_NAMED: usize = 128;
 /// The time limit for a walk over the images. After it, the figures are shown as they were reported.
 const WALK: Duration = Duration::from_secs(3);
 
-/// The newest images that a site stores for a policy.
+/// The newest images that a site stores for a policy, apart from those that it reports as refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredImages {
     hashes: Vec<u64>,
@@ -47,6 +47,9 @@ impl StoredImages {
         let shares = work.shares.iter().filter(|(_, share)| is_shown(&share.scope));
         let mut all: Vec<_> =
             shares.flat_map(|(name, share)| share.held.iter().map(move |(digest, at)| (*at, name, digest))).collect();
+        all.retain(|(_, name, digest)| {
+            work.shares[*name].refusal.as_ref().is_none_or(|(refused, _)| refused != *digest)
+        });
         all.sort_unstable_by(|one, other| other.cmp(one));
         let hashes = all.iter().take(MAX_NAMED).map(|(_, name, digest)| Self::hash(name, digest)).collect();
         Self { hashes, cut_at: all.get(MAX_NAMED).map(|(at, ..)| *at) }
@@ -164,7 +167,7 @@ impl LastReports {
         (now, again): (Timestamp, Duration),
     ) -> bool {
         self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
-            let is_final = matches!(last.figures.state, State::Complete | State::Refused | State::Disabled);
+            let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
             let is_moving = matches!(
                 last.figures.state,
                 State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp

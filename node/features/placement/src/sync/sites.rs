@@ -245,9 +245,18 @@ impl Placement {
         let silent = view.sites().iter().filter(|_| !is_background).filter(is_silent).map(lost).collect();
         let last_known = Box::pin(self.last_known_figures(&view, &policies, &silent, &last)).await;
         let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
+            let named = self.projects_named_by(&key, &rule);
+            let is_left_out = |site: &PlacedSite| {
+                !named.is_empty() && rule.selects_site(site) && !named.iter().any(|scope| may_hold(&site.key, scope))
+            };
             let row = |site: &PlacedSite| {
                 let known = || last_known.get(&(site.key, key)).cloned().unwrap_or_default();
                 let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
+                    _ if is_left_out(site) => PolicyAtSite {
+                        state: State::Failing,
+                        last_error: Some("it was not invited for the project".into()),
+                        ..PolicyAtSite::default()
+                    },
                     Some(Ok(Some(Report { basis, figures, .. }))) => {
                         let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
                         let current = is_caught_up && basis.is_some() && agrees;
@@ -260,7 +269,8 @@ impl Placement {
                 };
                 PolicyAtSite { site: site.name.clone(), region: site.region().to_owned(), ..figures }
             };
-            let (policy, sites) = (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule)));
+            let (policy, sites) =
+                (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule) || is_left_out(site)));
             let monthly_bytes = Some(policy.monthly_bytes).filter(|bytes| *bytes > 0);
             PolicyStatus {
                 id: policy.id,
@@ -271,6 +281,20 @@ impl Placement {
             }
         };
         ReplicationStatus { policies: policies.into_iter().map(status).collect() }
+    }
+
+    /// The projects that a rule names for each of the sites that it names. A rule for all projects, or for all sites, means
+    /// at each site only what that may hold.
+    pub(crate) fn projects_named_by(&self, (scope, _): &PolicyKey, rule: &PlacementRule) -> Vec<ScopeId> {
+        let policy = rule.policy();
+        if policy.sites.is_empty() || policy.min_copies > 0 || !rule.is_active() {
+            return Vec::new();
+        } else if scope.is_some() || policy.projects.is_empty() {
+            return Vec::from_iter(*scope);
+        }
+        self.model.read(|snapshot| {
+            snapshot.projects().filter(|it| rule.covers_project(it.name.as_str())).map(|it| it.scope).collect()
+        })
     }
 
     /// Returns the fingerprints that the polled sites have if they are in sync with this one. Sites with the same

@@ -64,7 +64,7 @@ impl WorkQueue {
         let images = || missing.iter().map(|(_, _, image)| *image);
         let held: u64 = shares().map(|(_, share)| share.held.len() as u64).sum();
         let unread = shares().find_map(|(_, share)| share.error.as_deref());
-        let refusal = shares().find_map(|(_, share)| share.refusal.as_deref());
+        let refusal = shares().find_map(|(_, share)| share.refusal.as_ref()).map(|(_, why)| why.as_str());
         let (state, until) = match work.barrier {
             Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
             _ if self.is_stale || missing.is_empty() && shares().any(|(_, share)| share.is_pending) => {

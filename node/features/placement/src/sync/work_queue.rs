@@ -93,8 +93,8 @@ pub(super) struct Share {
     pub(super) missing: BTreeMap<Digest, Missing>,
     /// The error if the repository could not be compared.
     pub(super) error: Option<String>,
-    /// The reason why the newest wanted image is stored and can't be pulled.
-    pub(super) refusal: Option<String>,
+    /// The newest wanted image if it is stored and refused, with the reason.
+    pub(super) refusal: Option<(Digest, String)>,
     /// Whether an upstream has yet to name the image of a tag, or gates have yet to judge the newest image.
     pub(super) is_pending: bool,
     /// The push of the newest image that the policy sends to any site.

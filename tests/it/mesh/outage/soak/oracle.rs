@@ -100,12 +100,8 @@ impl Fleet {
             let (pulled, newest) = (pulls[tag].as_deref(), rollout["digest"].as_str());
             assert_eq!(rollout["stored"] == 1, pulled.ok() == newest, "rollout of {tag}: {pulled:?}, {rollout}");
             let why = run(shop, &format!("why pull {APP}:{tag}"));
-            let is_served = why["is_whole"] == true && !why["then"].as_str().unwrap().contains("is refused");
-            assert_eq!(
-                why["fallback"].as_str().or(newest.filter(|_| is_served)),
-                pulled.ok(),
-                "why pull {tag}: {pulled:?}, {why}"
-            );
+
+            assert_eq!(why["offline"]["digest"].as_str(), pulled.ok(), "why pull {tag}: {pulled:?}, {why}");
         }
         let running = self.live.iter().filter(|version| self.in_use.get(&at) == Some(&version.tag));
         for version in self.newest(PLACED).chain(running) {
