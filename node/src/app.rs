@@ -247,6 +247,7 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     }
     let enter = async {
         recovery::refuse_lost_disk(config, env).await?;
+        Box::pin(recovery::heal(config, env)).await?;
         entry::Entry::make(config, env).await
     };
     let entry = tokio::select! {

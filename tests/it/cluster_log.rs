@@ -138,6 +138,11 @@ fn lost_and_changed_entries_are_noticed() {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&standby, &data).unwrap();
     site.database.restart();
+    for node in &site.nodes {
+        await_log(node, "the database lacks acknowledged writes");
+        wait::until("a pull of what the database lacks", PATIENCE, || has_tag(node, "tag-lost").then_some(()));
+    }
+    site.nodes.iter().for_each(|node| fs::write(node.data().join("meta.rewind"), "").unwrap());
     await_log(&site.nodes[leader], "the database has lost acknowledged writes");
     push_tag(&site, "tag-later");
     await_log(&site.nodes[follower], "can't be saved");

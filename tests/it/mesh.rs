@@ -25,6 +25,7 @@ mod problems;
 pub(crate) mod prune;
 mod push_copies;
 mod rebuild;
+mod recovery;
 mod retention;
 mod retention_rules;
 mod rollback;

@@ -98,6 +98,7 @@ fn a_site_of_the_version_before_lists_the_images_of_others_after_its_upgrade() {
     assert_eq!(listed(&edge).as_array().unwrap().len(), 2);
     edge.cli(&["snapshot"]).expect_success();
     edge.stop();
+    std::fs::remove_file(edge.data().join("meta.redb")).unwrap();
     let said = edge.cli(&["rebuild-index", "--yes"]).expect_success().everything();
     assert!(said.contains("differs in 0 places"), "{said}");
 }

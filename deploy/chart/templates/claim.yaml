@@ -6,5 +6,6 @@ metadata:
   labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
 spec: {{- include "portolan.claim" . | nindent 2 }}
 {{- end }}

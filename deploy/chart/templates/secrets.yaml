@@ -11,6 +11,7 @@ metadata:
   labels: {{- include "portolan.labels" (list $root "node") | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
 data:
   {{ last . | quote }}: {{ lookup "v1" "Secret" $root.Release.Namespace $name | dig "data" (last .) $new | quote }}
 {{- end }}

@@ -68,9 +68,9 @@ pub struct PullExplanation {
     #[serde(default)]
     pub fallback: Option<Digest>,
     /// The result with the uplink, as far as this site knows without fetching.
-    pub online: Option<PullOutcome>,
+    pub online: Option<PullPrediction>,
     /// The result without the uplink.
-    pub offline: Option<PullOutcome>,
+    pub offline: Option<PullPrediction>,
     /// The node's next step, in words.
     pub then: String,
     /// Since when this site is cut off, and which sites of the project are offline. Sites are named only after a log-in.
@@ -128,7 +128,7 @@ pub struct IncompleteImage {
 
 /// The result of a pull by the platforms in use at a site, or by all while none is known: a digest, or else a cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PullOutcome {
+pub struct PullPrediction {
     #[schemars(with = "Option<String>")]
     pub digest: Option<Digest>,
     /// `absent`, `excluded`, `blocked`, `refused`, `no_platform`, or `not_stored`, which a pull with the uplink may mend.

@@ -144,7 +144,8 @@ pub(crate) async fn route_here(
         && (path.starts_with("/v2/") || path == "/service/token")
         && !Box::pin(call.site().await_catch_up()).await
     {
-        let message = "this site has joined a mesh and has not received its records yet: try again";
+        let message =
+            "this site has joined a mesh or lost its metadata, and has not received its records yet: try again";
         return ("catching-up", Err(Error::unavailable(5, message)));
     }
     if !path.starts_with("/v2/") {

@@ -164,11 +164,11 @@ fn check_metadata(fs: &dyn FileSystem, data: &Path, absent: Absent) -> Result<()
     }
 }
 
-/// Whether metadata existed and is now missing: a rebuild set it aside, or there are blobs. The database has its
+/// Whether metadata existed and is now lost: its file is empty, a rebuild set it aside, or there are blobs. The database has its
 /// durable name before the first blob is written, so a crashed first start is never mistaken for this.
-fn lost_metadata(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
-    if fs.file_len(&data.join(METADATA))?.is_some() {
-        return Ok(false);
+pub(super) fn lost_metadata(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
+    if let Some(len) = fs.file_len(&data.join(METADATA))? {
+        return Ok(len == 0);
     }
     let set_aside = list(fs, data)?.iter().any(|entry| entry.name.starts_with(SET_ASIDE));
     Ok(set_aside || holds_file(fs, &data.join("blobs"))?)

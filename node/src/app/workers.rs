@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use base::config::Config;
 use base::os::RealNetwork;
-use base::workers::TaskScope;
-use base::workers::report;
+use base::workers::{TaskScope, report};
 use model::Model;
 use rest::forwarded_api::ForwardedApi;
 use server::nodes::LeaderClient;
@@ -105,6 +104,9 @@ impl Node {
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
         node.worker("first reconciliation", &(Arc::clone(site), Arc::clone(model)), async |(site, model)| {
             site.follow_catch_up(&model).await
+        });
+        node.worker("recovery of files", &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
+            site.follow_recovery(&scope).await
         });
         node.worker("names of sites", site, async |site| site.follow_names(&RealNetwork).await);
         if let Ok(Some(group)) = config.mesh.peer_group() {

@@ -24,6 +24,7 @@ fn a_database_that_went_back_past_a_collection_asks_for_the_blobs_again() {
     site.database.crash();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&standby, &data).unwrap();
+    fs::write(site.nodes[0].data().join("meta.rewind"), "").unwrap();
     site.database.restart();
 
     let answer = tests::wait::until("an answer to a push", super::RECOVERY, || {

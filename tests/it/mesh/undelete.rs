@@ -102,6 +102,7 @@ fn an_invited_site_recovers_images_that_are_newer_than_its_snapshot() {
     hub.stop();
     let unsent = push::image(&ann, "library/app", "unsent", "unsent");
     shop.kill9();
+    std::fs::remove_file(shop.data().join("meta.redb")).unwrap();
     let report = shop.cli(&["rebuild-index", "--yes"]).expect_success().everything();
     assert!(report.contains(" 0 left out") && report.contains("create lost-found at an authority"), "{report}");
 

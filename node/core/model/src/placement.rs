@@ -74,11 +74,18 @@ impl PlacementRules {
     }
 
     /// The rules that apply to a project: those of the mesh that cover it, then its own. A proxy cache has only
-    /// those of its own that name their images.
+    /// those of its own that name their images. Recovered images have lost their project's residency, so no rule for all projects
+    /// spreads them, unless it confines them too.
     pub fn of_project<'a>(&'a self, project: &ProjectEntry) -> Vec<&'a PlacementRule> {
         let is_cache = project.proxied.is_some();
         let own = self.in_scope(Some(project.scope)).filter(|it| !is_cache || cache_policy::check(it.policy()).is_ok());
-        let rules = self.in_scope(None).filter(|_| !is_cache).chain(own);
+        let is_recovered = storage::rebuild::REPOSITORY.split('/').next() == Some(project.name.as_str());
+        let applies = |it: &&PlacementRule| {
+            !is_recovered
+                || it.policy().projects.contains(project.name.as_str())
+                || !it.policy().allowed_regions.is_empty()
+        };
+        let rules = self.in_scope(None).filter(|_| !is_cache).filter(applies).chain(own);
         rules.filter(|rule| rule.covers_project(project.name.as_str())).collect()
     }
 }

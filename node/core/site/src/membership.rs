@@ -37,6 +37,8 @@ pub mod time;
 mod uplink;
 mod welcome;
 
+pub use catch_up::set_catching_up;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};

@@ -87,7 +87,18 @@ impl Admin {
         let contested_ids = contested.iter().map(ToString::to_string).collect();
         let (shown, made_twice) = (self.site.shown().await, self.duplicates.waiting());
         let taken_out = site::taken_out(&shown);
-        let other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
+        let mut other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
+        other_sites.extend(self.store.recovery().await?.map(|recovery| {
+            let state = if recovery.is_pending {
+                "it collects no garbage until its records have returned"
+            } else {
+                "`portolan rebuild-index` finds pushes that had reached no other site, for 30 days"
+            };
+            format!(
+                "this site lost its metadata, and rebuilt it at {:.19}Z: {state}",
+                api_types::time(recovery.at).to_string()
+            )
+        }));
         let out_of_mesh = self.site.kept_out().or(taken_out);
         let (scanning, unscanned) = Box::pin(self.scanning.scanning_status()).await;
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.lifecycle.deleted_unseen().await?);

@@ -22,7 +22,7 @@ use crate::error::cause;
 use crate::transport::destination;
 
 /// Short, because a client waits for most requests, and retries on its own.
-const RETRY: RetryConfig = RetryConfig {
+pub(crate) const RETRY: RetryConfig = RetryConfig {
     backoff: BackoffConfig { init_backoff: Duration::from_millis(50), max_backoff: Duration::from_secs(1), base: 4.0 },
     max_retries: 5,
     retry_timeout: Duration::from_secs(10),
@@ -83,6 +83,13 @@ impl Variables {
         {
             let endpoint = format!("https://{account}.blob.{suffix}");
             variables.entry("AZURE_STORAGE_ENDPOINT".to_owned()).or_insert(endpoint);
+        }
+        // The connection string of a shared access signature names its account only in the host.
+        let endpoint = variables.get("AZURE_STORAGE_ENDPOINT");
+        if let Some(account) =
+            endpoint.and_then(|url| Some(url.split_once("://")?.1.split_once(".blob.")?.0.to_owned()))
+        {
+            variables.entry("AZURE_STORAGE_ACCOUNT_NAME".to_owned()).or_insert(account);
         }
         Ok(Self(variables))
     }

@@ -70,7 +70,16 @@ impl Bucket {
         let (size, store) = (PART.max(len.div_ceil(MAX_PARTS)), &self.0.backend.parts);
         let parts = stream::iter(0..len.div_ceil(size)).map(|index| async move {
             let (payload, _memory) = self.load(Arc::clone(file), index * size..len.min((index + 1) * size)).await?;
-            store.put_part(path, id, index as usize, payload).await.map_err(write_error)
+            // The library counts its time for retries from the start of a request, which a slow link uses up.
+            let mut first = store.put_part(path, id, index as usize, payload.clone());
+            match tokio::time::timeout(crate::clouds::RETRY.retry_timeout, &mut first).await {
+                Ok(outcome) => outcome,
+                Err(_) => match first.await {
+                    Err(_) => store.put_part(path, id, index as usize, payload).await,
+                    sent => sent,
+                },
+            }
+            .map_err(write_error)
         });
         let parts = parts.buffered(PARTS_AT_ONCE).boxed().try_collect().await?;
         store.complete_multipart(path, id, parts).await.map(drop).map_err(write_error)

@@ -38,6 +38,8 @@ pub(crate) struct Barrier {
     wanted: Notify,
     /// While the database is away, no reader waits. Set under the lock of `waiting`.
     is_away: AtomicBool,
+    /// A database that is behind this node, and has no leader, counts as away.
+    pub(crate) is_outdated: AtomicBool,
 }
 
 impl Barrier {
@@ -53,7 +55,7 @@ impl Barrier {
 
     fn ask(&self) -> Option<oneshot::Receiver<LogPosition>> {
         let mut waiting = self.waiting.lock();
-        if self.is_away.load(Ordering::Relaxed) {
+        if self.is_away.load(Ordering::Relaxed) || self.is_outdated.load(Ordering::Relaxed) {
             return None;
         }
         let (sender, receiver) = oneshot::channel();

@@ -5,6 +5,7 @@
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::workers::TaskScope;
@@ -37,6 +38,8 @@ pub(crate) struct Database {
     pub(crate) clock: Arc<dyn Clock>,
     /// The tasks that drive the sockets.
     pub(crate) sockets: TaskScope,
+    /// The number of hosts that were given up. All connections of a node use the next one.
+    pub(crate) turn: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,7 @@ pub(crate) struct Connection {
 #[derive(Debug)]
 struct Session {
     client: Client,
+    host: usize,
     head: Option<Statement>,
     /// Closes the socket when dropped, without waiting for outstanding answers.
     _open: oneshot::Sender<()>,
@@ -60,8 +64,27 @@ impl Database {
         Connection { database: Arc::clone(self), session: None, is_pooled: false }
     }
 
+    fn host(&self) -> usize {
+        self.turn.load(Ordering::Relaxed) % self.settings.hosts.len()
+    }
+
     async fn connect(&self) -> Result<Session, ClusterError> {
-        let connecting = Box::pin(self.settings.config.connect(MakeRustlsConnect::new(self.tls.clone())));
+        let mut left = self.settings.hosts.len();
+        loop {
+            let turn = self.turn.load(Ordering::Relaxed);
+            let session = self.connect_to(turn % self.settings.hosts.len()).await;
+            if session.is_err() {
+                let _ = self.turn.compare_exchange(turn, turn.wrapping_add(1), Ordering::Relaxed, Ordering::Relaxed);
+            }
+            left -= 1;
+            if session.is_ok() || left == 0 {
+                return session;
+            }
+        }
+    }
+
+    async fn connect_to(&self, host: usize) -> Result<Session, ClusterError> {
+        let connecting = Box::pin(self.settings.hosts[host].connect(MakeRustlsConnect::new(self.tls.clone())));
         let (client, socket) = self.timed(self.settings.connect_timeout(), connecting).await?;
         let (_open, closed) = oneshot::channel::<()>();
         self.sockets.spawn_untraced("database connection", async move {
@@ -70,7 +93,7 @@ impl Database {
                 _ = closed => {}
             }
         });
-        Ok(Session { client, head: None, _open })
+        Ok(Session { client, host, head: None, _open })
     }
 
     async fn timed<T>(
@@ -85,7 +108,8 @@ impl Database {
 
 impl Connection {
     async fn take_session(&mut self) -> Result<Session, ClusterError> {
-        match self.session.take().filter(|session| !session.client.is_closed()) {
+        match self.session.take().filter(|session| !session.client.is_closed() && session.host == self.database.host())
+        {
             Some(session) => Ok(session),
             None => self.database.connect().await,
         }

@@ -16,6 +16,18 @@ pub enum ClusterError {
     /// No node has begun the log.
     #[error("the database holds no log: waiting for the node with the site's data to begin it")]
     NoLog,
+    /// This node has applied entries that the database lacks.
+    #[error(
+        "the database lacks acknowledged writes: this node has applied entry {own}, and its log ends at {head} without \
+         it. To keep them, stop all nodes, empty the database, and start the node with the highest entry after `touch \
+         meta.newest` in its data directory. To give them up, `touch meta.rewind` there at each node"
+    )]
+    Behind {
+        /// The node's last entry.
+        own: u64,
+        /// The database's.
+        head: u64,
+    },
     /// A part of the log is missing, or was not sealed by this site.
     #[error("the log in the database is damaged: {0} can't be read")]
     Damaged(String),
@@ -41,6 +53,7 @@ impl ClusterError {
             Self::Refused(_) | Self::Damaged(_) | Self::Disk(_) | Self::Meta(_) => {
                 "this node can't follow the log in the database; `portolan status` has the details".into()
             }
+            Self::Behind { .. } => "the database lacks acknowledged writes; `portolan status` has the details".into(),
             Self::NoLog | Self::Deposed | Self::Stopping => self.to_string(),
         }
     }

@@ -153,7 +153,13 @@ impl Cluster {
             sealed_url: sealer.seal(&*files.entropy, leaving::URL, database.as_bytes()).unwrap_or_default(),
             sealer,
             secret,
-            database: Arc::new(Database { settings, tls, clock: Arc::clone(&clock), sockets: TaskScope::new() }),
+            database: Arc::new(Database {
+                settings,
+                tls,
+                clock: Arc::clone(&clock),
+                sockets: TaskScope::new(),
+                turn: 0.into(),
+            }),
             files,
             files_turn: Mutex::default(),
             files_changed: watch::Sender::new(0),
@@ -173,7 +179,7 @@ impl Cluster {
     /// with `may_found`, until this node is the one to create the site.
     pub async fn prepare(&self, may_found: bool) -> Result<Prepared, ClusterError> {
         let node = &self.node;
-        if node.files.fs.file_len(&node.files.data.join(METADATA))?.is_some() {
+        if node.files.fs.file_len(&node.files.data.join(METADATA))? > Some(0) {
             return Ok(Prepared::Existing);
         }
         let mut connection = node.database.connection();

@@ -1,6 +1,7 @@
 //! A node's main loop: it follows the log, takes the lease when that is free, and leads until it loses the lease.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storage::meta::redb::LogPosition;
@@ -17,6 +18,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// The folder for snapshots of rows that the database has lost. The loss is reported for as long as it exists.
 pub(crate) const REWOUND: &str = "snapshots.rewound";
 
+/// The file by which an operator lets a node give up such rows, once.
+const CONSENT: &str = "meta.rewind";
+
 /// The number of snapshots in that folder.
 const REWOUND_KEPT: usize = 2;
 
@@ -28,11 +32,20 @@ pub(crate) struct Replication {
     has_joined: bool,
     /// The position that was last found missing from the log.
     rewound: Option<LogPosition>,
+    /// The same while this node waits for its operator's choice.
+    kept: Option<LogPosition>,
 }
 
 impl Replication {
     pub(crate) fn new(node: &Arc<Node>, meta: MetaStore) -> Self {
-        Self { node: Arc::clone(node), meta, connection: node.database.connection(), has_joined: false, rewound: None }
+        Self {
+            node: Arc::clone(node),
+            meta,
+            connection: node.database.connection(),
+            has_joined: false,
+            rewound: None,
+            kept: None,
+        }
     }
 
     /// Runs until the node stops. `term` is the outcome of the first step.
@@ -73,7 +86,12 @@ impl Replication {
         // A lease under this node's address is that of its previous process.
         node.set_role(Role::Follower { leader: site.leader.filter(|leader| leader.address != node.address) });
         self.meta.check_disk()?;
-        self.catch_up(&log).await?;
+        let outcome = self.catch_up(&log).await;
+        let is_behind = matches!(outcome, Err(ClusterError::Behind { .. }));
+        node.barrier.is_outdated.store(is_behind && is_free, Ordering::Relaxed);
+        // Another host may have the whole log.
+        node.database.turn.fetch_add(is_behind.into(), Ordering::Relaxed);
+        outcome?;
         if !is_free || *node.ambition.borrow() != Ambition::Lead {
             return Ok(None);
         }
@@ -108,6 +126,7 @@ impl Replication {
                     self.node.blocking("apply the log", &self.meta, apply).await?;
                     last
                 }
+                NextEntries::Truncated if self.kept == Some(own) => self.rewind(own, log).await?,
                 NextEntries::Truncated if own.seq < log.checkpoint.seq => {
                     self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
                     log.checkpoint
@@ -123,6 +142,11 @@ impl Replication {
 
     /// Goes back to the checkpoint, because the database has lost entries that this node has applied.
     async fn rewind(&mut self, own: LogPosition, log: &LogRow) -> Result<LogPosition, ClusterError> {
+        let (fs, consent) = (Arc::clone(&self.node.files.fs), self.node.files.data.join(CONSENT));
+        if fs.file_len(&consent)?.is_none() {
+            self.kept = Some(own);
+            return Err(ClusterError::Behind { own: own.seq, head: log.head.seq });
+        }
         if self.rewound != Some(own) {
             let saved = self.node.blocking("save the lost rows", &self.meta, |node, meta| {
                 let dir = node.files.data.join(REWOUND);
@@ -141,6 +165,7 @@ impl Replication {
             self.node.observed.lock().rewinds += 1;
         }
         self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
+        fs.remove_file(&consent)?;
         Ok(log.checkpoint)
     }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use tokio_postgres::config::{Config, Host, LoadBalanceHosts, SslMode, TargetSessionAttrs};
+use tokio_postgres::config::{Config, Host, SslMode, TargetSessionAttrs};
 
 use crate::connection::describe;
 use crate::tls::Verification;
@@ -16,6 +16,8 @@ const CONNECT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct DatabaseSettings {
     pub(crate) config: Config,
+    /// The same for each host by itself, in the order of the URL.
+    pub(crate) hosts: Vec<Config>,
     pub(crate) verification: Verification,
     /// File of trusted CA certificates. `None`: the system's.
     pub(crate) roots: Option<String>,
@@ -39,7 +41,12 @@ impl DatabaseSettings {
                 Some(("sslrootcert", value)) => {
                     roots = Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
                 }
-                Some(_) | None => others.push(parameter),
+                // A node always needs the primary and UTF-8, and has no GSSAPI.
+                Some(
+                    ("target_session_attrs", "primary") | ("client_encoding", _) | ("gssencmode", "disable" | "prefer"),
+                ) => {}
+                Some(("keepalives_count", value)) => others.push(format!("keepalives_retries={value}")),
+                Some(_) | None => others.push(parameter.to_owned()),
             }
         }
         let default_mode = if roots.take_if(|roots| roots == "system").is_some() { "verify-full" } else { "prefer" };
@@ -53,29 +60,40 @@ impl DatabaseSettings {
             "verify-full" => (SslMode::Require, Verification::IssuerAndName),
             _ => return Err("sslmode must be disable, prefer, require, verify-ca or verify-full".into()),
         };
-        let mut config = format!("{base}?{}", others.join("&")).parse::<Config>().map_err(|error| describe(&error))?;
-        if config.get_hosts().is_empty() {
-            return Err("the URL names no host".into());
-        }
-        // In random order, so that a host which accepts connections and hangs does not hide the others.
-        config.ssl_mode(mode).load_balance_hosts(LoadBalanceHosts::Random);
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT);
-        }
-        if config.get_application_name().is_none() {
-            config.application_name("portolan");
-        }
-        if let (None, Some(password)) = (config.get_password(), password) {
-            config.password(password);
-        }
-        Ok(Self { config, verification, roots })
+        let configure = |base: &str| -> Result<Config, String> {
+            let mut config =
+                format!("{base}?{}", others.join("&")).parse::<Config>().map_err(|error| describe(&error))?;
+            if config.get_hosts().is_empty() {
+                return Err("the URL names no host".into());
+            }
+            config.ssl_mode(mode);
+            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+            if config.get_connect_timeout().is_none() {
+                config.connect_timeout(CONNECT);
+            }
+            if config.get_application_name().is_none() {
+                config.application_name("portolan");
+            }
+            if let (None, Some(password)) = (config.get_password(), &password) {
+                config.password(password);
+            }
+            Ok(config)
+        };
+        let (before, after) =
+            base.split_at(base.find('@').map_or(base.len() - rest.unwrap_or_default().len(), |at| at + 1));
+        let (hosts, path) = after.split_at(after.find('/').unwrap_or(after.len()));
+        let hosts = hosts.split(',').map(|host| configure(&format!("{before}{host}{path}")));
+        // `hostaddr` lists the addresses of all hosts, so the library has to try them.
+        let config = configure(base)?;
+        let hosts =
+            if config.get_hostaddrs().is_empty() { hosts.collect::<Result<_, _>>()? } else { vec![config.clone()] };
+        Ok(Self { config, hosts, verification, roots })
     }
 
-    /// The time for trying all hosts, and logging in at one.
+    /// The time for connecting to one of [`Self::hosts`], and logging in.
     pub(crate) fn connect_timeout(&self) -> Duration {
         let each = self.config.get_connect_timeout().copied().unwrap_or(CONNECT);
-        each.saturating_mul(self.config.get_hosts().len() as u32 + 1)
+        each.saturating_mul((self.config.get_hosts().len() / self.hosts.len().max(1)) as u32 + 1)
     }
 
     /// Hosts and database, without credentials.
@@ -109,6 +127,8 @@ mod tests {
             ("db/site", "db:5432/site", Verification::None, true),
             ("127.0.0.1:6/site?sslmode=disable", "127.0.0.1:6/site", Verification::None, false),
             ("a:1,b:2/site?sslmode=require&connect_timeout=9", "a:1,b:2/site", Verification::None, true),
+            ("db/site?target_session_attrs=primary&gssencmode=disable", "db:5432/site", Verification::None, true),
+            ("db/site?keepalives_count=3&client_encoding=utf8", "db:5432/site", Verification::None, true),
             ("db/site?sslrootcert=ca.pem", "db:5432/site", Verification::Issuer, true),
             ("db/site?sslmode=require&sslrootcert=ca.pem", "db:5432/site", Verification::Issuer, false),
             ("db/site?sslrootcert=system", "db:5432/site", Verification::IssuerAndName, false),
@@ -117,6 +137,7 @@ mod tests {
             let read = DatabaseSettings::parse(&format!("postgres://me:s3cret@{rest}"), Some("other".into())).unwrap();
             assert_eq!((&*read.shown(), read.verification, read.is_unverified()), (shown, verification, is_unverified));
             assert_eq!(read.config.get_password(), Some(&b"s3cret"[..]));
+            assert!(read.hosts.iter().map(Config::get_hosts).eq(read.config.get_hosts().chunks(1)));
             assert!(!format!("{read:?}").contains("s3cret"));
         }
     }

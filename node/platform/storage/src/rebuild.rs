@@ -82,9 +82,9 @@ impl std::fmt::Display for RebuildReport {
             write!(
                 f,
                 "\n{} newer manifests were not recovered, because only an authority can create the project \
-                 lost-found. Those that other sites know return from there. To recover the rest before a scrub \
-                 removes them: create lost-found at an authority, start this node, run `portolan snapshot` once it \
-                 lists the project, stop it, and rebuild again",
+                 lost-found. Those that other sites know return from there. To recover the rest, whose files stay \
+                 for 30 days: create lost-found at an authority, run this node until it lists the project, stop it, \
+                 and rebuild again",
                 self.without_project
             )?;
         }
@@ -133,6 +133,12 @@ impl Rebuild {
             tracing::warn!(%difference, "the index does not match the records");
         }
         (self.report.records, self.report.differences) = (checked.records, checked.differences.len() as u64);
+        Ok(self.report)
+    }
+
+    /// Only checks the rows against their files.
+    pub async fn rows_only(mut self) -> Result<RebuildReport, StoreError> {
+        self.check_rows().await?;
         Ok(self.report)
     }
 

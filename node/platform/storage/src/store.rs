@@ -494,7 +494,7 @@ impl Store {
     /// Removes bytes no row points at; returns whether there were any.
     pub(crate) async fn remove_orphan(&self, digest: &Digest) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        if self.meta().held(digest).await?.is_some() {
+        if self.meta().held(digest).await?.is_some() || self.recovery().await?.is_some() {
             return Ok(false);
         }
         self.remove(digest).await
@@ -508,6 +508,7 @@ mod collection_tests;
 mod damaged;
 mod holds;
 mod objects;
+pub mod recovery;
 mod reported_blobs;
 mod second_chance;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::images::PullOutcome;
+use api_types::images::PullPrediction;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use content::{ANY_PLATFORM, ArtifactError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
@@ -25,16 +25,16 @@ pub struct LocalImage {
     /// The block or gate that refuses the newest version.
     pub refusal: Option<String>,
     /// The result of a pull with the uplink.
-    pub online: PullOutcome,
+    pub online: PullPrediction,
     /// The same without it.
-    pub offline: PullOutcome,
+    pub offline: PullPrediction,
     /// Sentences about the fallback and about platforms without an image.
     pub notes: Vec<String>,
 }
 
-fn to_response(result: &Result<Digest, PullObstacle>) -> PullOutcome {
+fn to_response(result: &Result<Digest, PullObstacle>) -> PullPrediction {
     let (cause, reason) = result.as_ref().err().map(|why| (why.name().to_owned(), why.to_string())).unzip();
-    PullOutcome { digest: result.as_ref().ok().copied(), cause, reason }
+    PullPrediction { digest: result.as_ref().ok().copied(), cause, reason }
 }
 
 impl Registry {

@@ -1,16 +1,19 @@
-//! The time from a join to the first reconciliation. The site does not know yet which projects, accounts and gates exist, so
+//! The time from a join, or a loss of the metadata, to the first reconciliation. The site does not know yet which projects, accounts and gates exist, so
 //! any answer to a registry client could be wrong.
 //!
 //! State: a setting, written at the first start after a join. Data of earlier versions has none, and counts as caught up.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::backoff::Backoff;
+use base::workers::{TaskScope, report};
 use model::Model;
 use protocol::roster::Roster as _;
-use storage::meta::MetaError;
+use storage::meta::{MetaError, MetaStore};
+use storage::store::recovery::Recovery;
 
 use super::Site;
 use super::leaving::has_left;
@@ -27,7 +30,54 @@ const VERIFIERS: Duration = Duration::from_secs(3);
 /// The longest time for which a client's request waits for the end.
 const REQUEST_WAITS: Duration = Duration::from_secs(4);
 
+/// The interval between checks for returned records.
+const RECOVERY_CHECK: Backoff = Backoff::millis(50, 5000);
+
+/// Sets whether the site must reconcile before it serves clients, from its next start on.
+pub async fn set_catching_up(meta: &MetaStore, is_catching_up: bool) -> Result<(), MetaError> {
+    meta.put_setting(SETTING, Vec::from_iter(is_catching_up.then_some(1))).await
+}
+
 impl Site {
+    /// Adopts the files whose records return after a loss of the metadata. It is pending until a site that holds all
+    /// projects has reconciled, or else the last site. That one may be behind too, so each authority gets a turn later.
+    pub async fn follow_recovery(&self, scope: &TaskScope) {
+        let (mut reconciled, mut pause) = (BTreeSet::new(), RECOVERY_CHECK.first);
+        while let Some(recovery) = self.store.recovery().await.ok().flatten() {
+            self.clock.sleep(if recovery.is_pending { pause } else { 12 * RECOVERY_CHECK.max }).await;
+            pause = RECOVERY_CHECK.after(pause);
+            let (roster, mut now) = (self.records.present(), reconciled.clone());
+            if let Some(member) = self.member()
+                && let Some(picture) = member.picture().await
+            {
+                now.extend(
+                    picture
+                        .sites
+                        .iter()
+                        .filter(|site| site.agreed.is_some() && (recovery.is_pending || roster.administers(&site.key)))
+                        .map(|site| site.key),
+                );
+            }
+            let is_over = now.iter().any(|site| roster.holds_all(site))
+                || !self.is_catching_up()
+                    && roster.keys().iter().all(|site| *site == roster.me() || now.contains(site))
+                || has_left(self.store.meta()).await.unwrap_or(false);
+            let ends = is_over && recovery.is_pending;
+            if (ends || now != reconciled)
+                && let Some(files) = report("files can't be adopted", Box::pin(self.store.adopt_files(scope)).await)
+            {
+                tracing::info!(files, "adopted the files whose records have returned");
+                if ends {
+                    report(
+                        "the recovery can't be stored",
+                        self.store.set_recovery(Recovery { at: self.clock.now(), is_pending: false }).await,
+                    );
+                }
+                reconciled = now;
+            }
+        }
+    }
+
     /// Whether the site has joined a mesh and has not received its records yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
@@ -49,7 +99,7 @@ impl Site {
     pub async fn open_catch_up(&self, has_joined: bool) -> Result<(), MetaError> {
         let meta = self.store.meta();
         if has_joined {
-            meta.put_setting(SETTING, vec![1]).await?;
+            set_catching_up(meta, true).await?;
         }
         let is_set = meta.setting(SETTING).await?.is_some_and(|value| value == [1]);
         self.catching_up.store(is_set && !has_left(meta).await?, Ordering::Relaxed);
@@ -59,7 +109,7 @@ impl Site {
     /// Records that the catch-up has ended.
     pub async fn end_catch_up(&self) -> Result<(), MetaError> {
         if self.is_catching_up() {
-            let stored = self.store.meta().put_setting(SETTING, Vec::new()).await;
+            let stored = set_catching_up(self.store.meta(), false).await;
             self.catching_up.store(false, Ordering::Relaxed);
             stored?;
         }
@@ -83,6 +133,11 @@ impl Site {
             let has_authority = picture.sites.iter().any(|site| site.link.is_some() && roster.administers(&site.key));
             if !has_authority && model.read(|snapshot| snapshot.projects().next().is_none()) {
                 counts_from = now;
+                continue;
+            }
+            // Its own layers would count as absent until they are adopted.
+            let is_adopting = picture.sites.iter().any(|site| site.agreed.is_some() && roster.holds_all(&site.key));
+            if is_adopting && self.store.recovery().await.is_ok_and(|it| it.is_some_and(|it| it.is_pending)) {
                 continue;
             }
             let has_verifiers = model.lacking(&At(&roster, roster.me())).await.is_ok_and(|it| it.is_empty());

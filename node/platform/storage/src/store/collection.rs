@@ -42,6 +42,9 @@ impl Store {
                 tracing::warn!(%error, "the trash could not be emptied");
             }
         }
+        if self.recovery().await?.is_some_and(|it| it.is_pending) {
+            return Ok(report);
+        }
         let now = self.clock.now();
         // Deleted content is not due yet, but an urgent run examines it anyway.
         let due = if in_haste { Timestamp(u64::MAX) } else { now };

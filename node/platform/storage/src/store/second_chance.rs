@@ -97,7 +97,7 @@ impl Store {
 
     /// Whether the claimed bytes are in place, after restoring them from the trash if needed. The caller holds the
     /// digest's lock. Bytes without a trusted row are verified first, so knowing only a digest gives no access.
-    async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
+    pub(super) async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
         let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(false) };
         let found = match self.meta().held(&digest).await? {
             Some(row) => Some((row.size, row.root)).filter(|_| row.quarantined.is_none()),

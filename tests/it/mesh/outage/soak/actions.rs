@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::mesh::prune::prune;
+use crate::mesh::recovery::DAMAGES;
 use crate::mesh::retention;
 
 type Action = fn(&mut Fleet);
@@ -27,6 +28,7 @@ actions!(
     crash,
     partition,
     restore,
+    damage,
     departure,
     outage
 );
@@ -234,6 +236,24 @@ fn restore(fleet: &mut Fleet) {
     std::fs::remove_dir_all(node.data()).unwrap();
     node.cli(&["restore", &file]).expect_success();
     node.restart();
+}
+
+/// A site loses its metadata after a push of which it may have the only copy.
+fn damage(fleet: &mut Fleet) {
+    let (at, (_, damage)) = (fleet.pick(1..ALL.end), DAMAGES[fleet.pick(0..DAMAGES.len())]);
+    fleet.sync();
+    run(fleet.node(at), "snapshot");
+    fleet.push(at, true);
+    fleet.sync();
+    let node = &mut fleet.sites[at].node;
+    node.kill9();
+    damage(&node.data().join("meta.redb"));
+    node.restart();
+    // The file that was set aside would fill a small disk, round by round.
+    let files = std::fs::read_dir(node.data()).unwrap().map(|entry| entry.unwrap().path());
+    files
+        .filter(|path| path.to_string_lossy().contains("redb.before"))
+        .for_each(|path| std::fs::remove_file(path).unwrap());
 }
 
 /// A shop leaves with a last copy, or is removed, and a new one joins.

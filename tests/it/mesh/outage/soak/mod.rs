@@ -124,7 +124,8 @@ impl Fleet {
             public_port: Some(5000),
             ..Setup::default()
         };
-        setup.config += "[gc]\nexists_lease = \"1ms\"\nhistory = \"2s\"\n[scan]\ntrivy = \"off\"\n";
+        setup.config +=
+            "[gc]\nexists_lease = \"1ms\"\nhistory = \"2s\"\n[scan]\ntrivy = \"off\"\n[http]\nplain = true\n";
         if at > 0 {
             let terms: &[&str] = if SHOPS.contains(&at) { &["--label", "tier=shop"] } else { &["--authority"] };
             setup.set("PORTOLAN__MESH__JOIN", &invite(self.hub(), &name, terms));

@@ -1,5 +1,7 @@
 //! A copy of the metadata that no engine runs on: a snapshot, or the file of a stopped node.
 
+use std::io::ErrorKind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use protocol::Digest;
@@ -83,6 +85,22 @@ impl MetadataCopy {
         let format = check_format(&format.ok_or_else(|| MetaError::Damaged("the copy has no format".into()))?)?;
         count_rows(&view)?;
         Ok(Self { database, format })
+    }
+
+    /// The damage in a database file, if any. `is_thorough` verifies every page. A failing disk or a newer format is none.
+    pub fn damage(file: Arc<dyn File>, is_thorough: bool) -> Option<String> {
+        let frozen = Frozen::new(file).ok()?;
+        let open = || {
+            Builder::new()
+                .set_cache_size(CACHE)
+                .set_check_integrity_on_open(is_thorough)
+                .create_with_backend(frozen)
+                .err()
+        };
+        let Ok(error) = catch_unwind(AssertUnwindSafe(open)) else { return Some("the engine panics on it".into()) };
+        let error = redb::Error::from(error?);
+        let is_unreadable = matches!(&error, redb::Error::Io(it) if matches!(it.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof));
+        (is_unreadable || matches!(error, redb::Error::Corrupted(_))).then(|| error.to_string())
     }
 
     /// The format of its tables.

@@ -1,0 +1,138 @@
+//! The time after the metadata of a site has gone back to a snapshot. Its files are newer than its rows, and the records
+//! that name them return from other sites. State: one setting.
+
+use std::time::Duration;
+
+use base::workers::{TaskScope, yield_now};
+use protocol::manifest::{MAX_BYTES, Manifest};
+use protocol::record::RecordKind;
+use protocol::record::value::{BlobClaim, Value};
+use protocol::view::Topic;
+use protocol::{Digest, RepositoryName, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{SmallBlobRead, Store, StoreError};
+use crate::meta::{AuditContext, LinkBlob, ManifestLocation, MetaError, Page, PublishManifest};
+
+const SETTING: &str = "store.recovery";
+/// The time for which a recovery is reported, and files without a row stay: they may be pushes that no other site got.
+const GRACE: Duration = Duration::from_secs(30 * 86_400);
+const PAGE: usize = 256;
+
+/// The last loss of the metadata.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Recovery {
+    /// The time of the rebuild, and later that at which the records had returned.
+    pub at: Timestamp,
+    /// Whether records may still return. Until then no garbage is collected.
+    pub is_pending: bool,
+}
+
+impl Store {
+    /// The recovery that is pending or recent.
+    pub async fn recovery(&self) -> Result<Option<Recovery>, MetaError> {
+        let stored = self.meta().setting(SETTING).await?.map(|bytes| postcard::from_bytes::<Recovery>(&bytes));
+        let stored = stored.transpose().map_err(|error| MetaError::Damaged(format!("{SETTING}: {error}")))?;
+        Ok(stored.filter(|it| it.is_pending || self.now().since(it.at) < GRACE))
+    }
+
+    /// Stores the state of a recovery.
+    pub async fn set_recovery(&self, recovery: Recovery) -> Result<(), MetaError> {
+        self.meta().put_setting(SETTING, protocol::canonical::encode(&recovery)).await
+    }
+
+    /// Verifies and links the files that live manifests need and no row names. Returns their number.
+    pub async fn adopt_files(&self, scope: &TaskScope) -> Result<u64, StoreError> {
+        let (meta, mut adopted, mut after) = (self.meta(), 0, None);
+        loop {
+            let names = meta.repositories(Page { after, limit: PAGE }).await?;
+            for name in &names.items {
+                for location in [ManifestLocation::Remote, ManifestLocation::Stored] {
+                    let mut page = meta.manifests_in(name, location, None, PAGE).await?.items;
+                    while let Some(&last) = page.last() {
+                        for digest in page {
+                            match Box::pin(self.adopt_files_of(name, digest, location, scope)).await {
+                                Err(error @ StoreError::Blobs(_)) => {
+                                    tracing::warn!(%digest, %error, "the files of a manifest can't be adopted")
+                                }
+                                files => adopted += files?,
+                            }
+                            yield_now().await;
+                        }
+                        page = meta.manifests_in(name, location, Some(last), PAGE).await?.items;
+                    }
+                }
+            }
+            after = names.items.last().map(ToString::to_string);
+            if !names.more {
+                return Ok(adopted);
+            }
+        }
+    }
+
+    /// A record must state a file's content root, so a digest alone gives no project the bytes of another.
+    async fn adopt_files_of(
+        &self,
+        name: &RepositoryName,
+        manifest: Digest,
+        location: ManifestLocation,
+        scope: &TaskScope,
+    ) -> Result<u64, StoreError> {
+        let Some(project) = self.meta().scope(&name.project()).await? else { return Ok(0) };
+        let act = AuditContext {
+            actor: "portolan".into(),
+            at: self.now(),
+            request: "recovery".into(),
+            via: Default::default(),
+        };
+        let (heads, mut adopted) = (self.meta().heads(&Topic::manifest(project, name, &manifest)).await?, 0);
+        for head in heads {
+            let Some(Ok(Value::Pushed(pushed))) = head.value.as_deref().map(|it| Value::read(RecordKind::MANIFEST, it))
+            else {
+                continue;
+            };
+            for claim in &pushed.blobs {
+                let BlobClaim { digest, size, root: Some(root) } = *claim else { continue };
+                let _lock = self.locks.lock(&digest).await;
+                if self.meta().blob(name, &digest).await?.is_none() && self.has_claimed(claim, scope).await? {
+                    self.upload_file(&digest).await?;
+                    let (repository, project, lease) = (name.clone(), Some(project), self.lease_end());
+                    adopted += u64::from(
+                        self.link(LinkBlob {
+                            repository,
+                            project,
+                            digest,
+                            size,
+                            root,
+                            lease,
+                            act: act.clone(),
+                            quota: None,
+                        })
+                        .await?,
+                    );
+                }
+            }
+            let own = BlobClaim { digest: manifest, size: pushed.size, root: Some(pushed.root) };
+            let _lock = self.locks.lock(&manifest).await;
+            if location == ManifestLocation::Remote
+                && self.has_claimed(&own, scope).await?
+                && let SmallBlobRead::Whole(bytes) = self.read_small(&manifest, MAX_BYTES as u64, scope).await?
+                && let Ok(parsed) = Manifest::parse(&bytes, Some(&pushed.media_type))
+            {
+                self.upload_file(&manifest).await?;
+                let publish = PublishManifest::of(name, manifest, &parsed, bytes, self.due(), act.clone());
+                adopted += u64::from(
+                    self.meta()
+                        .receive_manifest(PublishManifest { project: Some(project), sparse: true, ..publish })
+                        .await?,
+                );
+            }
+        }
+        Ok(adopted)
+    }
+
+    /// What is in the trash was dropped on purpose, and stays there.
+    async fn has_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
+        Ok(self.stored_size(&claim.digest).await? == Some(claim.size) && self.find_claimed(claim, scope).await?)
+    }
+}

@@ -1,0 +1,93 @@
+//! Each damage to the metadata, at a lone node and at a site of a mesh. Neither runs on with less than it had.
+
+use std::fs;
+use std::path::Path;
+
+use super::prune::{in_step, pull, push_layers, run, stores};
+use super::*;
+
+const APP: &str = "library/app";
+
+type Damage = fn(&Path);
+
+fn rewrite(file: &Path, change: fn(&mut Vec<u8>)) {
+    let mut bytes = fs::read(file).unwrap();
+    change(&mut bytes);
+    fs::write(file, bytes).unwrap();
+}
+
+pub(super) const DAMAGES: [(&str, Damage); 5] = [
+    ("missing", |file| fs::remove_file(file).unwrap()),
+    ("empty", |file| rewrite(file, Vec::clear)),
+    ("cut-short", |file| rewrite(file, |bytes| bytes.truncate(10_000))),
+    ("no-header", |file| rewrite(file, |bytes| bytes[..4096].fill(0))),
+    ("zeroed-pages", |file| {
+        rewrite(file, |bytes| {
+            let pages = bytes.chunks_mut(4096).filter(|page| page.windows(APP.len()).any(|it| it == APP.as_bytes()));
+            pages.for_each(|page| page.fill(0));
+        })
+    }),
+];
+
+#[test]
+fn a_lone_node_names_the_command_which_keeps_sound_metadata() {
+    let mut node = TestNode::plain();
+    let image = push_layers(&node, "library/app:1", &["1"], 100_000);
+    node.kill9();
+    let file = node.data().join("meta.redb");
+    let sound = fs::read(&file).unwrap();
+    for (name, damage) in DAMAGES {
+        damage(&file);
+        let before = node.log().len();
+        assert!(
+            !node.try_launch() && node.log()[before..].contains("portolan rebuild-index"),
+            "{name}: {}",
+            node.log()
+        );
+        fs::write(&file, &sound).unwrap();
+    }
+    assert!(node.cli(&["rebuild-index", "--yes"]).expect_success().stdout().contains("was kept"));
+    node.restart();
+    assert_eq!(tags(&node, APP), ["1"]);
+    pull(&node, APP, &image);
+}
+
+#[test]
+fn a_site_heals_itself_and_adopts_the_only_copies() {
+    let mut hub = TestNode::with(setup(None));
+    run(&hub, "user login-at admin tier=shop");
+    let (mut shop, mut images) =
+        (TestNode::with(setup(Some(invite(&hub, "shop", &["--label", "tier=shop"])))), Vec::new());
+    until_administered(&shop);
+    for (name, damage) in DAMAGES {
+        images.push(push_layers(&shop, &format!("{APP}:{name}"), &[name], 100_000));
+        in_step(&hub, &shop);
+        shop.kill9();
+        damage(&shop.data().join("meta.redb"));
+        shop.restart();
+        assert_eq!(tags(&shop, APP).len(), images.len(), "{name}");
+        images.iter().for_each(|image| pull(&shop, APP, image));
+        run(&shop, "snapshot");
+    }
+
+    hub.stop();
+    let unsent = push_layers(&shop, "library/app:unsent", &["unsent"], 100_000);
+    shop.kill9();
+    fs::write(shop.data().join("meta.redb"), "").unwrap();
+    let web = shop.web();
+    // The snapshot may lack a block, so the shop is not ready before the hub is back.
+    let (ready, is_ready) = std::sync::mpsc::channel::<()>();
+    std::thread::scope(|threads| {
+        threads.spawn(move || {
+            wait::until("the wait for the hub", SOON, || {
+                web.try_send("GET", "/readyz", &[], &[]).filter(|it| it.text().contains("catching up"))
+            });
+            hub.restart();
+            is_ready.recv().unwrap_err();
+        });
+        shop.restart();
+        drop(ready);
+    });
+    run(&shop, "scrub");
+    assert!(stores(&shop, &unsent.layers[0]) && shop.cli(&["status"]).stdout().contains("lost its metadata"));
+}
