@@ -487,7 +487,11 @@ impl Actor {
             status: self.site.presence.status(&key).cloned(),
             fresh: key == self.me || is_there(&key),
             role: self.site.role(&key),
-            agreed: self.site.agreed_with(&key).map(|at| now.saturating_sub(at)),
+            agreed: self
+                .site
+                .agreed_with(&key)
+                .filter(|at| self.arriving.is_empty() || Some(*at) <= self.agreed)
+                .map(|at| now.saturating_sub(at)),
             link: self.site.role(&key).and(self.conns.get(&key)).map(|conn| (conn.link.path(), conn.link.remote())),
             blamed: self.blamed.get(&key).copied(),
             is_lost: self.site.presence.is_lost(&key),

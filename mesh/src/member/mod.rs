@@ -266,7 +266,8 @@ pub struct SitePresence {
     pub fresh: bool,
     /// Its role, if it is a neighbour in the overlay.
     pub role: Option<Role>,
-    /// The time since this site last agreed with it on all records, over their current link.
+    /// The time since this site last agreed with it on all records, over their current link. `None` while the
+    /// records of that reconciliation are queued for storage.
     pub agreed: Option<Duration>,
     /// The transport and address of the link that carries records to it.
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,

@@ -91,12 +91,7 @@ pub(super) fn warn_of_loss(session: &mut Session<'_>, site: &str) -> Result<(), 
     let request = LastCopiesReq { site: Some(site.to_owned()) };
     let found = session.connection()?.call::<LastCopies>(&format!("{API}/mesh/last-copies"), &request, LONG);
     if let Ok(found) = found {
-        found
-            .refusal
-            .iter()
-            .filter(|_| found.total > 0)
-            .chain(&found.dependents)
-            .for_each(|it| session.terminal.warn(&line(it)));
+        found.refusal.iter().chain(&found.dependents).for_each(|it| session.terminal.warn(&line(it)));
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub struct ImagePart {
 }
 
 impl ImagePart {
-    /// Whether it is a manifest that only an index names here, so that its own parts are unknown.
+    /// Whether it is a manifest that only an index or a tag names here, so that its own parts are unknown.
     #[must_use]
     pub const fn is_unrecorded(&self) -> bool {
         self.is_manifest && self.size == 0
@@ -245,7 +245,7 @@ impl Content {
             yield_now().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
             let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
-                if digest != image && !is_accessory && self.awaits_record(name, &digest).await? {
+                if !is_accessory && self.awaits_record(name, &digest).await? {
                     found.parts.push(ImagePart { digest, size: 0, is_manifest: true, is_accessory, is_here: false });
                 } else {
                     found.unpushed.push(digest);
@@ -282,20 +282,23 @@ impl Content {
         Ok(found)
     }
 
-    /// Whether the record of an unlisted child is still on its way: records arrive in any order, and outside a sparse
-    /// project an index is accepted only after its children.
+    /// Whether the record of an unlisted manifest is still on its way: records arrive in any order, a tag is accepted
+    /// only after its manifest, and outside a sparse project an index only after its children.
     pub(crate) async fn awaits_record(&self, name: &RepositoryName, child: &Digest) -> Result<bool, InternalError> {
         let is_strict = |snapshot: &model::ModelSnapshot| {
             snapshot.project(&name.project()).is_some_and(|it| {
                 !it.settings.sparse && !it.settings.metadata.contains_key(model::WAS_SPARSE) && it.proxied.is_none()
             })
         };
-        if self.site.member().is_none() || !self.model.read(is_strict) {
+        if self.site.member().is_none() {
             return Ok(false);
         }
         let meta = self.store.meta();
-        let Some(index) = meta.parents_of(name, child, 1).await?.pop() else { return Ok(false) };
-        Ok(!self.is_pushed_here(name, &index).await? && meta.deleted_manifest(name, child).await?.is_none())
+        let is_expected = match meta.parents_of(name, child, 1).await?.pop() {
+            Some(index) => self.model.read(is_strict) && !self.is_pushed_here(name, &index).await?,
+            None => meta.absent_manifest(name, &Reference::Digest(*child)).await?.is_some(),
+        };
+        Ok(is_expected && meta.deleted_manifest(name, child).await?.is_none())
     }
 
     /// Whether a client pushed a manifest at this site.

@@ -269,7 +269,7 @@ fn sites_without_the_signature_or_the_project_are_not_reached() {
     let _stranger = TestNode::with(setup(Some(invite(hub, "stranger", &["--project", "other"]))));
     run(hub, "project edit library --set enable_content_trust_cosign=true");
     run(hub, "replication policy create shops --project library --to shop --to stranger");
-    let release = image(hub, APP, "v1", &["release"]);
+    let [release, _] = ["v1", "v2"].map(|tag| image(hub, APP, tag, &[tag]));
     wait::until("both states", SOON, || {
         let rows = run(hub, "replication policy status")["policies"][0]["sites"].take();
         (rows[0]["state"] == "refused" && rows[1]["state"] == "failing").then_some(())
@@ -278,4 +278,23 @@ fn sites_without_the_signature_or_the_project_are_not_reached() {
     attach(hub, &release.manifest, SIGNATURE);
     let rollout = run(hub, "rollout library/app:v1");
     assert_eq!([&rollout["stored"], &rollout["total"]], [0, 2], "{rollout}");
+}
+
+#[test]
+fn pruning_keeps_the_version_before_a_blocked_one() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, "replication policy create shops --project library --tag latest --to shop");
+    let versions = ["old", "good", "bad"].map(|seed| {
+        let version = image(hub, APP, "latest", &[seed]);
+        until_stored(shop, &version);
+        version
+    });
+    run(hub, "artifact block library/app:latest --reason crashes");
+    sites.sync();
+    run(hub, "replication policy edit shops --project library --prune-copies");
+    wait::until("the pruning", SOON, || {
+        (prune(shop).is_object() && !stores(shop, &versions[0].layers[0])).then_some(())
+    });
+    assert!(stores(shop, &versions[1].layers[0]));
 }

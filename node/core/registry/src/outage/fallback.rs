@@ -196,7 +196,7 @@ impl Registry {
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Digest,
-        Fallback { digest, platforms, .. }: Fallback,
+        Fallback { digest, platforms, awaits_evidence }: Fallback,
     ) -> Option<Served> {
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
@@ -212,7 +212,7 @@ impl Registry {
         self.remember_stale((&repository, tag), digest, newest, since);
         self.audit.audit_fallback(permit, tag, (digest, newest), id);
         self.tag_fallbacks.inc();
-        let completes = !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
+        let completes = !awaits_evidence && !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
             let (digest, tag, request) = (newest, Some(tag.clone()), None);
             self.request_completion(Completion { scope, repository, digest, platforms, tag, since, request });
@@ -373,11 +373,14 @@ impl Registry {
 
     /// Returns a tag's digest according to the records, or to the upstream's last response.
     pub async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
-        let pushed =
-            self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
-        match self.cache.proxied(name).filter(|_| pushed.is_none()) {
+        let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
+        if let Some(pushed) = meta.artifact(name, &reference).await.map_err(InternalError::from)? {
+            return Ok(Some(pushed.digest));
+        }
+        match self.cache.proxied(name) {
             Some(cache) => Ok(self.cache.newest(&cache, tag).await.map_err(ManifestError::from)?),
-            None => Ok(pushed.map(|view| view.digest)),
+            // A tag's record may arrive before that of its manifest.
+            None => Ok(meta.absent_manifest(name, &reference).await.map_err(InternalError::from)?),
         }
     }
 

@@ -136,7 +136,7 @@ impl Site {
                 continue;
             }
             // Its own layers would count as absent until they are adopted.
-            let is_adopting = picture.sites.iter().any(|site| site.agreed.is_some() && roster.holds_all(&site.key));
+            let is_adopting = picture.sites.iter().any(|site| site.link.is_some() && roster.holds_all(&site.key));
             if is_adopting && self.store.recovery().await.is_ok_and(|it| it.is_some_and(|it| it.is_pending)) {
                 continue;
             }

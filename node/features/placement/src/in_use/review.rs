@@ -205,6 +205,8 @@ impl Placement {
                 self.cache.index_stored(&cache, &part.digest, size).await.map_err(ManifestError::from)?;
             }
         }
-        Ok(obstacle.map(|obstacle| obstacle.to_string()))
+        let when =
+            if pull.offline.is_ok() { "an earlier version is served without the uplink, but with it: " } else { "" };
+        Ok(obstacle.map(|obstacle| format!("{when}{obstacle}")))
     }
 }

@@ -10,7 +10,7 @@ use gates::{EvidenceSource, RefusalKind};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::error::InternalError;
 use storage::meta::{ManifestLocation, MetaError};
 
@@ -205,16 +205,36 @@ impl Placement {
                 if remover.respects(reason)
                     && let Ok(tag) = tag.parse()
                 {
-                    reasons.extend(
-                        Box::pin(self.registry.fallback_for(name, &tag, image.digest))
-                            .await?
-                            .map(|it| (it.digest, reason)),
-                    );
+                    let mut earlier =
+                        Box::pin(self.registry.fallback_for(name, &tag, image.digest)).await?.map(|it| it.digest);
+                    if let Some(rule) = wanted.get(&at).and_then(|rules| rules.first()).filter(|_| earlier.is_none()) {
+                        earlier =
+                            Box::pin(self.before_refused(name, &tag, image.digest, &rule.policy().platforms)).await?;
+                    }
+                    reasons.extend(earlier.map(|digest| (digest, reason)));
                 }
             }
             tokio::task::coop::consume_budget().await;
         }
         Ok(reasons)
+    }
+
+    /// If a tag's image is refused, its last version that can be pulled here: the one to move the tag back to.
+    async fn before_refused(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        newest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<Option<Digest>, ArtifactError> {
+        if Box::pin(self.refusal(name, newest, platforms, EvidenceSource::Local)).await?.is_some() {
+            for (digest, _) in self.registry.valid_versions(name, tag).await?.into_iter().take(MAX_FORERUNNERS) {
+                if self.registry.availability(name, &Reference::Digest(digest), platforms).await?.offline.is_ok() {
+                    return Ok(Some(digest));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// For each wanted image that has not arrived, returns the index of one unwanted image that can be pulled, newest first.

@@ -60,6 +60,13 @@ impl Placement {
             if stored.is_empty() {
                 continue;
             }
+            for manifest in stored.keys() {
+                add(
+                    *manifest,
+                    self.store.meta().held(manifest).await.map_err(InternalError::from)?.map_or(0, |row| row.size),
+                    None,
+                );
+            }
             for blob in stored.into_values().flatten() {
                 add(blob, self.content.blob_size(&name, &blob).await.map_err(InternalError::from)?.unwrap_or(0), None);
                 tokio::task::coop::consume_budget().await;
@@ -75,7 +82,7 @@ impl Placement {
             let is_cached = self.cache.proxied(&name).is_some();
             for (image, reason) in reasons {
                 for part in self.content.image_parts(&name, image, &all).await?.parts {
-                    if part.is_here && !part.is_manifest {
+                    if part.is_here {
                         add(part.digest, part.size, Some(reason));
                         pinned.extend(is_cached.then_some((part.digest, part.size)));
                     }

@@ -88,11 +88,13 @@ impl Evidence {
     pub(super) fn row(&self, site: &SiteOverview) -> RolloutSite {
         let (state, reason) = (!self.is_stored()).then(|| self.shortfall(site)).unzip();
         let (state, report) = (state.unwrap_or(State::Stored), self.report.as_ref());
+        let may_not_know = !site.may_answer() && self.refusal.as_ref().is_some_and(|it| it.kind == RefusalKind::Final);
+        let doubt = if may_not_know { "; the site is offline, and may still serve it" } else { "" };
         RolloutSite {
             site: site.site.clone(),
             state,
             site_state: site.state(),
-            reason: reason.map(str::to_owned),
+            reason: reason.map(|reason| format!("{reason}{doubt}")),
             last_contact: site.last_contact,
             missing_bytes: self.missing_bytes(state),
             until: report.filter(|it| state == State::Waiting && it.activity.is_some()).and_then(|it| it.until),

@@ -193,7 +193,9 @@ impl<'a> Survey<'a> {
             (is_stored == Some(true), is_stored.is_none(), activity.is_none(), activity)
         });
         let mut report = telling.flatten();
-        if let Some(report) = report.as_mut().filter(|it| !it.is_current && Some(it.at) < release.tagged) {
+        if let Some(report) =
+            report.as_mut().filter(|it| it.is_refused || !it.is_current && Some(it.at) < release.tagged)
+        {
             report.is_stored = report.is_stored.filter(|is_stored| !is_stored);
         }
         if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {

@@ -14,6 +14,7 @@ use serde_json::json;
 use storage::error::InternalError;
 
 use super::changes::Recheck;
+use super::last_known::MAX_NAMED;
 use super::work_queue::{Attempts, Missing, Share};
 use super::{NEWEST, PolicyKey};
 use crate::Placement;
@@ -140,7 +141,7 @@ impl Placement {
         Ok(())
     }
 
-    /// Notes the refusal of the newest wanted image. An older one that is blocked must not fail the policy for good.
+    /// Judges the images that a report names. Only the newest sets the state: an old block must not fail a policy for good.
     async fn judge_newest(
         &self,
         name: &RepositoryName,
@@ -150,24 +151,29 @@ impl Placement {
     ) -> Result<(), ArtifactError> {
         let wanted =
             images.iter().filter(|it| share.held.contains_key(&it.digest) || share.missing.contains_key(&it.digest));
-        let Some(newest) = self.gates.guarded_scope(name).and_then(|_| wanted.max_by_key(|it| (it.pushed, it.digest)))
-        else {
-            return Ok(());
-        };
-        share.is_pending = share.missing.contains_key(&newest.digest);
-        if !share.is_pending {
+        let mut wanted = self.gates.guarded_scope(name).map(|_| Vec::from_iter(wanted)).unwrap_or_default();
+        wanted.sort_unstable_by_key(|image| Reverse((image.pushed, image.digest)));
+        for (age, image) in wanted.into_iter().take(MAX_NAMED).enumerate() {
+            if share.missing.contains_key(&image.digest) {
+                share.is_pending = true;
+                share.withheld.insert(image.digest);
+                continue;
+            }
             let pull =
-                self.registry.availability(name, &Reference::Digest(newest.digest), &rule.policy().platforms).await?;
+                self.registry.availability(name, &Reference::Digest(image.digest), &rule.policy().platforms).await?;
             // A cache gets signatures and verdicts only at the first pull.
             let awaits_pull = |why: &PullObstacle| {
                 self.cache.proxied(name).is_some()
                     && matches!(why, PullObstacle::Refused(it) if it.kind != RefusalKind::Final)
             };
-            let version = newest.tags.first().map_or_else(|| format!("@{}", newest.digest), |tag| format!(":{tag}"));
-            share.refusal = pull
-                .refusal()
-                .filter(|why| !awaits_pull(why))
-                .map(|why| (newest.digest, format!("{name}{version}: {why}")));
+            if let Some(why) = pull.refusal().filter(|why| !awaits_pull(why)) {
+                share.withheld.insert(image.digest);
+                if age == 0 {
+                    let version =
+                        image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
+                    share.refusal = Some(format!("{name}{version}: {why}"));
+                }
+            }
         }
         Ok(())
     }

@@ -29,15 +29,18 @@ use crate::Placement;
 const RENEW: Duration = Duration::from_secs(60);
 
 /// Most stored images that a report names.
-const MAX_NAMED: usize = 128;
+pub(super) const MAX_NAMED: usize = 128;
 
 /// The time limit for a walk over the images. After it, the figures are shown as they were reported.
 const WALK: Duration = Duration::from_secs(3);
 
-/// The newest images that a site stores for a policy, apart from those that it reports as refused.
+/// The newest images that a site stores for a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredImages {
     hashes: Vec<u64>,
+    /// Those of them that did not pass its gates and blocks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    refused: Vec<u64>,
     /// The push of the newest image that is left out.
     cut_at: Option<Timestamp>,
 }
@@ -47,12 +50,13 @@ impl StoredImages {
         let shares = work.shares.iter().filter(|(_, share)| is_shown(&share.scope));
         let mut all: Vec<_> =
             shares.flat_map(|(name, share)| share.held.iter().map(move |(digest, at)| (*at, name, digest))).collect();
-        all.retain(|(_, name, digest)| {
-            work.shares[*name].refusal.as_ref().is_none_or(|(refused, _)| refused != *digest)
-        });
+
         all.sort_unstable_by(|one, other| other.cmp(one));
         let hashes = all.iter().take(MAX_NAMED).map(|(_, name, digest)| Self::hash(name, digest)).collect();
-        Self { hashes, cut_at: all.get(MAX_NAMED).map(|(at, ..)| *at) }
+        let refused =
+            all.iter().take(MAX_NAMED).filter(|(_, name, digest)| work.shares[*name].withheld.contains(digest));
+        let refused = refused.map(|(_, name, digest)| Self::hash(name, digest)).collect();
+        Self { hashes, refused, cut_at: all.get(MAX_NAMED).map(|(at, ..)| *at) }
     }
 
     /// Content is stored by project.
@@ -76,6 +80,7 @@ pub(crate) struct ImageReport {
     pub(crate) is_current: bool,
     /// `None` if the report does not determine it.
     pub(crate) is_stored: Option<bool>,
+    pub(crate) is_refused: bool,
     /// The state of the policy, if the site knew that the image was missing.
     pub(crate) activity: Option<State>,
     pub(crate) until: Option<Timestamp>,
@@ -150,7 +155,14 @@ impl LastReports {
 
     pub(super) fn insert(&mut self, site: NodeKey, key: PolicyKey, report: LastReport) {
         let essence = |it: &LastReport| {
-            (it.basis, it.figures.state, it.figures.held, it.figures.wanted, it.figures.pending_bytes)
+            (
+                it.basis,
+                it.figures.state,
+                it.figures.held,
+                it.figures.wanted,
+                it.figures.pending_bytes,
+                it.stored.clone(),
+            )
         };
         if self.get(&site, &key).is_none_or(|old| essence(old) != essence(&report) || report.at > old.at.plus(RENEW)) {
             self.sites.entry(site).or_default().insert(key, report);
@@ -212,6 +224,10 @@ impl LastReports {
             at: last.at,
             is_current: self.current.contains(&(*site, key)),
             is_stored: is_certain.then_some(held),
+            is_refused: last
+                .stored
+                .as_ref()
+                .is_some_and(|it| it.refused.contains(&StoredImages::hash(name, &image.digest))),
             activity: is_queued.then_some(last.figures.state),
             until: last.figures.until,
             pending_bytes: lagging.map(|it| it.pending_bytes).filter(|bytes| *bytes > 0),

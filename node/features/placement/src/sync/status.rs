@@ -64,7 +64,11 @@ impl WorkQueue {
         let images = || missing.iter().map(|(_, _, image)| *image);
         let held: u64 = shares().map(|(_, share)| share.held.len() as u64).sum();
         let unread = shares().find_map(|(_, share)| share.error.as_deref());
-        let refusal = shares().find_map(|(_, share)| share.refusal.as_ref()).map(|(_, why)| why.as_str());
+        let mut refusals = shares().filter_map(|(_, share)| share.refusal.as_ref());
+        let refusal = refusals.next().map(|first| match refusals.count() {
+            0 => first.clone(),
+            more => format!("the newest of {} repositories, such as {first}", more + 1),
+        });
         let (state, until) = match work.barrier {
             Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
             _ if self.is_stale || missing.is_empty() && shares().any(|(_, share)| share.is_pending) => {
@@ -104,7 +108,7 @@ impl WorkQueue {
             eta_seconds: work.meter.speed().filter(|_| state == State::Copying).map(|it| pending_bytes.div_ceil(it)),
             month_bytes: work.meter.month_bytes(),
             month_saved_bytes: work.meter.month_saved_bytes(),
-            last_error: unread.or(last_error).or(refusal).map(shortened),
+            last_error: unread.or(last_error).or(refusal.as_deref()).map(shortened),
             lagging: lagging.collect(),
             ..PolicyAtSite::default()
         }

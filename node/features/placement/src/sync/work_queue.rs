@@ -93,9 +93,11 @@ pub(super) struct Share {
     pub(super) missing: BTreeMap<Digest, Missing>,
     /// The error if the repository could not be compared.
     pub(super) error: Option<String>,
-    /// The newest wanted image if it is stored and refused, with the reason.
-    pub(super) refusal: Option<(Digest, String)>,
-    /// Whether an upstream has yet to name the image of a tag, or gates have yet to judge the newest image.
+    /// The reason why the newest wanted image is stored and can't be pulled.
+    pub(super) refusal: Option<String>,
+    /// Those of the newest wanted images that are refused, or not judged yet.
+    pub(super) withheld: BTreeSet<Digest>,
+    /// Whether an upstream has yet to name the image of a tag, or gates have yet to judge an image.
     pub(super) is_pending: bool,
     /// The push of the newest image that the policy sends to any site.
     pub(super) last_release: Option<Timestamp>,
@@ -114,6 +116,7 @@ impl Share {
             missing,
             error: None,
             refusal: None,
+            withheld: BTreeSet::new(),
             is_pending: false,
             last_release,
             newest,
