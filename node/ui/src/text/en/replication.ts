@@ -36,7 +36,7 @@ export default {
     disk_full: 'Disk full',
     no_source: 'No online site has the images',
     no_platform: 'An image lacks a platform',
-    refused: 'Stored, but refused',
+    refused: 'Stored, but denied',
     failing: 'Failing',
     stopped: 'Stopped',
     disabled: 'Disabled',
