@@ -40,6 +40,8 @@ pub(super) struct Unseen {
     offline: Vec<NodeKey>,
     /// Those whose statuses never come here: they are in another region, or either site is metered.
     pub(super) distant: Vec<NodeKey>,
+    /// Whether a site counts as offline without a report of its loss. Its status may be on its way.
+    is_uncertain: bool,
 }
 
 impl Transfers {
@@ -60,6 +62,7 @@ impl Transfers {
             let is_distant =
                 places.is_some_and(|(here, it)| here.region != it.region || here.is_metered || it.is_metered);
             let is_offline = !is_distant || seen.is_lost || picture.alone.is_some();
+            unseen.is_uncertain |= is_offline && !seen.is_lost;
             if is_offline { &mut unseen.offline } else { &mut unseen.distant }.push(seen.key);
         }
         unseen
@@ -192,11 +195,13 @@ impl Peers {
             }
         }
         // Sites that are known to be offline are not asked, and may have it.
-        let Unseen { offline: away, distant } = self.fetch.unseen(project).await;
+        let Unseen { offline: away, distant, is_uncertain } = self.fetch.unseen(project).await;
         // Another site may know a holder among the distant ones.
         let may_be_distant = (share.is_some() || is_leaf) && distant.iter().any(|site| !candidates.contains(site));
         if may_order
-            && (may_be_distant || unreached.iter().any(|site| !away.contains(site)))
+            && (may_be_distant
+                || is_uncertain && self.passed.is_empty()
+                || unreached.iter().any(|site| !away.contains(site)))
             && let Some(found) = self.through_site_between(search, &lacking[ordered..]).await
         {
             return Ok(found);
