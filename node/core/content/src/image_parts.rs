@@ -245,7 +245,7 @@ impl Content {
             yield_now().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
             let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
-                if !is_accessory && self.awaits_record(name, &digest).await? {
+                if !is_accessory && self.awaits_record(name, &digest, digest != image).await? {
                     found.parts.push(ImagePart { digest, size: 0, is_manifest: true, is_accessory, is_here: false });
                 } else {
                     found.unpushed.push(digest);
@@ -284,7 +284,12 @@ impl Content {
 
     /// Whether the record of an unlisted manifest is still on its way: records arrive in any order, a tag is accepted
     /// only after its manifest, and outside a sparse project an index only after its children.
-    pub(crate) async fn awaits_record(&self, name: &RepositoryName, child: &Digest) -> Result<bool, InternalError> {
+    pub(crate) async fn awaits_record(
+        &self,
+        name: &RepositoryName,
+        child: &Digest,
+        is_in_index: bool,
+    ) -> Result<bool, InternalError> {
         let is_strict = |snapshot: &model::ModelSnapshot| {
             snapshot.project(&name.project()).is_some_and(|it| {
                 !it.settings.sparse && !it.settings.metadata.contains_key(model::WAS_SPARSE) && it.proxied.is_none()
@@ -296,6 +301,8 @@ impl Content {
         let meta = self.store.meta();
         let is_expected = match meta.parents_of(name, child, 1).await?.pop() {
             Some(index) => self.model.read(is_strict) && !self.is_pushed_here(name, &index).await?,
+            // The bytes of the index are here before its record.
+            None if is_in_index => self.model.read(is_strict),
             None => meta.absent_manifest(name, &Reference::Digest(*child)).await?.is_some(),
         };
         Ok(is_expected && meta.deleted_manifest(name, child).await?.is_none())

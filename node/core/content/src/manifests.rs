@@ -147,7 +147,7 @@ impl Content {
         match self.pushed_manifest(permit.repository(), reference).await {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
             Ok(None) => match reference {
-                Reference::Digest(child) if Box::pin(self.awaits_record(permit.repository(), child)).await? => {
+                Reference::Digest(child) if Box::pin(self.awaits_record(permit.repository(), child, false)).await? => {
                     Err(crate::remote::records_unavailable().into())
                 }
                 Reference::Digest(_) | Reference::Tag(_) => Err(ManifestError::Unknown),
