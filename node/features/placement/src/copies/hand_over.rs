@@ -55,8 +55,9 @@ impl JobKind for HandOverJob {
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<HandOverReport, MeshError> {
         let source = placement.departing_node(self.site.as_deref())?;
-        let mut run = HandOver { placement, job, source, silent: BTreeSet::new() };
-        let (mut handed_over, mut receivers, mut problems) = (0, BTreeSet::new(), BTreeMap::new());
+        let mut run =
+            HandOver { placement, job, source, silent: BTreeSet::new(), handed_over: 0, receivers: BTreeSet::new() };
+        let mut problems = BTreeMap::new();
         let short = Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
         let unread = site::some(
             Vec::from_iter(std::mem::take(&mut run.silent).iter().map(|it| placement.site.name_of(it)))
@@ -74,8 +75,8 @@ impl JobKind for HandOverJob {
                 match Box::pin(run.image(image, (done as u64, open.len() as u64))).await {
                     Ok(receiver) => {
                         job.log(format!("{name} is whole at {receiver}"));
-                        receivers.insert(receiver);
-                        handed_over += 1;
+                        run.receivers.insert(receiver);
+                        run.handed_over += 1;
                     }
                     Err(problem) => {
                         job.log(format!("{name} was not handed over: {problem}"));
@@ -96,7 +97,7 @@ impl JobKind for HandOverJob {
         for image in &mut remaining.images {
             image.problem = image.problem.take().or_else(|| problems.remove(&image.image));
         }
-        Ok(HandOverReport { handed_over, receivers: receivers.into_iter().collect(), remaining })
+        Ok(HandOverReport { handed_over: run.handed_over, receivers: run.receivers.into_iter().collect(), remaining })
     }
 
     fn check_names(&self, placement: &Placement) -> Result<(), String> {
@@ -111,6 +112,9 @@ struct HandOver<'a> {
     source: NodeKey,
     /// Sites that did not respond, and are not contacted again.
     silent: BTreeSet<NodeKey>,
+    /// The number of images that other sites have fetched, and the names of those sites.
+    handed_over: u64,
+    receivers: BTreeSet<String>,
 }
 
 impl HandOver<'_> {
@@ -146,7 +150,7 @@ impl HandOver<'_> {
                     batch.images.iter().filter(|image| image.parts.iter().any(|part| leaving.contains(&part.digest)))
                 {
                     self.job.progress(done, None, "images read at other sites");
-                    let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, needed)).await;
+                    let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, (needed, done))).await;
                     (done, short) = (done + 1, short + u64::from(!is_secured));
                 }
             }
@@ -160,7 +164,7 @@ impl HandOver<'_> {
         batch: &ImageBatch,
         image: &ListedImage,
         keepers: &[(NodeKey, BTreeSet<Digest>)],
-        needed: usize,
+        (needed, done): (usize, u64),
     ) -> bool {
         let keepers = keepers.iter().filter(|(_, blobs)| image.parts.iter().any(|part| blobs.contains(&part.digest)));
         let mut offers: Vec<_> = keepers.map(|(site, _)| (*site, None)).collect();
@@ -175,7 +179,7 @@ impl HandOver<'_> {
             .into_iter()
             .filter(|site| !self.placement.site.is_metered(site));
         offers.extend(unmetered.take(needed + MAX_REFUSALS).map(|site| (site, Some(self.source))));
-        let mut whole = BTreeSet::new();
+        let (mut whole, mut is_fetched) = (BTreeSet::new(), false);
         for (site, source) in offers {
             if whole.len() < needed && !whole.contains(&site) && !self.silent.contains(&site) {
                 let request = HandOverRequest {
@@ -185,12 +189,18 @@ impl HandOver<'_> {
                     source,
                     records: Vec::new(),
                 };
-                match offer(self.placement, site, &request, &Arc::default()).await {
-                    Some(outcome) => whole.extend(outcome.ok().map(|()| site)),
+                match self.offer(site, &request, batch.repository.as_str(), (done, None)).await {
+                    Some(Ok(())) => {
+                        whole.insert(site);
+                        is_fetched |= source.is_some();
+                        self.receivers.extend(source.map(|_| self.placement.site.name_of(&site)));
+                    }
+                    Some(Err(_)) => {}
                     None => self.silent.extend([site]),
                 }
             }
         }
+        self.handed_over += u64::from(is_fetched);
         whole.len() >= needed
     }
 
@@ -207,17 +217,9 @@ impl HandOver<'_> {
         };
         let (mut refusals, mut silent) = (Vec::new(), Vec::new());
         for peer in self.receivers(image.scope, &image.repository).await {
-            let (site, received) = (placement.site.name_of(&peer), Arc::new(AtomicU64::new(0)));
+            let site = placement.site.name_of(&peer);
             if !self.silent.contains(&peer) {
-                let mut offer = Box::pin(offer(placement, peer, &request, &received));
-                let outcome = loop {
-                    let (name, mib) = (&image.shown.image, received.load(Ordering::Relaxed) >> 20);
-                    self.job.progress(done, Some(total), &format!("{name} to {site}, {mib} MiB so far; images"));
-                    if let Some(outcome) = placement.clock.within(UPDATE, &mut offer).await {
-                        break outcome;
-                    }
-                };
-                match outcome {
+                match self.offer(peer, &request, &image.shown.image, (done, Some(total))).await {
                     Some(Ok(())) => return Ok(site),
                     Some(Err(reason)) => refusals.push(format!("{site}: {reason}")),
                     None => self.silent.extend([peer]),
@@ -253,17 +255,31 @@ impl HandOver<'_> {
         });
         sites
     }
-}
 
-async fn offer(
-    placement: &Placement,
-    site: NodeKey,
-    request: &HandOverRequest,
-    received: &Arc<AtomicU64>,
-) -> Option<HandOverOutcome> {
-    if site == placement.store.meta().author() {
-        Some(Box::pin(placement.receive_image(request.clone(), Arc::clone(received))).await)
-    } else {
-        placement.site.ask_to_take(site, request, received).await
+    /// Has a site read or fetch an image, and shows the progress of a fetch. `None` if it does not answer.
+    async fn offer(
+        &self,
+        site: NodeKey,
+        request: &HandOverRequest,
+        image: &str,
+        (done, total): (u64, Option<u64>),
+    ) -> Option<HandOverOutcome> {
+        let (placement, received) = (self.placement, Arc::new(AtomicU64::new(0)));
+        let mut offer = Box::pin(async {
+            if site == placement.store.meta().author() {
+                Some(Box::pin(placement.receive_image(request.clone(), Arc::clone(&received))).await)
+            } else {
+                placement.site.ask_to_take(site, request, &received).await
+            }
+        });
+        loop {
+            if request.source.is_some() {
+                let (site, mib) = (placement.site.name_of(&site), received.load(Ordering::Relaxed) >> 20);
+                self.job.progress(done, total, &format!("{image} to {site}, {mib} MiB so far; images"));
+            }
+            if let Some(outcome) = placement.clock.within(UPDATE, &mut offer).await {
+                return outcome;
+            }
+        }
     }
 }

@@ -89,12 +89,15 @@ impl Placement {
                 }
             }
         }
-        let mut sums = BTreeMap::from([("cache", self.cache.totals().held.saturating_sub(pinned.values().sum()))]);
+        let mut sums = BTreeMap::<&str, u64>::new();
         for (size, reason) in blobs.into_values() {
             *sums.entry(reason.map_or("spare", KeepReason::name)).or_default() += size;
         }
         let total = self.store.meta().counts().await.map_err(InternalError::from)?.bytes;
-        sums.insert("unreferenced", total.saturating_sub(sums.values().sum()));
+        let rest = total.saturating_sub(sums.values().sum());
+        // A cached layer that a pushed image shares is counted already.
+        let cached = self.cache.totals().held.saturating_sub(pinned.values().sum()).min(rest);
+        sums.extend([("cache", cached), ("unreferenced", rest - cached)]);
         let mut shares =
             Vec::from_iter(sums.into_iter().map(|(reason, bytes)| ContentShare { reason: reason.into(), bytes }));
         shares.retain(|share| share.bytes > 0);
