@@ -24,7 +24,9 @@ pub fn with_trivy(setup: Setup) -> Setup {
 pub fn push(node: &TestNode, what: &str, name: &str) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push");
     let arguments = [&node.registry().address(), what, name, name].map(str::to_owned);
-    let pushed = process::run(&script, &arguments, &[("LOGIN".into(), format!("{ADMIN}:{PASSWORD}"))], None);
+    let pushed = crate::net::within(node.registry().space.as_ref(), || {
+        process::run(&script, &arguments, &[("LOGIN".into(), format!("{ADMIN}:{PASSWORD}"))], None)
+    });
     pushed.expect_success().stdout().trim().to_owned()
 }
 

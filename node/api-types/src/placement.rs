@@ -254,6 +254,9 @@ pub struct MatrixCell {
     pub held: HeldState,
     /// Set if the site did not answer, and its last report on a policy covers the image.
     pub last_known: Option<LastKnownCopy>,
+    /// The reason why a gate or a block refuses its pull.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 /// An image at a site that does not answer, by the site's last report.

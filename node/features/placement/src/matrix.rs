@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
 use auth::policy::AdminPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
+use gates::{EvidenceSource, RefusalKind};
 use model::{ModelError, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
@@ -132,12 +133,18 @@ impl MatrixPage<'_> {
         let residency = placement.residency(path);
         for (at, image) in shown {
             let (mut forms, mut cells, mut parts) = (BTreeMap::new(), Vec::new(), Vec::new());
+            let mut refusals = BTreeMap::new();
             for site in &self.sites {
                 let rules = wanting.remove(&(at, site.key)).unwrap_or_default();
                 let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
                 if !forms.contains_key(&platforms) {
                     let form = self.ledger.add(service, (project.scope, name), image.digest, &platforms).await?;
                     forms.insert(platforms.clone(), form);
+                    let refusal =
+                        Box::pin(service.refusal(name, image.digest, &platforms, EvidenceSource::Local)).await?;
+                    refusals.extend(
+                        refusal.filter(|it| it.kind != RefusalKind::Unchecked).map(|it| (platforms.clone(), it.reason)),
+                    );
                 }
                 parts.push(forms.get(&platforms).filter(|_| invited.contains(&site.key)).cloned());
                 cells.push(MatrixCell {
@@ -145,6 +152,7 @@ impl MatrixPage<'_> {
                     depends_on_pulls: !rules.is_empty() && rules.iter().all(|rule| rule.depends_on_pulls()),
                     forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
                     held: HeldState::Lacks,
+                    refusal: refusals.get(&platforms).cloned(),
                     last_known: rules
                         .iter()
                         .find_map(|rule| self.reports.copy(&site.key, (view, project.scope, *rule), name, image)),

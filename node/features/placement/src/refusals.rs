@@ -1,4 +1,4 @@
-//! Finds the images that gates or blocks refuse, for the rules that count the newest images, and for rollouts.
+//! Finds the images that gates or blocks refuse, for the rules that count the newest images.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use content::ArtifactError;
 use futures::future::BoxFuture;
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use protocol::placement::PlacedImage;
-use protocol::{Digest, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
 
 use crate::Placement;
 
@@ -26,18 +26,11 @@ impl Placement {
         platforms: &BTreeSet<String>,
         source: EvidenceSource,
     ) -> Result<Option<Refusal>, ArtifactError> {
-        let Some(scope) = self.gates.guarded_scope(name) else { return Ok(None) };
-        let (fetches, mut tried) =
-            (source == EvidenceSource::Remote && self.gates.has_enforced_gate(scope, name), BTreeSet::new());
-        loop {
-            let image = self.content.pull_parts(name, digest, platforms).await?;
-            let absent = image.missing().filter(|part| fetches && part.is_manifest && tried.insert(part.digest));
-            let absent: Vec<_> = absent.map(|part| part.digest).collect();
-            // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
-            if absent.is_empty() || !self.content.fetch_for_page(name, &absent).await? {
-                return Ok(self.gates.refusal_of(name, &image, source).await?);
-            }
+        if self.gates.guarded_scope(name).is_none() {
+            return Ok(None);
         }
+        let mut pull = self.registry.availability_with(name, &Reference::Digest(digest), platforms, source).await?;
+        Ok(pull.versions.pop().and_then(|version| version.refusal))
     }
 
     /// Sets [`PlacedImage::is_refused`] as far back as it changes the selection. An image that can't be checked now is

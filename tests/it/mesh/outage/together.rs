@@ -56,6 +56,8 @@ fn refused_builds_do_not_displace_the_signed_release() {
     );
     let rollout = run(hub, "rollout library/app:latest");
     assert_eq!((&rollout["stored"], &rollout["failing"]), (&json!(0), &json!(1)), "{rollout}");
+    let matrix = hub.admin().get("/api/v2.0/mesh/placement/matrix?site=shop").json();
+    assert_eq!([0, 1].map(|row| matrix["images"][row]["cells"][0]["refusal"].is_string()), [true, false], "{matrix}");
     wait::until("the refusal in the policy's status", SOON, || {
         let status = hub.cli(&["replication", "policy", "status", "--wait", "--timeout", "1ms"]);
         assert_eq!(status.code(), Some(7));
@@ -205,7 +207,8 @@ fn a_departure_relies_only_on_read_copies_and_keeps_up_push_copies() {
     let third = TestNode::with(setup(Some(invite(hub, "third", &[]))));
     in_step(shop, &third);
     wait::until("a way to the third site", SOON, || shop.cli(&["mesh", "ping", "third"]).succeeded().then_some(()));
-    run(shop, "mesh leave");
+    // The route by itself, without the job that the command runs first.
+    shop.admin().post_json("/api/v2.0/mesh/departure", &json!({})).expect(200);
     assert!(std::fs::read(blob_file(hub, &rotten.layers[0])).unwrap() == rotten.layers[0]);
     assert!(stores(&third, &safe.layers[0]) && !stores(&third, &rotten.layers[0]));
 }
@@ -297,4 +300,15 @@ fn pruning_keeps_the_version_before_a_blocked_one() {
         (prune(shop).is_object() && !stores(shop, &versions[0].layers[0])).then_some(())
     });
     assert!(stores(shop, &versions[1].layers[0]));
+}
+
+#[test]
+fn a_revocation_names_the_images_that_went_with_the_site() {
+    let sites = Sites::start();
+    let [_, copied] = ["only-there", "copied"].map(|tag| image(&sites.shop, APP, tag, &[tag]));
+    sites.sync();
+    pull_image(&sites.hub, APP, &copied);
+    sites.hub.await_kept();
+    let report = sites.hub.cli(&["mesh", "revoke", "shop", "--yes"]).expect_success().everything();
+    assert!(report.contains("no site that answers has all of library/app:only-there: push again"), "{report}");
 }

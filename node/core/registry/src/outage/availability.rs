@@ -1,4 +1,4 @@
-//! The result of a pull that nobody has made yet. It asks no other site and no upstream.
+//! The result of a pull that nobody has made yet. By default it asks no other site and no upstream.
 
 use std::collections::BTreeSet;
 
@@ -57,6 +57,8 @@ pub struct LocalVersion {
     pub parts: ImageParts,
     /// The reason why it can't be pulled from this site's disk.
     pub obstacle: Option<PullObstacle>,
+    /// The block or gate that refuses it at every site, also while it is not stored here.
+    pub refusal: Option<Refusal>,
 }
 
 /// The result of a pull by an account that may only pull.
@@ -96,6 +98,17 @@ impl Registry {
         reference: &'a Reference,
         platforms: &'a BTreeSet<String>,
     ) -> BoxFuture<'a, Result<Availability, ArtifactError>> {
+        self.availability_with(name, reference, platforms, EvidenceSource::Local)
+    }
+
+    /// The same. With [`EvidenceSource::Remote`] it first fetches the manifests and signatures that gates read.
+    pub fn availability_with<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        reference: &'a Reference,
+        platforms: &'a BTreeSet<String>,
+        source: EvidenceSource,
+    ) -> BoxFuture<'a, Result<Availability, ArtifactError>> {
         Box::pin(async move {
             let (cache, mut digests, mut is_deleted) = (self.cache.proxied(name), Vec::new(), false);
             match reference {
@@ -110,12 +123,10 @@ impl Registry {
             }
             let mut versions = Vec::new();
             for digest in digests {
-                let parts = self.content.pull_parts(name, digest, platforms).await?;
-                versions.push(LocalVersion {
-                    digest,
-                    obstacle: self.obstacle(name, &parts, platforms.len()).await?,
-                    parts,
-                });
+                let parts = Box::pin(self.parts_for_gates(name, digest, platforms, source)).await?;
+                let refusal = self.gates.refusal_of(name, &parts, source).await?;
+                let obstacle = self.gravest_obstacle(&parts, refusal.clone(), platforms.len());
+                versions.push(LocalVersion { digest, parts, obstacle, refusal });
             }
             let excluded = self.projects.check_region(name).err().map(ManifestError::from);
             let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
@@ -129,6 +140,26 @@ impl Registry {
         })
     }
 
+    async fn parts_for_gates(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+        source: EvidenceSource,
+    ) -> Result<ImageParts, ArtifactError> {
+        let is_gated = || self.gates.guarded_scope(name).is_some_and(|scope| self.gates.has_enforced_gate(scope, name));
+        let (fetches, mut tried) = (source == EvidenceSource::Remote && is_gated(), BTreeSet::new());
+        loop {
+            let image = self.content.pull_parts(name, digest, platforms).await?;
+            let absent = image.missing().filter(|part| fetches && part.is_manifest && tried.insert(part.digest));
+            let absent: Vec<_> = absent.map(|part| part.digest).collect();
+            // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
+            if absent.is_empty() || !self.content.fetch_for_page(name, &absent).await? {
+                return Ok(image);
+            }
+        }
+    }
+
     /// The reason why an image can't be pulled from this site's disk. Its parts were listed for so many platforms.
     pub(super) async fn obstacle(
         &self,
@@ -137,7 +168,11 @@ impl Registry {
         platforms: usize,
     ) -> Result<Option<PullObstacle>, ManifestError> {
         let refusal = self.gates.refusal_of(name, image, EvidenceSource::Local).await?;
-        Ok(if image.parts.is_empty() {
+        Ok(self.gravest_obstacle(image, refusal, platforms))
+    }
+
+    fn gravest_obstacle(&self, image: &ImageParts, refusal: Option<Refusal>, platforms: usize) -> Option<PullObstacle> {
+        if image.parts.is_empty() {
             Some(PullObstacle::Unknown)
         } else if image.parts.iter().any(|part| self.gates.is_denied(&part.digest)) {
             Some(PullObstacle::Blocked)
@@ -152,6 +187,6 @@ impl Registry {
             image.platform_warning().map(PullObstacle::NoPlatform)
         } else {
             refusal.map(PullObstacle::Refused)
-        })
+        }
     }
 }

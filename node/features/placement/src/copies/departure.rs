@@ -134,7 +134,10 @@ impl Placement {
         if force {
             return Ok(());
         }
-        let found = Box::pin(self.check_departure(node, None)).await?.report();
+        let mut found = Box::pin(self.check_departure(node, None)).await?.report();
+        if found.refusal.is_none() && found.verifies_copies && Box::pin(self.read_other_copies(node)).await? {
+            found = Box::pin(self.check_departure(node, None)).await?.report();
+        }
         let advice = if found.reachable { "Run the job hand-over" } else { "Bring it online" };
         found.refusal.map_or(Ok(()), |cause| {
             Err(MeshError::LastCopies(format!("{cause}. {advice} first, or accept the loss with force")))
@@ -155,19 +158,27 @@ impl Placement {
             ..LastCopies::default()
         };
         let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
-        // A site that was already removed causes no further loss.
-        if self.site.records().trust().lasting(&node).is_none()
-            || (is_here && taken_out(&self.site.shown().await).is_some())
-        {
+        let is_removed = self.site.records().trust().lasting(&node).is_none();
+        if is_here && (is_removed || taken_out(&self.site.shown().await).is_some()) {
             return Ok(found);
         }
         let mut survey = CopySurvey::new(self, Some(node)).await;
-        if !is_here && !Box::pin(self.site.await_records_of(node)).await? {
+        if is_removed || !is_here && !Box::pin(self.site.await_records_of(node)).await? {
             survey.offline.insert(node);
         }
         self.model.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
         let walked = Box::pin(self.find_endangered(&mut survey, node, job, &mut found)).await;
         walked.map_err(|error| MetaError::Engine(error.to_string()))?;
+        if is_removed {
+            // The loss has happened, so it refuses nothing.
+            let (total, lost) = (std::mem::take(&mut found.summary.total), std::mem::take(&mut found.images));
+            let names = Vec::from_iter(lost.into_iter().take(MAX_NAMED).map(|image| image.shown.image));
+            found.summary.bytes = 0;
+            found.summary.dependents.extend(
+                (total > 0).then(|| format!("no site that answers has all of {}: push again", first_of(&names, total))),
+            );
+            return Ok(found);
+        }
         found.summary.reachable = !survey.offline.remove(&node);
         found.summary.verifies_copies = found.summary.reachable;
 

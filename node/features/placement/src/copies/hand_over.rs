@@ -29,6 +29,8 @@ const ROUNDS: u64 = 3;
 /// Most sites that may refuse an image before it is given up.
 const MAX_REFUSALS: usize = 4;
 
+/// The time after a run in which a departure relies on its reading.
+const READING_LASTS: Duration = Duration::from_secs(600);
 /// The interval between progress updates.
 const UPDATE: Duration = Duration::from_millis(500);
 
@@ -55,15 +57,11 @@ impl JobKind for HandOverJob {
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<HandOverReport, MeshError> {
         let source = placement.departing_node(self.site.as_deref())?;
-        let mut run =
-            HandOver { placement, job, source, silent: BTreeSet::new(), handed_over: 0, receivers: BTreeSet::new() };
+        let mut run = HandOver::new(placement, Some(job), source);
         let mut problems = BTreeMap::new();
         let short = Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
-        let unread = site::some(
-            Vec::from_iter(std::mem::take(&mut run.silent).iter().map(|it| placement.site.name_of(it)))
-                .iter()
-                .map(String::as_str),
-        );
+        let unread = run.refusal();
+        run.silent.clear();
         let mut check = Box::pin(placement.check_departure(source, Some(job))).await?;
         for _ in 0..ROUNDS + check.extra_rounds() {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
@@ -91,9 +89,9 @@ impl JobKind for HandOverJob {
         remaining.dependents.extend(
             (short > 0).then(|| format!("images of which too few other sites confirmed a whole copy: {short}")),
         );
-        remaining
-            .dependents
-            .extend((!unread.is_empty()).then(|| format!("copies were not read at {unread}: no answer")));
+        remaining.refusal = remaining.refusal.or(unread);
+        *placement.copies.last_reading.lock() =
+            remaining.refusal.is_none().then(|| (source, placement.clock.monotonic()));
         for image in &mut remaining.images {
             image.problem = image.problem.take().or_else(|| problems.remove(&image.image));
         }
@@ -108,16 +106,49 @@ impl JobKind for HandOverJob {
 /// One run.
 struct HandOver<'a> {
     placement: &'a Placement,
-    job: &'a JobHandle,
+    job: Option<&'a JobHandle>,
     source: NodeKey,
     /// Sites that did not respond, and are not contacted again.
     silent: BTreeSet<NodeKey>,
+    /// The number of images whose other copies are only at those sites.
+    unread: u64,
     /// The number of images that other sites have fetched, and the names of those sites.
     handed_over: u64,
     receivers: BTreeSet<String>,
 }
 
-impl HandOver<'_> {
+impl Placement {
+    /// Has other sites read their copies of a departing site's images. Returns `false` if they have just done so.
+    pub(super) async fn read_other_copies(&self, source: NodeKey) -> Result<bool, MeshError> {
+        let last = self.copies.last_reading.lock().take();
+        if last.is_some_and(|(site, at)| site == source && self.clock.monotonic() < at + READING_LASTS) {
+            return Ok(false);
+        }
+        let mut run = HandOver::new(self, None, source);
+        Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        run.refusal().map_or(Ok(true), |cause| {
+            Err(MeshError::LastCopies(format!("{cause}. Try again, or accept the risk with force")))
+        })
+    }
+}
+
+impl<'a> HandOver<'a> {
+    const fn new(placement: &'a Placement, job: Option<&'a JobHandle>, source: NodeKey) -> Self {
+        Self { placement, job, source, silent: BTreeSet::new(), unread: 0, handed_over: 0, receivers: BTreeSet::new() }
+    }
+
+    fn progress(&self, done: u64, total: Option<u64>, unit: &str) {
+        self.job.inspect(|job| job.progress(done, total, unit));
+    }
+
+    fn refusal(&self) -> Option<String> {
+        let names = Vec::from_iter(self.silent.iter().map(|it| self.placement.site.name_of(it)));
+        let (sites, count) = (site::some(names.iter().map(String::as_str)), self.unread);
+        (count > 0).then(|| {
+            format!("images whose other copies were not read: {count} ({sites}: offline, or older than version 0.4)")
+        })
+    }
+
     /// Has the remaining sites read their copies, so that the check finds the damaged ones missing, and adds copies up to
     /// each project's `push_copies`. Returns the number of images that stay below that.
     async fn secure_copies(&mut self) -> Result<u64, ArtifactError> {
@@ -149,7 +180,7 @@ impl HandOver<'_> {
                 for image in
                     batch.images.iter().filter(|image| image.parts.iter().any(|part| leaving.contains(&part.digest)))
                 {
-                    self.job.progress(done, None, "images read at other sites");
+                    self.progress(done, None, "images read at other sites");
                     let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, (needed, done))).await;
                     (done, short) = (done + 1, short + u64::from(!is_secured));
                 }
@@ -180,7 +211,7 @@ impl HandOver<'_> {
             .filter(|site| !self.placement.site.is_metered(site));
         offers.extend(unmetered.take(needed + MAX_REFUSALS).map(|site| (site, Some(self.source))));
         let (mut whole, mut is_fetched) = (BTreeSet::new(), false);
-        for (site, source) in offers {
+        for &(site, source) in &offers {
             if whole.len() < needed && !whole.contains(&site) && !self.silent.contains(&site) {
                 let request = HandOverRequest {
                     scope: batch.scope,
@@ -200,6 +231,8 @@ impl HandOver<'_> {
                 }
             }
         }
+        let has_silent_keeper = offers.iter().any(|(site, source)| source.is_none() && self.silent.contains(site));
+        self.unread += u64::from(whole.is_empty() && has_silent_keeper);
         self.handed_over += u64::from(is_fetched);
         whole.len() >= needed
     }
@@ -275,7 +308,7 @@ impl HandOver<'_> {
         loop {
             if request.source.is_some() {
                 let (site, mib) = (placement.site.name_of(&site), received.load(Ordering::Relaxed) >> 20);
-                self.job.progress(done, total, &format!("{image} to {site}, {mib} MiB so far; images"));
+                self.progress(done, total, &format!("{image} to {site}, {mib} MiB so far; images"));
             }
             if let Some(outcome) = placement.clock.within(UPDATE, &mut offer).await {
                 return outcome;

@@ -19,8 +19,11 @@ mod metered_answers;
 mod receive;
 mod survey;
 
+use std::time::Duration;
+
 use api_types::copies::CopyCounts;
 use base::cost::Mutex;
+use protocol::identity::NodeKey;
 use tokio::sync::Semaphore;
 
 /// Images that this site receives at the same time.
@@ -36,6 +39,8 @@ pub(super) struct CopiesState {
     receiving_slowly: Semaphore,
     /// Held from the check of a site until its removal, so that two removals do not rely on each other's copies.
     removal: tokio::sync::Mutex<()>,
+    /// The departing site whose images other sites have last read, and the monotonic time of that.
+    last_reading: Mutex<Option<(NodeKey, Duration)>>,
 }
 
 impl Default for CopiesState {
@@ -46,6 +51,7 @@ impl Default for CopiesState {
             receiving: Semaphore::new(RECEIVING),
             receiving_slowly: Semaphore::new(RECEIVING),
             removal: tokio::sync::Mutex::default(),
+            last_reading: Mutex::default(),
         }
     }
 }

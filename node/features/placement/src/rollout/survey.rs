@@ -8,9 +8,12 @@ use api_types::sites::SiteOverview;
 use auth::policy::AdminPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
 use gates::EvidenceSource;
+use gates::{Refusal, RefusalKind};
 use model::{ModelError, ProjectEntry};
+use protocol::Reference;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
+use registry::{LocalVersion, PullObstacle};
 use site::SiteFilter;
 
 use super::Release;
@@ -49,6 +52,12 @@ struct Target {
     site: SiteOverview,
     parts: Vec<PartId>,
     evidence: Evidence,
+}
+
+/// The reason why no site can serve a version, whatever it stores.
+fn refusal_everywhere(version: LocalVersion) -> Option<Refusal> {
+    let defect = version.obstacle.filter(|it| matches!(it, PullObstacle::NeverPushed));
+    version.refusal.or(defect.map(|it| Refusal { kind: RefusalKind::LacksEvidence, reason: it.to_string() }))
 }
 
 impl<'a> Survey<'a> {
@@ -104,7 +113,15 @@ impl<'a> Survey<'a> {
             let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
             if !forms.contains_key(&platforms) {
                 let source = if self.reach == Reach::Here { EvidenceSource::Local } else { EvidenceSource::Remote };
-                let refusal = Box::pin(self.placement.refusal(name, image.digest, &platforms, source)).await?;
+                let pull = self
+                    .placement
+                    .registry
+                    .availability_with(name, &Reference::Digest(image.digest), &platforms, source)
+                    .await;
+                let refusal = match pull {
+                    Err(ArtifactError::TooMany { .. }) if self.placement.gates.guarded_scope(name).is_none() => None,
+                    pull => pull?.versions.pop().and_then(refusal_everywhere),
+                };
                 let parts = ledger.add(self.placement, (project.scope, name), image.digest, &platforms).await?;
                 forms.insert(platforms.clone(), (parts, refusal));
             }

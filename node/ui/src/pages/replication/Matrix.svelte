@@ -17,6 +17,7 @@
   const t = words.matrix;
   const TONES = {
     held: 'good',
+    refused: 'error',
     extra: 'neutral',
     partly: 'warning',
     missing: 'warning',
@@ -49,6 +50,7 @@
     const { wanted_by, depends_on_pulls, forbidden, held, last_known } = cell;
     if (forbidden) return held === 'whole' || held === 'partly' ? 'misplaced' : 'forbidden';
     if (!wanted_by.length) return held === 'whole' ? 'extra' : 'unwanted';
+    if (cell.refusal) return 'refused';
     if (last_known) return last_known.held ? 'wasHeld' : 'unconfirmed';
     if (held === 'lacks') return depends_on_pulls ? 'onPull' : 'missing';
     return ({ whole: 'held', partly: 'partly', away: 'unknown' } as const)[held];

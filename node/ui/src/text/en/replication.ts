@@ -230,6 +230,7 @@ export default {
     none: 'No policy selects an image here.',
     cells: {
       held: 'Stored',
+      refused: 'Refused',
       extra: 'Stored, not required',
       partly: 'Partly stored',
       missing: 'Missing',

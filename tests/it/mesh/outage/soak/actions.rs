@@ -18,6 +18,7 @@ actions!(
     unsigned_builds,
     late_signature,
     index_of_another_site,
+    scanned_release,
     block,
     delete,
     clean_up,
@@ -118,6 +119,31 @@ fn index_of_another_site(fleet: &mut Fleet) {
     wait::until("the layers of an acknowledged index", SOON, || {
         version.layers.iter().all(|it| stores(fleet.node(1), it)).then_some(())
     });
+}
+
+/// Only the hub scans. A cut-off shop obeys its verdicts, and every command says so.
+fn scanned_release(fleet: &mut Fleet) {
+    let (at, builder) = (fleet.pick(SHOPS), fleet.pick(0..2));
+    let names = ["clean", "vulnerable"].map(|what| (what, format!("scanned/{}", fleet.name(what))));
+    let Site { name: site, node: shop, host, .. } = &fleet.sites[at];
+    let [clean, vulnerable] =
+        names.each_ref().map(|(what, name)| scanning::push(fleet.node(builder), what, &format!("{name}:latest")));
+    fleet.sync();
+    for ((_, name), words) in names.iter().zip(["\"stored\":1", "CVE-2099"]) {
+        let rollout = || run(fleet.hub(), &format!("rollout {name}:latest --site {site}")).to_string();
+        wait::within(SOON, || rollout().contains(words).then_some(())).unwrap_or_else(|| panic!("{}", rollout()));
+    }
+    fleet.sync();
+    host.link().cut();
+    for ((_, name), expected) in names.iter().zip([Some(clean.as_str()), None]) {
+        let pulled =
+            pull_as(&shop.web(), name, "latest", "amd64").map(|it| it.header("Docker-Content-Digest").to_owned());
+        let why = run(shop, &format!("why pull {name}:latest"));
+        assert_eq!([pulled.as_deref().ok(), why["offline"]["digest"].as_str()], [expected; 2], "{pulled:?}, {why}");
+    }
+    host.link().heal();
+    run(fleet.hub(), &format!("artifact delete {}@{vulnerable}", names[1].1));
+    run(fleet.hub(), &format!("artifact delete {}@{clean}", names[0].1));
 }
 
 fn block(fleet: &mut Fleet) {

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use protocol::rng::SeededRandom;
 use tests::net::{Host, Network, Shape};
+use tests::scanning;
 
 use super::together::{ATTESTATION, SIGNATURE, attach};
 use super::*;
@@ -89,6 +90,9 @@ impl Fleet {
         hub.node.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
         for command in [
             "user login-at admin tier=shop",
+            "project create scanned --public",
+            "gate create scanned --project scanned --severity critical --mode enforce --wait 0",
+            "replication policy create verdicts --project scanned --tag latest --to tier=shop",
             "project create open --public",
             "project create cache --public --upstream hub",
             "project edit cache --set proxy_cache_bytes=300KiB",
@@ -100,6 +104,8 @@ impl Fleet {
         ] {
             run(&hub.node, command);
         }
+        scanning::push(&hub.node, "database", "open/database:2");
+        run(&hub.node, "settings set scanner_database=open/database:2");
         let robot = run(&hub.node, "robot create probe --project library --permission pull --ignore-pulls");
         fleet.probe = ["name", "secret"].map(|field| robot[field].as_str().unwrap().to_owned());
         fleet.sites.push(hub);
@@ -129,9 +135,11 @@ impl Fleet {
         if at > 0 {
             let terms: &[&str] = if SHOPS.contains(&at) { &["--label", "tier=shop"] } else { &["--authority"] };
             setup.set("PORTOLAN__MESH__JOIN", &invite(self.hub(), &name, terms));
+        } else {
+            setup = scanning::with_trivy(setup);
         }
         let mut node = TestNode::with(setup);
-        node.setup_mut().environment.clear();
+        node.setup_mut().unset("PORTOLAN__MESH__JOIN");
         until_administered(&node);
         Site { name, node, disk, host }
     }
@@ -165,7 +173,12 @@ impl Fleet {
     /// Waits until the shops store what the policy wants. Returns their rows of its status.
     fn settle(&self) -> Vec<Value> {
         self.sync();
-        let rows = || run(self.hub(), "replication policy status")["policies"][0]["sites"].as_array().unwrap().clone();
+        let rows = || {
+            run(self.hub(), "replication policy status --project library")["policies"][0]["sites"]
+                .as_array()
+                .unwrap()
+                .clone()
+        };
         let is_settled =
             |row: &Value| row["current"] == true && (row["state"] == "complete" || row["state"] == "refused");
         wait::within(SOON, || Some(rows()).filter(|rows| rows.iter().all(is_settled)))
