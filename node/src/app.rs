@@ -18,7 +18,9 @@ mod opened_storage;
 mod ports;
 mod pre_join;
 mod recovery;
+mod reopening;
 mod roles;
+mod saved_time;
 mod seeds;
 mod sites;
 mod traces;
@@ -183,6 +185,9 @@ pub enum ServeError {
     /// The logs.
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
+    /// The node has stopped to reopen its store, for this many times in a row.
+    #[error("the store has to be reopened")]
+    Reopening(u32),
     /// A second signal arrived, or work did not stop.
     #[error("stopped before all tasks had finished")]
     Aborted,
@@ -216,7 +221,7 @@ pub fn serve(config: &Config, env: &Environment) -> Result<(), ServeError> {
     let outcome = runtime.block_on(run(config, &env));
     // Threads that hang in the kernel must not keep the process alive: their state is recovered at the next start.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    outcome
+    if let Err(ServeError::Reopening(count)) = outcome { Err(reopening::start_again(count)) } else { outcome }
 }
 
 fn world_for(config: &Config, env: &Environment) -> Environment {
@@ -246,8 +251,8 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
         return Box::pin(roles::live(config, database, env, untold, &mut signals)).await;
     }
     let enter = async {
-        recovery::refuse_lost_disk(config, env).await?;
         Box::pin(recovery::heal(config, env)).await?;
+        recovery::refuse_lost_disk(config, env).await?;
         entry::Entry::make(config, env).await
     };
     let entry = tokio::select! {
@@ -270,8 +275,8 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     node.app.readiness().ready();
     node.announce(&ports.bound);
     *untold = None;
-    signals.next().await;
-    signals.unless_repeated(node.stop(config, &part)).await
+    let reopening = signals.next_or_failure(&node.storage).await;
+    signals.unless_repeated(node.stop(config, &part), reopening).await
 }
 
 fn addresses(bound: &BoundAddresses) -> Vec<String> {
@@ -322,14 +327,26 @@ impl Signals {
     }
 
     /// Awaits the node's stop, or the next signal.
-    async fn unless_repeated(&mut self, stop: impl Future<Output = Result<(), ServeError>>) -> Result<(), ServeError> {
+    async fn unless_repeated(
+        &mut self,
+        stop: impl Future<Output = Result<(), ServeError>>,
+        reopening: Option<u32>,
+    ) -> Result<(), ServeError> {
         tracing::info!("stopping: running requests may finish; a second signal stops the node immediately");
         tokio::select! {
-            outcome = stop => outcome,
+            outcome = stop => reopening.map_or(outcome, |count| Err(ServeError::Reopening(count))),
             () = self.next() => {
                 tracing::warn!("stopped at once");
                 Err(ServeError::Aborted)
             }
+        }
+    }
+
+    /// Awaits a signal, or the time to reopen a failed store.
+    async fn next_or_failure(&mut self, storage: &NodeStorage) -> Option<u32> {
+        tokio::select! {
+            () = self.next() => None,
+            count = reopening::until_due(storage) => Some(count),
         }
     }
 

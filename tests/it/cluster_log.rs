@@ -115,46 +115,57 @@ fn a_site_stays_whole_through_truncation_a_new_leader_and_a_new_log() {
     assert_whole(&site.nodes[0], &tags);
 }
 
+/// Gives `tag-lost` only to the node that it returns, and `tag-later` only to the other and the database.
+fn fork(site: &mut Cluster) -> usize {
+    let (first, second) = (site.leader(), site.follower());
+    site.nodes[second].stop();
+    let mut standby = site.database.standby();
+    standby.crash();
+    push_tag(site, "tag-lost");
+    site.nodes[first].stop();
+    site.database.fail_over(standby);
+    site.nodes[second].restart();
+    push_tag(site, "tag-later");
+    site.nodes[first].restart();
+    first
+}
+
+#[test]
+#[ignore = "waits for leases: tests/long"]
+fn operator_keeps_the_side_of_a_node() {
+    let mut site = Cluster::start(2);
+    let kept = fork(&mut site);
+    site.nodes[1 - kept].stop();
+    site.nodes[kept].cli(&["recover", "--keep", "node", "--yes"]).expect_success();
+    site.nodes[1 - kept].restart();
+    assert!(site.nodes[1 - kept].cli(&["recover"]).stdout().contains(":tag-later"));
+    site.nodes[1 - kept].cli(&["recover", "--keep", "database", "--yes"]).expect_success();
+    push_tag(&site, "tag-next");
+    assert!(site.nodes.iter().all(|node| has_tag(node, "tag-lost") && !has_tag(node, "tag-later")));
+}
+
 #[test]
 fn lost_and_changed_entries_are_noticed() {
     let mut site = Cluster::start(2);
     push_tag(&site, "tag-kept");
-    // A copy of the server that misses the last commits, as an asynchronous standby does.
-    let (data, standby) = (site.database.data(), site.database.data().with_extension("standby"));
-    site.database.crash();
-    process::output("cp", &["-a", &data.to_string_lossy(), &standby.to_string_lossy()]);
-    site.database.restart();
-    // More entries are lost than are written afterwards, so that a node with them seems to be ahead.
-    for tag in ["tag-lost", "lost-2", "lost-3", "lost-4"] {
-        push_tag(&site, tag);
-    }
-    let (leader, follower) = (site.leader(), site.follower());
-    // A file in the folder's place keeps the follower from saving the lost rows, and so from going back.
-    let obstacle = site.nodes[follower].data().join("snapshots.rewound");
-    fs::write(&obstacle, "").unwrap();
-    let seq = site.database.sql("select seq from portolan_site");
-    await_sql(&site, &format!("min(applied) >= {seq} from portolan_nodes"));
-    site.database.crash();
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(&standby, &data).unwrap();
-    site.database.restart();
-    for node in &site.nodes {
-        await_log(node, "the database lacks acknowledged writes");
-        wait::until("a pull of what the database lacks", PATIENCE, || has_tag(node, "tag-lost").then_some(()));
-    }
-    site.nodes.iter().for_each(|node| fs::write(node.data().join("meta.rewind"), "").unwrap());
-    await_log(&site.nodes[leader], "the database has lost acknowledged writes");
-    push_tag(&site, "tag-later");
-    await_log(&site.nodes[follower], "can't be saved");
-    assert!(has_tag(&site.nodes[follower], "tag-later"), "a follower with lost entries asks the leader");
-    fs::remove_file(obstacle).unwrap();
-    for node in &site.nodes {
-        await_log(node, "the database has lost acknowledged writes");
-        assert_eq!(fs::read_dir(node.data().join("snapshots.rewound")).unwrap().count(), 1);
-        assert!(has_tag(node, "tag-later") && !has_tag(node, "tag-lost"));
-    }
-    let (leader, follower) = (site.leader(), site.follower());
-    assert_whole(&site.nodes[leader], &["tag-kept", "tag-later"]);
+    let mut standby = site.database.standby();
+    standby.crash();
+    push_tag(&site, "tag-refilled");
+    site.database.fail_over(standby);
+    push_tag(&site, "tag-after");
+    assert!(site.nodes.iter().all(|node| has_tag(node, "tag-refilled") && has_tag(node, "tag-after")));
+
+    let follower = fork(&mut site);
+    let compared = site.nodes[follower].cli(&["recover"]);
+    let (own, database) = compared
+        .stdout()
+        .split_once("only the database")
+        .map(|(a, b)| (a.to_owned(), b.to_owned()))
+        .expect("two sides");
+    assert!(compared.code() == Some(7) && own.contains(":tag-lost") && database.contains(":tag-later"), "{compared:?}");
+    site.nodes[follower].cli(&["recover", "--keep", "database", "--yes"]).expect_success();
+    assert_eq!(fs::read_dir(site.nodes[follower].data().join("snapshots.rewound")).unwrap().count(), 1);
+    assert_whole(&site.nodes[site.leader()], &["tag-after", "tag-kept", "tag-later", "tag-refilled"]);
 
     // A body that the site has sealed, in the place of another.
     site.nodes[follower].stop();

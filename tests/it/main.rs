@@ -17,6 +17,7 @@ mod clients;
 mod cluster;
 mod cluster_log;
 mod conformance;
+mod damage;
 mod deploy;
 mod directories;
 mod events;

@@ -83,6 +83,12 @@ pub struct NodeStatus {
     /// Whether the site has joined a mesh and has not received its records yet. It answers registry clients with 503.
     #[serde(default)]
     pub catching_up: bool,
+    /// Whether its metadata has gone back to a snapshot or a back-up, and may lack records of other sites.
+    #[serde(default)]
+    pub recovering: bool,
+    /// The days of a large jump of the clock that nobody has confirmed.
+    #[serde(default)]
+    pub clock_jump_days: Option<u64>,
     #[serde(default)]
     pub outage: OutageStatus,
     /// Null if nothing reports its images to this site.
@@ -150,6 +156,8 @@ impl NodeStatus {
         faults.extend(self.bucket.iter().filter(|bucket| bucket.failure.is_some()).map(|_| NodeFault::NoBucket));
         faults.extend(self.out_of_mesh.as_deref().map(NodeFault::OutOfMesh));
         faults.extend(self.catching_up.then_some(NodeFault::CatchingUp));
+        faults.extend((self.recovering && !self.catching_up).then_some(NodeFault::Recovering));
+        faults.extend(self.clock_jump_days.map(NodeFault::ClockJump));
         faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
         faults.extend(self.made_twice.iter().map(|advice| NodeFault::MadeTwice(advice)));
         // A store that takes no writes fails most workers, and is the one thing to mend.
@@ -186,6 +194,8 @@ impl NodeStatus {
             | NodeFault::CutOff
             | NodeFault::OutOfMesh(_)
             | NodeFault::CatchingUp
+            | NodeFault::Recovering
+            | NodeFault::ClockJump(_)
             | NodeFault::DuplicateId(_)
             | NodeFault::MadeTwice(_) => None,
         });
@@ -204,6 +214,8 @@ pub enum NodeFault<'a> {
     NoBucket,
     OutOfMesh(&'a str),
     CatchingUp,
+    Recovering,
+    ClockJump(u64),
     DuplicateId(&'a str),
     MadeTwice(&'a str),
     /// The number of blobs that are damaged or missing.
@@ -225,6 +237,10 @@ impl fmt::Display for NodeFault<'_> {
             Self::NoBucket => f.write_str(NO_BUCKET),
             Self::OutOfMesh(cause) => write!(f, "is not taking part in its mesh: {cause}"),
             Self::CatchingUp => f.write_str("has not received its mesh's records yet, and answers clients with 503"),
+            Self::Recovering => f.write_str("runs on older metadata, and has not caught up with its mesh"),
+            Self::ClockJump(days) => {
+                write!(f, "has a clock that jumped {days} days: set it, or run `portolan job run confirm-clock`")
+            }
             Self::DuplicateId(ids) => {
                 write!(f, "duplicate ID, to be resolved by the site that owns its ID range: {ids}")
             }

@@ -50,6 +50,7 @@ mod project_settings;
 mod quota;
 mod readable;
 mod record;
+mod recover;
 pub mod reference;
 mod repeat;
 mod replication;
@@ -217,6 +218,7 @@ enum Command {
     Snapshot,
     /// Rebuild the metadata from the newest intact snapshot and the blobs. The node must be stopped.
     RebuildIndex,
+    Recover(recover::Recover),
     /// Back up this machine's node while it runs: into one file, or incrementally into a folder or a bucket. Exits with 8 if the node has damaged blobs.
     Backup(backup::Backup),
     /// Restore a data directory from a back-up, and verify every byte.
@@ -445,6 +447,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Gc(gc) => gc.run(session),
         Command::Scrub => maintenance::scrub(session),
         Command::Snapshot => maintenance::snapshot(session),
+        Command::Recover(recover) => recover.run(session),
         Command::RebuildIndex => maintenance::rebuild_index(session),
         Command::Backup(backup) => backup.run(session),
         Command::Restore(restore) => restore.run(session),

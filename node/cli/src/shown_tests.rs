@@ -18,7 +18,7 @@ use super::{Cli, SOCKET};
 const EVIL: &str = "x\ntry: FORGED\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";
 
 /// Commands that act on this machine or on other registries, or ask for a password.
-const NOT_TRIED: [&str; 17] = [
+const NOT_TRIED: [&str; 18] = [
     "backup",
     "restore",
     "serve",
@@ -32,6 +32,7 @@ const NOT_TRIED: [&str; 17] = [
     "completions",
     "config",
     "rebuild-index",
+    "recover",
     "mesh join",
     "mesh root",
     "user create",

@@ -46,6 +46,12 @@ pub(super) fn make(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeError> {
     }
 }
 
+/// The name of the directory as it is mounted since this boot. No copy of it has the same.
+pub(super) fn instance(data: &Path) -> String {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_else(|_| host_name());
+    format!("{boot} {:?}", std::fs::metadata(data).map(|found| (found.dev(), found.ino())).ok())
+}
+
 /// Warns if other users can enter the directory. Its content is accessible only to the node's user in any case.
 pub(super) fn warn_if_open(data: &Path) {
     let mode = std::fs::metadata(data).map_or(0, |found| found.mode() & 0o777);

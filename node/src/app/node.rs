@@ -44,7 +44,8 @@ impl Node {
         let requests = if cluster.is_some() { TaskScope::new() } else { storage.scope.clone() };
         let model = Model::open(Arc::clone(&store), requests.clone()).await?;
         let is_founder = store.meta().membership().is_founder();
-        if is_founder && leads {
+        // The project may be among the records that return.
+        if is_founder && leads && !store.is_recovering().await {
             model.make_library(&*env.entropy).await?;
         }
         let (mut authenticator, password) = open_auth(storage, role, &model, &requests).await?;
@@ -247,7 +248,7 @@ fn open_certificates(storage: &NodeStorage, role: Role) -> Result<Arc<Certificat
     let NodeStorage { config, env, store, .. } = storage;
     let membership = store.meta().membership();
     let begins = (membership.is_founder() && role == Role::Leader).then(|| MeshId::of(&membership.root));
-    let (clock, entropy) = (Arc::clone(&env.clock), Arc::clone(&env.entropy));
+    let (clock, entropy) = (Arc::clone(&storage.time), Arc::clone(&env.entropy));
     // Invalid hosts were rejected with the configuration.
     let names = config.http.hosts().unwrap_or_default();
     Ok(Certificates::open(identity_files(config, env), names, begins, clock, entropy)?)

@@ -3,10 +3,21 @@
 use base::workers::Supervisor;
 use cluster::Cluster;
 
+use super::saved_time::TimeFile;
 use super::*;
 
 /// The timeout for the last snapshot's way into the bucket.
 const LAST_SNAPSHOT: Duration = Duration::from_secs(20);
+
+const STATE_PERIOD: Duration = Duration::from_secs(5);
+
+/// Writes the files that the next start reads before the metadata. Blocks on the disk.
+fn save_state(time: &TimeFile, files: &IdentityFiles, store: &Store, is_last: bool) {
+    time.save(is_last);
+    let trust = store.meta().trust();
+    // Without the spare, damage needs an operator.
+    drop(files.keep_spare(trust.nodes().any(|node| node != store.meta().author() && trust.lasting(&node).is_some())));
+}
 
 /// The open storage of a running node.
 pub(super) struct NodeStorage {
@@ -14,6 +25,7 @@ pub(super) struct NodeStorage {
     /// The environment, with `time` as its clock.
     pub(super) env: Environment,
     pub(super) time: Arc<CorrectedClock>,
+    time_file: Arc<TimeFile>,
     pub(super) store: Arc<Store>,
     pub(super) disk: DiskSpace,
     pub(super) snapshots: Snapshots,
@@ -38,7 +50,8 @@ impl NodeStorage {
         cluster: Option<Cluster>,
     ) -> Result<Arc<Self>, ServeError> {
         let (scope, data) = (TaskScope::new(), &config.storage.data);
-        let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
+        let time_file = TimeFile::open(config, env);
+        let time = Arc::clone(&time_file.clock);
         let env = Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
         data_directory::make(&*env.fs, data)?;
         if cluster.is_none() {
@@ -55,6 +68,7 @@ impl NodeStorage {
             }
             cluster.start(store.meta().clone()).await?;
         }
+        store.set_instance(&cluster.as_ref().map_or_else(|| data_directory::instance(data), Cluster::instance));
         let audit = Audit::new(AuditParts {
             log: audit,
             fs: Arc::clone(&env.fs),
@@ -66,12 +80,26 @@ impl NodeStorage {
         });
         let (mut local, supervisor) = (Registrations::new(scope.clone(), Arc::default()), Supervisor::default());
         local.worker("working copy of the bucket", &store, async |store| store.keep_working_copy().await);
+        let parts = (scope.clone(), Arc::clone(&time_file), identity_files(config, &env), Arc::clone(&store));
+        save_state(&parts.1, &parts.2, &store, false);
+        local.periodic("trusted time and spare files", STATE_PERIOD, &parts, async |(scope, time, files, store)| {
+            let _ = scope.run_blocking("state files", move || save_state(&time, &files, &store, false)).await;
+        });
+        if let Some(cluster) = &cluster {
+            local.periodic(
+                "database's instance",
+                Duration::from_secs(1),
+                &(cluster.clone(), Arc::clone(&store)),
+                async |(cluster, store)| store.set_instance(&cluster.instance()),
+            );
+        }
         local.start(&supervisor, &env.clock);
         let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
         Ok(Arc::new(Self {
             config,
             env,
             time,
+            time_file,
             store,
             disk,
             snapshots,
@@ -100,6 +128,7 @@ impl NodeStorage {
 
     /// Stops the writer. `left` counts the tasks above it that did not end.
     pub(super) async fn close(&self, left: usize) -> Result<(), ServeError> {
+        save_state(&self.time_file, &identity_files(&self.config, &self.env), &self.store, true);
         let left = left + self.engines.stop(WORKERS_END).await;
         tracing::info!(left, "stopped");
         if left == 0 { Ok(()) } else { Err(ServeError::Aborted) }

@@ -164,14 +164,14 @@ fn check_metadata(fs: &dyn FileSystem, data: &Path, absent: Absent) -> Result<()
     }
 }
 
-/// Whether metadata existed and is now lost: its file is empty, a rebuild set it aside, or there are blobs. The database has its
+/// Whether metadata existed and is now lost: its file is empty, a rebuild set it aside, or the node has run. The database has its
 /// durable name before the first blob is written, so a crashed first start is never mistaken for this.
 pub(super) fn lost_metadata(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
     if let Some(len) = fs.file_len(&data.join(METADATA))? {
         return Ok(len == 0);
     }
     let set_aside = list(fs, data)?.iter().any(|entry| entry.name.starts_with(SET_ASIDE));
-    Ok(set_aside || holds_file(fs, &data.join("blobs"))?)
+    Ok(set_aside || fs.file_len(&data.join(storage::layout::SPARE))?.is_some() || holds_file(fs, &data.join("blobs"))?)
 }
 
 fn holds_file(fs: &dyn FileSystem, dir: &Path) -> io::Result<bool> {

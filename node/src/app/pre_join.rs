@@ -48,8 +48,10 @@ fn set_aside(fs: &dyn FileSystem, data: &Path, aside: &Path) -> io::Result<()> {
     for entry in fs.list(&data.join(SNAPSHOTS))?.iter().filter(|entry| entry.kind == EntryKind::File) {
         fs.rename(&data.join(SNAPSHOTS).join(&entry.name), &aside.join(SNAPSHOTS).join(&entry.name))?;
     }
-    if fs.file_len(&data.join(CACHES))?.is_some() {
-        fs.rename(&data.join(CACHES), &aside.join(CACHES))?;
+    for name in [CACHES, storage::layout::SPARE] {
+        if fs.file_len(&data.join(name))?.is_some() {
+            fs.rename(&data.join(name), &aside.join(name))?;
+        }
     }
     fs.rename(&data.join(METADATA), &aside.join(METADATA))?;
     fs.sync_dir(aside)?;

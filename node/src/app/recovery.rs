@@ -2,11 +2,12 @@
 //! site that finds it damaged.
 
 use site::membership::leaving::has_left;
-use storage::meta::redb::{MetadataCopy, MetadataSnapshot, SnapshotFolder, mark_as_copy};
+use storage::meta::redb::{FileState, MetadataSnapshot, Progress, SnapshotFolder, mark_as_copy};
 use storage::snapshots::BucketSnapshots;
 use storage::store::recovery::Recovery;
 
 use super::opened_storage::{Absent, bucket_snapshots, lock, lost_metadata, make_directories, open_bucket};
+use super::saved_time::TimeFile;
 use super::*;
 
 /// A start verifies every page of a file up to this size, and only opens a larger one.
@@ -14,57 +15,97 @@ const MAX_VERIFIED: u64 = 128 << 20;
 /// Exists during a rebuild from a snapshot, so that a node which is interrupted does not serve from the bare snapshot.
 const HEALING: &str = "meta.healing";
 
-/// Rebuilds the index while no node runs. Only damaged metadata is replaced.
+/// Rebuilds the index while no node runs. Only damaged or older metadata is replaced.
 pub fn rebuild_index(config: &Config, env: &Environment) -> Result<String, ServeError> {
     runtime()?.block_on(rebuild(config, env, false))
 }
 
-/// Rebuilds damaged metadata at a site that has joined a mesh, from which its records return. Any other node refuses to start.
+/// Rebuilds damaged or older metadata at a site of a mesh, from which its records return. A lone node refuses to start.
 pub(super) async fn heal(config: &Config, env: &Environment) -> Result<(), ServeError> {
     let (fs, data) = (&*env.fs, &config.storage.data);
     let (mark, unusable) = (data.join(HEALING), |error| ServeError::Data(data.display().to_string(), error));
-    // Opening the node reports what else is wrong with the directory.
-    if !fs.list(&data.join("identity")).is_ok_and(|files| !files.is_empty()) {
-        return Ok(());
-    }
+    let found = match examine_at_start(config, env) {
+        Some(FileState::Damaged(cause)) => Some(cause),
+        Some(FileState::Sound(progress)) => {
+            newer_file(config, env, progress).map(|file| format!("{METADATA} is older than {file}"))
+        }
+        Some(FileState::Copy(_) | FileState::Unread) | None => None,
+    };
     let is_begun = matches!(fs.file_len(&mark), Ok(Some(_)));
-    let found = damage(config, env, MAX_VERIFIED).ok().flatten();
     let Some(cause) = found.or_else(|| is_begun.then(|| "its rebuild was interrupted".into())) else { return Ok(()) };
     let author = identity::open_by(config.storage.key.as_deref(), fs, data, &env.entropy, env.clock.now(), true)?;
-    // A rebuild takes the ownership of a bucket, which is for an operator to decide.
-    if author.membership().is_founder() || config.storage.bucket.is_some() {
-        return if lost_metadata(fs, data).map_err(unusable)? { Ok(()) } else { Err(MetaError::Damaged(cause).into()) };
+    if author.membership().is_founder() && identity_files(config, env).had_peers() != Some(true) {
+        return Err(if lost_metadata(fs, data).map_err(unusable)? {
+            ServeError::NoMetadata(data.display().to_string())
+        } else {
+            ServeError::Recovery(format!(
+                "the metadata is damaged: {cause}. Run `portolan rebuild-index`, which starts from the newest good copy"
+            ))
+        });
     }
     tracing::error!(cause, "the metadata is damaged: rebuilding it from a snapshot, the blobs and other sites");
-
     let report = rebuild(config, env, true).await?;
     tracing::warn!("{report}");
     Ok(())
 }
 
-/// The damage to the metadata, if any. Every page is verified up to a size.
-fn damage(config: &Config, env: &Environment, max_verified: u64) -> Result<Option<String>, ServeError> {
+/// Sets the damaged metadata of a node with a database aside. It then copies the database's, as a new node does.
+pub(super) fn heal_replica(config: &Config, env: &Environment) -> Result<(), ServeError> {
+    if let Some(FileState::Damaged(cause)) = examine_at_start(config, env) {
+        tracing::error!(cause, "the metadata is damaged: copying it from the database");
+        set_aside(config, env).map_err(|error| ServeError::Data(config.storage.data.display().to_string(), error))?;
+    }
+    Ok(())
+}
+
+/// Opening the node reports what else is wrong with the directory.
+fn examine_at_start(config: &Config, env: &Environment) -> Option<FileState> {
+    env.fs.list(&config.storage.data.join("identity")).ok().filter(|files| !files.is_empty())?;
+    examine(config, env, if reopening::count() > 0 { u64::MAX } else { MAX_VERIFIED }).ok()?
+}
+
+/// Repairs the identity, and checks the metadata; `None` if there never was any. Every page is verified up to a size.
+fn examine(config: &Config, env: &Environment, max_verified: u64) -> Result<Option<FileState>, ServeError> {
     let (fs, data) = (&*env.fs, &config.storage.data);
     let (path, unusable) = (data.join(METADATA), |error| ServeError::Data(data.display().to_string(), error));
     let _lock = lock(fs, data)?;
     pre_join::complete(config, env)?;
+    if identity::secret(config.storage.key.as_deref(), fs, data, &env.entropy).is_ok() {
+        identity_files(config, env).repair()?;
+    }
     if lost_metadata(fs, data).map_err(unusable)? {
-        return Ok(Some("its file is missing or empty".into()));
+        return Ok(Some(FileState::Damaged("its file is missing or empty".into())));
     }
     let Some(len) = fs.file_len(&path).map_err(unusable)? else { return Ok(None) };
-    Ok(MetadataCopy::damage(fs.open(&path, Access::Read).map_err(unusable)?, len <= max_verified))
+    Ok(Some(FileState::of(fs.open(&path, Access::Read).map_err(unusable)?, len <= max_verified)))
+}
+
+/// The file beside the metadata that has come further than it, if any.
+fn newer_file(config: &Config, env: &Environment, own: Progress) -> Option<&'static str> {
+    let (fs, data) = (&*env.fs, &config.storage.data);
+    let _lock = lock(fs, data).ok().filter(|_| config.storage.sync == config::Sync::On)?;
+    if AuditLog::open(Arc::clone(&env.fs), data.join("audit"), Health::new()).is_ok_and(|log| log.last() > own.events) {
+        return Some("the audit log");
+    }
+    fs.file_len(&data.join(METADATA)).ok()?.filter(|len| *len <= MAX_VERIFIED)?;
+    let snapshot = SnapshotFolder::read(fs, &data.join("snapshots")).ok()?.newest_intact()?;
+    (snapshot.progress()? > own).then_some("its newest snapshot")
 }
 
 /// With `is_unattended`, the site serves no client until it has caught up: the snapshot may lack a block or a revocation.
 async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Result<String, ServeError> {
-    let is_sound = damage(config, env, u64::MAX)?.is_none() && has_metadata(config, env)?;
+    let env = &Environment { clock: Arc::<CorrectedClock>::clone(&TimeFile::open(config, env).clock), ..env.clone() };
     let (fs, data) = (&*env.fs, &config.storage.data);
     let (mark, unusable) = (data.join(HEALING), |error| ServeError::Data(data.display().to_string(), error));
-    let origin = if is_sound {
-        format!("{METADATA} is intact, and was kept. To start from a snapshot, move it away first")
-    } else {
-        start_over(config, env).await?
-    };
+    let state = examine(config, env, u64::MAX)?.filter(|state| !matches!(state, FileState::Damaged(_)));
+    let origin = start_from_newest(config, env, state).await?;
+    let is_sound = origin.is_none();
+    let origin = origin.unwrap_or_else(|| {
+        format!("{METADATA} is intact, and was kept. To start from an older snapshot, move it away first")
+    });
+    if is_unattended {
+        fs.open(&mark, Access::Create).and_then(|_| fs.sync_dir(data)).map_err(unusable)?;
+    }
     let scope = TaskScope::new();
     let opened = OpenedStorage::open_with(config, env, &scope, Absent::MadeAgain).map_err(|error| {
         if is_sound && let ServeError::Meta(cause) = &error {
@@ -77,14 +118,14 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     if is_unattended && has_left(meta).await? {
         return Err(MetaError::Damaged("this site has left its mesh, so only its snapshot is left".into()).into());
     }
-    let is_in_mesh = !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
+    let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
     if is_unattended || store.recovery().await?.is_some_and(|it| it.is_pending) {
         site::membership::set_catching_up(meta, is_unattended).await?;
     }
     if is_in_mesh && is_replaced {
-        store.set_recovery(Recovery { at: env.clock.now(), is_pending: true }).await?;
+        store.set_recovery(Recovery { at: env.clock.now(), is_pending: true, is_restore: false }).await?;
     }
-    if meta.membership().is_founder() {
+    if meta.membership().is_founder() && !is_unattended {
         Model::open(Arc::clone(store), scope.clone()).await?.make_library(&*env.entropy).await?;
     }
     let rebuild =
@@ -101,15 +142,21 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
 
 /// Sets the metadata aside and puts the newest good snapshot, if there is one, in its place. The copy is whole and
 /// durable before the old one loses its name; a crash in between leaves a directory no node starts on, and the next
-/// rebuild begins anew. Returns a sentence on what it did.
-async fn start_over(config: &Config, env: &Environment) -> Result<String, ServeError> {
+/// rebuild begins anew. Returns a sentence on what it did, or `None` if the `sound` file is the newest copy.
+async fn start_from_newest(
+    config: &Config,
+    env: &Environment,
+    sound: Option<FileState>,
+) -> Result<Option<String>, ServeError> {
     let (fs, data) = (&*env.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     let _lock = lock(fs, data)?;
     make_directories(fs, data).map_err(unusable)?;
-    // A committed join is completed first.
-    pre_join::complete(config, env)?;
     let snapshot = newest_snapshot(config, env).await?;
+    let is_newest = |own| Some(own) >= snapshot.as_ref().and_then(MetadataSnapshot::progress);
+    if sound.is_some_and(|file| file.progress().is_none_or(is_newest)) {
+        return Ok(None);
+    }
     // Before anything is moved: a snapshot's records are useless without the key that signed them.
     identity::open_by(config.storage.key.as_deref(), fs, data, &env.entropy, env.clock.now(), snapshot.is_some())?;
     let part = data.join(format!("{METADATA}.part"));
@@ -120,28 +167,41 @@ async fn start_over(config: &Config, env: &Environment) -> Result<String, ServeE
         mark_as_copy(file)?;
     }
     fs.open(&data.join(HEALING), Access::Create).and_then(|_| fs.sync_dir(data)).map_err(unusable)?;
-    let (meta, aside) = (data.join(METADATA), data.join(format!("{SET_ASIDE}{:020}", env.clock.now().0)));
+
     let mut done = String::from(if snapshot.is_some() {
         "the metadata comes from the newest snapshot"
     } else {
         "there is no snapshot, so projects, tags and accounts return only from other sites"
     });
-    if fs.file_len(&meta).map_err(unusable)?.is_some() {
-        fs.rename(&meta, &aside).map_err(unusable)?;
-        done += &format!("; the damaged file is now {}", aside.display());
+    if let Some(aside) = set_aside(config, env).map_err(unusable)? {
+        done += &format!("; the former file is now {}", aside.display());
     }
     if snapshot.is_some() {
-        fs.rename(&part, &meta).map_err(unusable)?;
+        fs.rename(&part, &data.join(METADATA)).map_err(unusable)?;
     }
     fs.sync_dir(data).map_err(unusable)?;
-    Ok(done)
+    Ok(Some(done))
 }
 
-/// Finds the newest intact snapshot on the disk, or else in the bucket.
+/// Renames the metadata, and returns its new path. Of earlier such files the first stays, so that they fill no disk.
+fn set_aside(config: &Config, env: &Environment) -> io::Result<Option<PathBuf>> {
+    let (fs, data) = (&*env.fs, &config.storage.data);
+    if fs.file_len(&data.join(METADATA))?.is_none() {
+        return Ok(None);
+    }
+    let mut earlier =
+        Vec::from_iter(fs.list(data)?.into_iter().map(|it| it.name).filter(|name| name.starts_with(SET_ASIDE)));
+    earlier.sort_unstable();
+    earlier.iter().skip(1).try_for_each(|name| fs.remove_file(&data.join(name)))?;
+    let aside = data.join(format!("{SET_ASIDE}{:020}", env.clock.now().0));
+    fs.rename(&data.join(METADATA), &aside).map(|()| Some(aside))
+}
+
+/// Finds the newest intact snapshot on the disk and in the bucket.
 async fn newest_snapshot(config: &Config, env: &Environment) -> Result<Option<MetadataSnapshot>, ServeError> {
     let local = SnapshotFolder::read(&*env.fs, &config.storage.data.join("snapshots"))?.newest_intact();
-    let Some(url) = config.storage.bucket.as_ref().filter(|_| local.is_none()) else { return Ok(local) };
-    let is_new_disk = !has_metadata(config, env)?;
+    let Some(url) = &config.storage.bucket else { return Ok(local) };
+    let is_new_disk = local.is_none() && !has_metadata(config, env)?;
     let snapshots = open_snapshots(config, env)?.ok_or_else(|| {
         let key = identity::key_file(&config.storage.data);
         ServeError::Recovery(format!(
@@ -149,11 +209,13 @@ async fn newest_snapshot(config: &Config, env: &Environment) -> Result<Option<Me
             key.display()
         ))
     })?;
-    match snapshots.fetch(is_new_disk).await.map_err(unreadable)? {
-        None if is_new_disk => {
+    match snapshots.fetch(is_new_disk).await {
+        Err(MetaError::Damaged(_)) if !is_new_disk => Ok(local),
+        Err(error) => Err(unreadable(error)),
+        Ok(None) if is_new_disk => {
             Err(ServeError::Recovery(format!("{url} has no snapshot for this key: check the key and the prefix")))
         }
-        found => Ok(found),
+        Ok(found) => Ok(found.into_iter().chain(local).max_by_key(MetadataSnapshot::progress)),
     }
 }
 

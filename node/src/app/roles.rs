@@ -107,7 +107,7 @@ pub(super) async fn live(
         () = signals.next() => return Ok(()),
     };
     let outcome = Box::pin(builder.serve(server, signals)).await;
-    if outcome.as_ref().is_err_and(|error| !matches!(error, ServeError::Aborted)) {
+    if outcome.as_ref().is_err_and(|error| !matches!(error, ServeError::Aborted | ServeError::Reopening(_))) {
         builder.cluster.stop().await;
     }
     outcome
@@ -120,6 +120,7 @@ impl<'a> Builder<'a> {
         env: &Environment,
         untold: &'a mut Option<String>,
     ) -> Result<(Server, Self), ServeError> {
+        recovery::heal_replica(config, env)?;
         let (mut server, ports) = Ports::take(config, env).await?;
         let PreparedNode { cluster, tls, own_address } =
             cluster_start::prepare(config, database, env, &mut server).await?;
@@ -163,10 +164,10 @@ impl<'a> Builder<'a> {
         last.start(&self.storage.supervisor, &self.storage.env.clock);
         running.node.announce(&self.ports.bound);
         *self.untold = None;
-        loop {
+        let reopening = loop {
             tokio::select! {
                 () = running.basis.ended(&self.cluster) => {}
-                () = signals.next() => break,
+                reopening = signals.next_or_failure(&self.storage) => break reopening,
             }
             // A leader follows before it leads again, so that the workers of two terms never overlap.
             let next = if let Basis::Leader { .. } = running.basis {
@@ -174,7 +175,7 @@ impl<'a> Builder<'a> {
             } else {
                 self.start(Basis::of, signals).await
             };
-            let Some(next) = next? else { break };
+            let Some(next) = next? else { break None };
             switch.send_replace(Arc::clone(&next.node.app));
             let old = std::mem::replace(&mut running, next);
             if old.stop(WORKERS_END).await > 0 && old.mesh.is_some() {
@@ -182,8 +183,8 @@ impl<'a> Builder<'a> {
                 self.cluster.resign().await;
             }
             running.node.services.registry.add_report(old.node.services.registry.take_report());
-        }
-        signals.unless_repeated(self.stop(&running)).await
+        };
+        signals.unless_repeated(self.stop(&running), reopening).await
     }
 
     /// Starts the services for a state of the cluster. `None`: a signal came while the site could not take their writes.

@@ -150,10 +150,17 @@ impl Node {
 
     fn register_periodic(&self, node: &mut Registrations) {
         let Handles { store, disk, model, site, cache, audit, jobs, .. } = &self.handles;
-        node.periodic("jobs", JOBS_PERIOD, &(Arc::clone(jobs), Arc::clone(model)), async |(jobs, model)| {
-            jobs.set_read_only(model.is_read_only());
-            jobs.tick().await;
-        });
+        node.periodic(
+            "jobs",
+            JOBS_PERIOD,
+            &(Arc::clone(jobs), Arc::clone(model), Arc::clone(site), Arc::clone(store), cache.clone()),
+            async |(jobs, model, site, store, cache)| {
+                cache.renew_lapsed().await;
+                jobs.allow_deletions(site.knows_ages() && !store.is_recovering().await);
+                jobs.set_read_only(model.is_read_only());
+                jobs.tick().await;
+            },
+        );
         node.periodic("mesh", MESH_PERIOD, site, async |site| site.save_contacts().await);
         node.periodic("uplink", MESH_PERIOD, &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
             site.refresh_lan_sites();

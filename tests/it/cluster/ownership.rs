@@ -24,8 +24,14 @@ fn a_database_that_went_back_past_a_collection_asks_for_the_blobs_again() {
     site.database.crash();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&standby, &data).unwrap();
-    fs::write(site.nodes[0].data().join("meta.rewind"), "").unwrap();
+    site.nodes[0].kill9();
+    fs::remove_file(site.nodes[0].data().join("meta.redb")).unwrap();
     site.database.restart();
+    site.nodes[0].restart();
+    tests::wait::until("the refusal", super::RECOVERY, || {
+        push::manifest(&admin, APP, "2", &image.manifest).expect(503).text().contains("newer metadata").then_some(())
+    });
+    site.nodes[0].cli(&["recover", "--keep", "database", "--yes"]).expect_success();
 
     let answer = tests::wait::until("an answer to a push", super::RECOVERY, || {
         let is_back = admin.get(&format!("/v2/{APP}/tags/list")).text().contains("\"1\"");

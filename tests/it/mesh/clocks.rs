@@ -110,3 +110,47 @@ fn a_revocation_without_a_time_keeps_what_a_fast_box_had_sent() {
     said(&first, &["mesh", "revoke", "shop", "--yes"]);
     assert_eq!(tags(&first, "library/app"), ["latest"]);
 }
+
+#[test]
+fn large_jump_signs_nothing_and_a_confirmed_mistake_has_a_way_back() {
+    let mut hub = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    let grants = |hub: &TestNode| std::fs::read(hub.data().join("identity/mesh")).unwrap();
+    let confirm = |hub: &TestNode| said(hub, &["job", "run", "confirm-clock", "--wait"]);
+    let born = grants(&hub);
+    restart_with_skew(&mut hub, 365 * DAY);
+    for command in [&["status"][..], &["mesh", "invite", "van"]] {
+        let refused = hub.cli(command);
+        assert!(!refused.succeeded() && refused.everything().contains("confirm-clock"), "{refused:?}");
+    }
+    restart_with_skew(&mut hub, 0);
+    assert!(grants(&hub) == born && behind(&hub) == 0);
+
+    restart_with_skew(&mut hub, 365 * DAY);
+    confirm(&hub);
+    restart_with_skew(&mut hub, 0);
+    assert!(grants(&hub) != born && behind(&hub) > 364 * DAY);
+    push::image(&hub.admin(), "library/app", "meanwhile", "meanwhile");
+    confirm(&hub);
+    restart_with_skew(&mut hub, 0);
+    assert_eq!(behind(&hub), 0);
+    pushed(&hub, &hub.admin(), "afterwards", &shop);
+    wait::until("the push from before", SOON, || (tags(&shop, "library/app").len() == 2).then_some(()));
+}
+
+#[test]
+fn box_that_boots_in_1970_keeps_its_certificate_valid_and_its_robots_expired() {
+    let (folder, mut node) =
+        (tempfile::tempdir().unwrap(), TestNode::with(Setup { skew: -100 * DAY, ..Setup::default() }));
+    let robot = said(&node, &["robot", "create", "old", "--project", "library", "--expires-in", "30d"]);
+    let ca = folder.path().join("ca.crt");
+    std::fs::write(&ca, node.cli(&["mesh", "ca"]).stdout()).unwrap();
+    restart_with_skew(&mut node, 0);
+    let now = said(&node, &["job", "run", "confirm-clock", "--wait"])["result"].as_i64().unwrap() / 1000;
+    node.setup_mut().trust = Some(ca);
+    node.setup_mut().set("PORTOLAN__HTTP__NAMES", "localhost");
+    restart_with_skew(&mut node, DAY - now);
+    node.admin().get("/v2/").expect(200);
+    node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap()).get("/v2/").expect(401);
+    node.cli(&["job", "run", "confirm-clock", "--wait"]).expect_failure();
+}

@@ -91,3 +91,22 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
     run(&shop, "scrub");
     assert!(stores(&shop, &unsent.layers[0]) && shop.cli(&["status"]).stdout().contains("lost its metadata"));
 }
+
+#[test]
+fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
+    let hub = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    let (image, ca) =
+        (push_layers(&hub, "library/app:1", &["1"], 100_000), hub.cli(&["mesh", "ca"]).stdout().to_owned());
+    in_step(&hub, &shop);
+    for file in ["meta.redb", "identity/mesh", "identity/ca", "clock"] {
+        fs::remove_file(hub.data().join(file)).unwrap();
+    }
+    for state in ["ready, read-only\n", "ready\n"] {
+        wait::until(state, SOON, || hub.web().try_send("GET", "/readyz", &[], &[]).filter(|it| it.text() == state));
+    }
+    pull(&hub, APP, &image);
+    assert_eq!(hub.cli(&["mesh", "ca"]).stdout(), ca);
+    assert!(hub.cli(&["status"]).stdout().contains("lost its metadata"));
+    push_layers(&hub, "library/app:2", &["2"], 100_000);
+}

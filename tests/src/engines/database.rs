@@ -54,6 +54,31 @@ impl Database {
         database
     }
 
+    /// Starts an asynchronous standby of this server.
+    pub fn standby(&self) -> Self {
+        let (folder, port) = (tempfile::tempdir().expect("a temporary directory"), port::free());
+        process::output("chown", &["nobody", &folder.path().to_string_lossy()]);
+        let (proxy, settings) = (FaultProxy::start(&self.space, port), self.settings.clone());
+        let mut standby = Self { proxy, daemon: None, settings, space: self.space.clone(), port, folder };
+        let arguments =
+            standby.command("pg_basebackup", &format!("-h 127.0.0.1 -p {} -U postgres -R -N -c fast", self.port));
+        self.space
+            .inside(|| process::run(&tools::require("setpriv"), &arguments, &[], Some(Path::new("/"))))
+            .expect_success();
+        standby.restart();
+        standby
+    }
+
+    /// Ends this server, and promotes a standby at its address.
+    pub fn fail_over(&mut self, mut standby: Self) {
+        self.crash();
+        standby.restart();
+        standby.sql("select pg_promote()");
+        standby.crash();
+        std::mem::swap(&mut self.folder, &mut standby.folder);
+        self.restart();
+    }
+
     /// The server's data directory.
     pub fn data(&self) -> PathBuf {
         self.folder.path().join("data")

@@ -47,7 +47,8 @@ pub fn disk(percent_used: u64, refuse_at: u8, is_refusing: bool) -> Option<Findi
 
 /// The verdict on a store that refuses writes.
 pub fn read_only() -> Finding {
-    let (effect, fix) = ("pushes and deletes are refused; pulls work", "repair the disk, then restart the node");
+    let (effect, fix) =
+        ("pushes and deletes are refused; pulls work", "repair the disk; the node then reopens its store");
     Finding { severity: Error, effect, fix: fix.into() }
 }
 

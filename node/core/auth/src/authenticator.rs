@@ -172,7 +172,9 @@ impl Authenticator {
     async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
         let model = &self.parts.model;
         let admin = model.read(|snapshot| snapshot.user_by_id(USER_ADMIN).cloned());
-        if !self.parts.store.meta().membership().is_founder() {
+        if !self.parts.store.meta().membership().is_founder()
+            || admin.is_none() && self.parts.store.is_recovering().await
+        {
             // The mesh has its own administrators, and the local operator has the socket.
             return Ok(None);
         }

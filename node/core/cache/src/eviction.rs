@@ -47,6 +47,25 @@ impl ProxyCache {
         inner.settle_logins().await;
     }
 
+    /// Renews the leases of an idle cache, or of one that was on a shelf. Call it before jobs start; it looks once a day.
+    pub async fn renew_lapsed(&self) {
+        let (inner, mut first) = (&self.0, None);
+        let day = inner.parts.clock.now().as_secs() / 86_400;
+        if inner.lease_day.swap(day, Ordering::Relaxed) == day {
+            return;
+        }
+        loop {
+            let next = inner.index().lapsing(inner.parts.clock.now().plus(AGAIN), 1).pop().map(|it| it.digest);
+            if next.is_none()
+                || std::mem::replace(&mut first, next) == next
+                || !inner.write().await
+                || inner.extend().await.is_err()
+            {
+                return;
+            }
+        }
+    }
+
     /// Evicts while the disk is `short` of some bytes, regardless of the caches' limits.
     pub async fn relieve(&self, short: &(dyn Fn() -> u64 + Sync)) {
         Box::pin(self.0.relieve(short)).await;

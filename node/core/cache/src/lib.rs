@@ -233,6 +233,8 @@ struct Inner {
     unwritten: AtomicBool,
     /// The time of the index's next write, in monotonic seconds.
     write_at: AtomicU64,
+    /// The day on which the leases were last looked at.
+    lease_day: AtomicU64,
     numbers: Numbers,
     /// The current hour of monotonic time, and each tenant's number of tag records written for all sites in it.
     told: Mutex<(u64, HashMap<Tenant, u32>)>,
@@ -370,6 +372,7 @@ impl ProxyCache {
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),
             write_at: AtomicU64::default(),
+            lease_day: AtomicU64::default(),
             numbers: Numbers::default(),
             told: Mutex::default(),
         }))

@@ -118,6 +118,8 @@ pub struct JobRules {
     pub cancel_safe: bool,
     /// Whether the node starts it by itself also in read-only mode.
     pub while_read_only: bool,
+    /// Whether it deletes by age, so that its schedule waits for a certain clock and complete records.
+    pub deletes: bool,
     /// Whether a client does the work and sends reports.
     pub external: bool,
 }
@@ -138,6 +140,7 @@ impl JobRules {
             runs_unstored: false,
             cancel_safe: false,
             while_read_only: false,
+            deletes: false,
             external: false,
         }
     }

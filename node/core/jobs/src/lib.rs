@@ -110,6 +110,7 @@ struct State {
     checked: Duration,
     /// Whether the mesh is set read-only.
     is_read_only: bool,
+    holds_deletions: bool,
 }
 
 #[derive(Debug, Default)]

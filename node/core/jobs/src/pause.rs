@@ -62,8 +62,15 @@ impl Jobs {
         self.state().is_read_only = is_read_only;
     }
 
+    /// Sets whether the node starts the kinds that delete by age. If not, only a full disk starts one.
+    pub fn allow_deletions(&self, may_delete: bool) {
+        self.state().holds_deletions = !may_delete;
+    }
+
     pub(super) fn may_start_own(&self, rules: &JobRules) -> bool {
-        rules.while_read_only || !self.state().is_read_only
+        let may_delete = !rules.deletes || !self.state().holds_deletions;
+        (may_delete || rules.runs_unstored && self.store.is_tight())
+            && (rules.while_read_only || !self.state().is_read_only)
     }
 
     pub(super) fn open_pauses(&self, rows: &JobRows) {

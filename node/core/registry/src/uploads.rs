@@ -146,6 +146,19 @@ impl Registry {
         Ok(self.store.uploads().cancel(id).await?)
     }
 
+    /// Announces the digest, and the length of the last request, before its body.
+    pub async fn expect_blob(
+        &self,
+        writer: &mut Writer,
+        digest: Digest,
+        rest: Option<u64>,
+    ) -> Result<(), staging::StagingError> {
+        match rest.filter(|_| self.store.bucket().is_some()) {
+            Some(rest) => Box::pin(self.store.upload_early(writer, digest, rest)).await,
+            None => Ok(()),
+        }
+    }
+
     /// Commits a session: the blob is part of the repository and durable when this returns. The work continues if the
     /// client disconnects, to avoid a partial commit.
     ///

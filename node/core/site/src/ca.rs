@@ -7,6 +7,7 @@
 //! own randomness.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::config::HostPattern;
@@ -32,8 +33,9 @@ const CA_DAYS: u64 = 25 * 365;
 /// The days for which a site may certify its names without contacting an authority.
 pub const SITE_DAYS: u64 = 400;
 
-/// The lifetime of a server certificate in days. It is renewed when a third is left.
-const SHOWN_DAYS: u64 = 90;
+/// The days for which a server certificate is valid before and after its issue, within its issuer's span. So it also fits
+/// a node whose clock is far off. Apple's clients accept 825 days in all.
+const SHOWN_DAYS: (u64, u64) = (60, 760);
 
 /// The days by which certificates are backdated, for clients whose clocks are behind.
 const EARLY_DAYS: u64 = 2;
@@ -104,8 +106,8 @@ pub struct Authority {
 pub struct Shown {
     /// The certificate with its chain and its key.
     pub key: Arc<CertifiedKey>,
-    /// The time of its renewal.
-    pub due: Timestamp,
+    /// It is renewed when the clock leaves this span.
+    pub current: Range<Timestamp>,
     /// The requested names that it omits, because only other sites may certify them.
     pub left_out: Vec<HostPattern>,
 }
@@ -166,6 +168,22 @@ impl Authority {
         let key = new_key()?;
         let subject =
             format!("Portolan mesh {}", mesh.0.iter().take(4).map(|byte| format!("{byte:02x}")).collect::<String>());
+        Self::self_signed(key, subject, now, entropy)
+    }
+
+    /// The mesh's CA with its key and name, and new dates. All that it has issued stays valid.
+    pub fn redated(&self, now: Timestamp, entropy: &dyn Entropy) -> Result<Self, NotCertified> {
+        Self::self_signed(Self::of_kept(self.keep())?.key, self.certified.subject.clone(), now, entropy)
+    }
+
+    /// Whether its certificate has begun, and has half a site's term left.
+    #[must_use]
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        let days = if self.certified.chain.len() == 1 { CA_DAYS } else { SITE_DAYS };
+        (later(now, SITE_DAYS / 2)..later(now, days + EARLY_DAYS)).contains(&self.certified.until)
+    }
+
+    fn self_signed(key: KeyPair, subject: String, now: Timestamp, entropy: &dyn Entropy) -> Result<Self, NotCertified> {
         let until = later(now, CA_DAYS);
         let mut params = issuing(&subject, now, until, entropy)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -257,9 +275,10 @@ impl Authority {
         let (mut names, left_out): (Vec<&HostPattern>, Vec<&HostPattern>) = wanted.iter().partition(may);
         let own = ["localhost", "127.0.0.1", "::1"].map(|text| text.parse::<HostPattern>());
         names.extend(own.iter().flatten().filter(|host| !wanted.contains(host)));
-        let until = later(now, SHOWN_DAYS).min(self.certified.until);
+        let until = later(now, SHOWN_DAYS.1).min(self.certified.until);
         let subject = names.first().map(ToString::to_string).unwrap_or_default();
-        let mut params = dated(&subject, now, until, entropy)?;
+        let mut params =
+            dated(&subject, Timestamp(now.min(until).0.saturating_sub(SHOWN_DAYS.0 * DAY)), until, entropy)?;
         for name in names {
             params.subject_alt_names.push(match name {
                 HostPattern::Name(name) => SanType::DnsName(name.as_str().try_into()?),
@@ -276,8 +295,8 @@ impl Authority {
         let chain = std::iter::once(own).chain(above).collect();
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialized_der().to_vec()));
         let key = Arc::new(CertifiedKey::from_der(chain, key, provider)?);
-        let due = Timestamp(now.0 + until.0.saturating_sub(now.0) / 3 * 2);
-        Ok(Shown { key, due, left_out: left_out.into_iter().cloned().collect() })
+        let current = Timestamp(now.0.saturating_sub(DAY))..later(now, SHOWN_DAYS.0);
+        Ok(Shown { key, current, left_out: left_out.into_iter().cloned().collect() })
     }
 
     fn issuer(&self) -> Issuer<'static, &KeyPair> {
@@ -403,7 +422,7 @@ mod tests {
         // A year later, without contacting another site.
         let later = later(NOW, 365);
         believed(&mesh, &first, "10.0.2.5", later).unwrap_err();
-        assert!(first.due < Timestamp(NOW.0 + 61 * DAY));
+        assert!(first.current.end < Timestamp(NOW.0 + 61 * DAY));
         believed(&mesh, &shown(&shop, "10.0.2.5", later), "10.0.2.5", later).unwrap();
     }
 
@@ -450,5 +469,18 @@ mod tests {
         assert_eq!(names("shop"), given, "it is not all that ends with .shop");
         assert_eq!(names("shop.2:"), given, "a name no host can have");
         assert_eq!(names("till.example.org").len(), 6);
+    }
+
+    #[test]
+    fn ca_with_wrong_dates_is_redated_with_its_key() {
+        for made in [Timestamp(0), later(NOW, 365)] {
+            let wrong = Authority::of_mesh(&MeshId([1; 32]), made, &RealEntropy).unwrap();
+            let right = wrong.redated(NOW, &RealEntropy).unwrap();
+            assert!(!wrong.is_current(NOW) && right.is_current(NOW));
+            assert_eq!(
+                (right.key.der_bytes(), &right.certified.subject),
+                (wrong.key.der_bytes(), &wrong.certified.subject)
+            );
+        }
     }
 }

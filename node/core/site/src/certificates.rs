@@ -1,12 +1,14 @@
 //! This node's server certificate, when the mesh's own CA issues it.
 //!
 //! State: the site's CA certificate and key, stored in `identity/ca`, and the server certificate in use. The first
-//! handshake after two thirds of its lifetime renews it, without the uplink or a restart.
+//! handshake after two months renews it, without the uplink or a restart.
 
 use std::sync::{Arc, MutexGuard};
 
 use base::config::HostPattern;
 use base::cost::Mutex;
+use base::os::CorrectedClock;
+use protocol::Timestamp;
 use protocol::canonical;
 use protocol::io::{Clock, Entropy};
 use protocol::record::MeshId;
@@ -23,7 +25,7 @@ use crate::ca::{Authority, Certified, NotCertified, Shown};
 pub struct Certificates {
     wanted: Vec<HostPattern>,
     identity_files: IdentityFiles,
-    clock: Arc<dyn Clock>,
+    clock: Arc<CorrectedClock>,
     entropy: Arc<dyn Entropy>,
     provider: CryptoProvider,
     state: Mutex<State>,
@@ -41,7 +43,7 @@ impl Certificates {
         identity_files: IdentityFiles,
         wanted: Vec<HostPattern>,
         begins: Option<MeshId>,
-        clock: Arc<dyn Clock>,
+        clock: Arc<CorrectedClock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Arc<Self>, IdentityError> {
         let kept = identity_files
@@ -96,8 +98,10 @@ impl Certificates {
 
     /// Returns the server certificate, renewing it if it is due.
     fn shown(&self) -> Option<Arc<CertifiedKey>> {
-        let (mut state, now) = (self.state(), self.clock.now());
-        let is_due = state.shown.as_ref().is_none_or(|shown| shown.due <= now);
+        // Dated before an unconfirmed jump, it is valid on both sides of it.
+        let now = Timestamp(self.clock.now().0.saturating_sub(self.clock.jump().as_secs() * 1000));
+        let mut state = self.state();
+        let is_due = state.shown.as_ref().is_none_or(|shown| !shown.current.contains(&now));
         if let Some(authority) = state.authority.clone().filter(|_| is_due) {
             match authority.show(&self.wanted, now, &*self.entropy, &self.provider) {
                 Ok(shown) => {

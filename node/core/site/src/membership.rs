@@ -113,6 +113,11 @@ pub enum MeshError {
     /// Too many invitations are open.
     #[error("{MAX_INVITATIONS} invitations are open: wait until some are used or expire")]
     TooMany,
+    /// The clock has jumped ahead by so many days.
+    #[error(
+        "the clock is {0} days past the last confirmed time: set it, or if it is right run `portolan job run confirm-clock`"
+    )]
+    ClockJump(u64),
     /// The node has no endpoint.
     #[error("this node is not connected to a mesh: set mesh.listen and restart the node, or check `portolan status`")]
     NoEndpoint,
@@ -378,6 +383,7 @@ impl Site {
 
     /// Writes a grant and its audit event.
     async fn write_grant(&self, grant: &Grant, operation: Operation) -> Result<RecordId, MeshError> {
+        self.check_clock()?;
         let request = if operation == Operation::Create { "join" } else { "renew" };
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         let told = told(operation, &grant.site, Some(after));

@@ -48,7 +48,7 @@ pub async fn place_over(test_disk: TestDisk, store: Arc<Store>) -> TestSite {
         IdentityFiles { fs: Arc::new(RealDisk), data: test_disk.dir.root().into(), entropy: Arc::clone(&entropy) };
     let (time, kept) = (Arc::new(base::os::CorrectedClock::new(Arc::clone(&clock))), Arc::clone(&store));
     let certificates =
-        Certificates::open(identity_files.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
+        Certificates::open(identity_files.clone(), Vec::new(), None, Arc::clone(&time), Arc::clone(&entropy)).unwrap();
     let advertised = Vec::new();
     let site = Site::new(OpenSite { store: kept, records, identity_files, time, entropy, certificates, advertised });
     let (scope, parts) = (test_disk.scope.clone(), Arc::clone(&store));

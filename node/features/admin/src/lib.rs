@@ -5,6 +5,7 @@
 
 mod backups;
 mod configuration;
+mod confirm_clock;
 mod conflicts;
 mod duplicate_projects;
 mod forwarded_changes;
@@ -185,6 +186,7 @@ impl Admin {
         node.metrics(self);
         node.job::<import_job::ImportJob>(self);
         node.job::<backups::BackupJob>(self);
+        node.job::<confirm_clock::ConfirmClockJob>(self);
         if let Some(migration) = &self.migration {
             node.worker("what was before this node joined", migration, Migration::follow);
         }

@@ -67,6 +67,12 @@ impl Admin {
             silent_proxy: None,
             outbound_proxy: None,
             catching_up: false,
+            recovering: self.site.records().present().keys().len() > 1 && self.store.is_recovering().await,
+            clock_jump_days: if let Err(site::MeshError::ClockJump(days)) = self.site.check_clock() {
+                Some(days)
+            } else {
+                None
+            },
             in_use: None,
             outage: Default::default(),
             cluster: self.cluster_status(),
@@ -88,7 +94,7 @@ impl Admin {
         let (shown, made_twice) = (self.site.shown().await, self.duplicates.waiting());
         let taken_out = site::taken_out(&shown);
         let mut other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
-        other_sites.extend(self.store.recovery().await?.map(|recovery| {
+        other_sites.extend(self.store.recovery().await?.filter(|it| !it.is_restore).map(|recovery| {
             let state = if recovery.is_pending {
                 "it collects no garbage until its records have returned"
             } else {

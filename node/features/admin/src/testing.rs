@@ -40,6 +40,8 @@ pub fn healthy() -> Status {
         silent_proxy: None,
         outbound_proxy: None,
         catching_up: false,
+        recovering: false,
+        clock_jump_days: None,
         workers: Vec::new(),
         in_use: None,
         outage: Default::default(),

@@ -36,6 +36,7 @@ impl JobKind for AuditPurgeJob {
         queue: 8,
         keep: 100,
         while_read_only: true,
+        deletes: true,
         ..JobRules::new(KIND, "Remove old entries of the audit log")
     };
 

@@ -27,6 +27,7 @@ impl JobKind for DeleteUntaggedJob {
 
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtStartIfRequested,
+        deletes: true,
         ..JobRules::new("delete-untagged", "Delete old manifests that have no tag")
     };
 

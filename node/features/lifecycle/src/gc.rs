@@ -66,6 +66,7 @@ impl JobKind for GcJob {
         storage: JobStorage::AtStartIfRequested,
         runs_unstored: true,
         while_read_only: true,
+        deletes: true,
         ..JobRules::new("gc", "Free the blobs that nothing needs")
     };
 

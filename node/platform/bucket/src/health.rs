@@ -46,7 +46,7 @@ pub(crate) enum Access {
 
 #[derive(Debug)]
 pub(crate) struct Health {
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     state: Mutex<State>,
     #[cfg(any(test, feature = "testing"))]
     pub(crate) is_away: std::sync::atomic::AtomicBool,

@@ -14,12 +14,14 @@ mod upload;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::egress::OutboundProxy;
 use base::workers::TaskScope;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use protocol::io::Clock;
 use tokio::sync::Semaphore;
@@ -31,6 +33,7 @@ pub use base::config::BucketUrl;
 pub use error::BucketError;
 pub use health::BucketStatus;
 pub use read::{ObjectInfo, ObjectList, ObjectReader};
+pub use upload::PartUpload;
 
 /// The name and the content of the object that [`Bucket::probe`] writes.
 const PROBE: &str = "probe";
@@ -59,6 +62,7 @@ struct Inner {
     health: Arc<Health>,
     /// The bytes that uploads may still read into memory.
     budget: Semaphore,
+    probe_day: AtomicU64,
     scope: TaskScope,
 }
 
@@ -77,7 +81,14 @@ impl Bucket {
     }
 
     fn new(url: BucketUrl, backend: Backend, health: Arc<Health>, scope: TaskScope) -> Self {
-        Self(Arc::new(Inner { url, backend, health, budget: Semaphore::new(upload::BUDGET as usize), scope }))
+        Self(Arc::new(Inner {
+            url,
+            backend,
+            health,
+            budget: Semaphore::new(upload::BUDGET as usize),
+            probe_day: 0.into(),
+            scope,
+        }))
     }
 
     /// Creates an empty bucket in memory. It can't sign URLs.
@@ -93,7 +104,7 @@ impl Bucket {
     /// Makes all operations fail, or work again.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_away(&self, away: bool) {
-        self.0.health.is_away.store(away, std::sync::atomic::Ordering::Relaxed);
+        self.0.health.is_away.store(away, Ordering::Relaxed);
     }
 
     /// The bucket and prefix.
@@ -115,8 +126,15 @@ impl Bucket {
 
     /// Writes and reads a small object, so that the status is current.
     pub async fn probe(&self) -> Result<(), BucketError> {
-        self.put(PROBE, Bytes::from_static(PROBE.as_bytes())).await?;
-        self.get(PROBE, PROBE.len() as u64).await.map(drop)
+        // A name for each day, since some servers limit the versions of one object.
+        let (day, name) = (self.0.health.clock.now().as_secs() / 86_400, |day| format!("{PROBE}-{day}"));
+        self.put(&name(day), Bytes::from_static(PROBE.as_bytes())).await?;
+        self.get(&name(day), PROBE.len() as u64).await?;
+        let before = self.0.probe_day.swap(day, Ordering::Relaxed);
+        if (1..day).contains(&before) {
+            drop(self.0.backend.objects.delete(&Path::from(name(before))).await);
+        }
+        Ok(())
     }
 
     /// Deletes objects in batches. An absent object is no error.

@@ -34,7 +34,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// The time that a request may go without progress.
 const STALL: Duration = Duration::from_secs(20);
 
-/// The same for the request that ends a multipart upload: some servers copy all parts before they answer.
+/// The same for the request that ends a multipart upload, which some servers copy first, and for a batch of deletes.
 const ASSEMBLY: Duration = Duration::from_secs(300);
 
 /// Send buffers hide the progress of about this many bytes. They get time to drain at this many bytes a second.
@@ -63,8 +63,13 @@ impl Transport {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (kind, len) = (kind_of(&request), request.body().content_length() as u64);
         self.health.count(|status| status.requests[kind as usize].1 += 1);
-        let patience =
-            if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
+        let patience = if request.method() == Method::POST
+            && (has_parameter(&request, "uploadId") || kind == RequestKind::Delete)
+        {
+            ASSEMBLY
+        } else {
+            STALL
+        };
         let draining = Duration::from_secs(len.min(BUFFERED) / SLOWEST);
         let (head, body) = self.send(request, patience + draining).await?.into_parts();
         self.health.count(|status| status.bytes_sent += len);

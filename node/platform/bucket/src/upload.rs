@@ -1,16 +1,19 @@
 //! Uploads objects. Files go in parts, within one memory budget for all uploads.
 
+use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures::future::{BoxFuture, FutureExt};
+use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 use protocol::io::File;
 use tokio::sync::SemaphorePermit;
+use tokio::sync::oneshot;
 
 use crate::health::Access;
 use crate::{Bucket, BucketError};
@@ -28,6 +31,9 @@ const PARTS_AT_ONCE: usize = 4;
 /// A body is sent in pieces of this size, so that a slow upload can be told from a stalled one.
 const PIECE: usize = 256 << 10;
 
+/// A part that takes less lets one more go at once.
+const FAST_PART: Duration = Duration::from_secs(3);
+const SLOW_RETRIES: u32 = 2;
 /// The wait for the server to discard the parts of a failed upload.
 const ABORT: Duration = Duration::from_secs(3);
 
@@ -43,46 +49,33 @@ impl Bucket {
             let (payload, _memory) = self.load(file, 0..len).await?;
             return self.put_whole(name, payload).await;
         }
-        let (path, parts) = (Path::from(name), &self.0.backend.parts);
-        let upload = async {
-            let id = parts.create_multipart(&path).await.map_err(write_error)?;
-            let outcome = self.put_parts(&path, &id, &file, len).await;
-            if outcome.is_err() {
-                drop(tokio::time::timeout(ABORT, parts.abort_multipart(&path, &id)).await);
-            }
-            outcome
-        };
-        self.0.health.watch(Access::Write, upload.boxed()).await
+        self.begin_parts(name, file, len).await?.complete().await
+    }
+
+    /// Whether an object of this length goes in parts.
+    #[must_use]
+    pub const fn has_parts(len: u64) -> bool {
+        len > PART
+    }
+
+    /// Begins the upload of a file that may still grow to `len`.
+    pub async fn begin_parts(&self, name: &str, file: Arc<dyn File>, len: u64) -> Result<PartUpload, BucketError> {
+        let path = Path::from(name);
+        let id = self
+            .0
+            .backend
+            .parts
+            .create_multipart(&path)
+            .await
+            .or_else(|error| self.0.health.record(Access::Write, Err(write_error(error))))?;
+        let (sending, sent) = Default::default();
+        Ok(PartUpload { bucket: self.clone(), path, id, file, len, next: 0, window: 1, sending, sent, is_ended: false })
     }
 
     async fn put_whole(&self, name: &str, payload: PutPayload) -> Result<(), BucketError> {
-        let put = async { self.0.backend.objects.put(&Path::from(name), payload).await.map_err(write_error) };
+        let path = Path::from(name);
+        let put = retry_if_slow(&payload, |payload| self.0.backend.objects.put(&path, payload).boxed());
         self.0.health.watch(Access::Write, put.boxed()).await.map(drop)
-    }
-
-    async fn put_parts(
-        &self,
-        path: &Path,
-        id: &MultipartId,
-        file: &Arc<dyn File>,
-        len: u64,
-    ) -> Result<(), BucketError> {
-        let (size, store) = (PART.max(len.div_ceil(MAX_PARTS)), &self.0.backend.parts);
-        let parts = stream::iter(0..len.div_ceil(size)).map(|index| async move {
-            let (payload, _memory) = self.load(Arc::clone(file), index * size..len.min((index + 1) * size)).await?;
-            // The library counts its time for retries from the start of a request, which a slow link uses up.
-            let mut first = store.put_part(path, id, index as usize, payload.clone());
-            match tokio::time::timeout(crate::clouds::RETRY.retry_timeout, &mut first).await {
-                Ok(outcome) => outcome,
-                Err(_) => match first.await {
-                    Err(_) => store.put_part(path, id, index as usize, payload).await,
-                    sent => sent,
-                },
-            }
-            .map_err(write_error)
-        });
-        let parts = parts.buffered(PARTS_AT_ONCE).boxed().try_collect().await?;
-        store.complete_multipart(path, id, parts).await.map(drop).map_err(write_error)
     }
 
     /// Waits for room in the budget, and reads a range of a file.
@@ -104,6 +97,113 @@ impl Bucket {
         let payload = self.0.scope.run_blocking("read for the bucket", read).await;
         Ok((payload.map_err(disk_error)?.map_err(disk_error)?, memory))
     }
+}
+
+/// A multipart upload. Dropping it discards its parts.
+#[derive(Debug)]
+pub struct PartUpload {
+    bucket: Bucket,
+    path: Path,
+    id: MultipartId,
+    file: Arc<dyn File>,
+    len: u64,
+    /// The offset of the next part.
+    next: u64,
+    /// The most parts in flight. A slow bucket gets one, so that little is left after a client's last byte.
+    window: usize,
+    sending: VecDeque<oneshot::Receiver<Result<(PartId, Duration), BucketError>>>,
+    sent: Vec<PartId>,
+    is_ended: bool,
+}
+
+impl PartUpload {
+    /// The length that the file needs for the next part; `None` if no part is left.
+    #[must_use]
+    pub fn next_end(&self) -> Option<u64> {
+        (self.next < self.len).then(|| self.len.min(self.next.saturating_add(PART.max(self.len.div_ceil(MAX_PARTS)))))
+    }
+
+    /// Starts the next part, once there is room for it among those in flight.
+    pub async fn send_next(&mut self) -> Result<(), BucketError> {
+        self.settle(self.window - 1).await?;
+        let Some(end) = self.next_end() else { return Ok(()) };
+        let (range, index) = (std::mem::replace(&mut self.next, end)..end, self.sent.len() + self.sending.len());
+        let (bucket, path, id, file) =
+            (self.bucket.clone(), self.path.clone(), self.id.clone(), Arc::clone(&self.file));
+        let part = async move {
+            let clock = &bucket.0.health.clock;
+            let (began, (payload, _memory)) = (clock.monotonic(), bucket.load(file, range).await?);
+            let part =
+                retry_if_slow(&payload, |payload| bucket.0.backend.parts.put_part(&path, &id, index, payload)).await?;
+            Ok((part, clock.monotonic().saturating_sub(began)))
+        };
+        let (mut sender, receiver) = oneshot::channel();
+        self.sending.push_back(receiver);
+        self.bucket.0.scope.spawn("part for the bucket", async move {
+            tokio::select! {
+                outcome = part.boxed() => drop(sender.send(outcome)),
+                () = sender.closed() => {}
+            }
+        });
+        Ok(())
+    }
+
+    /// Waits until at most `most` parts are in flight.
+    async fn settle(&mut self, most: usize) -> Result<(), BucketError> {
+        while self.sending.len() > most
+            && let Some(oldest) = self.sending.pop_front()
+        {
+            let (part, time) = oldest.await.map_err(disk_error)??;
+            self.window = if time < FAST_PART { self.window + 1 } else { self.window / 2 }.clamp(1, PARTS_AT_ONCE);
+            self.sent.push(part);
+        }
+        Ok(())
+    }
+
+    /// Sends the rest of the file, and makes the object appear.
+    pub async fn complete(mut self) -> Result<(), BucketError> {
+        let Bucket(inner) = self.bucket.clone();
+        let upload = async {
+            while self.next_end().is_some() {
+                self.window = PARTS_AT_ONCE;
+                self.send_next().await?;
+            }
+            self.settle(0).await?;
+            let parts = std::mem::take(&mut self.sent);
+            inner.backend.parts.complete_multipart(&self.path, &self.id, parts).await.map(drop).map_err(write_error)
+        };
+        inner.health.watch(Access::Write, upload.boxed()).await?;
+        self.is_ended = true;
+        Ok(())
+    }
+}
+
+impl Drop for PartUpload {
+    fn drop(&mut self) {
+        if !self.is_ended && tokio::runtime::Handle::try_current().is_ok() {
+            let (parts, path, id) = (Arc::clone(&self.bucket.0.backend.parts), self.path.clone(), self.id.clone());
+            self.bucket.0.scope.spawn("discard parts", async move {
+                drop(tokio::time::timeout(ABORT, parts.abort_multipart(&path, &id)).await)
+            });
+        }
+    }
+}
+
+/// Repeats a long request. The library counts its time for retries from the first byte, which a slow link uses up.
+async fn retry_if_slow<'a, T>(
+    payload: &PutPayload,
+    send: impl Fn(PutPayload) -> BoxFuture<'a, object_store::Result<T>>,
+) -> Result<T, BucketError> {
+    for _ in 0..if payload.content_length() > PIECE { SLOW_RETRIES } else { 0 } {
+        let mut request = send(payload.clone());
+        if let Ok(outcome) = tokio::time::timeout(crate::clouds::RETRY.retry_timeout, &mut request).await {
+            return outcome.map_err(write_error);
+        }
+        if let Ok(done) = request.await {
+            return Ok(done);
+        }
+    }
+    send(payload.clone()).await.map_err(write_error)
 }
 
 /// A write needs no object to exist, so its 404 means a wrong bucket or endpoint.

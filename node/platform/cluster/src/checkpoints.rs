@@ -21,6 +21,14 @@ const MIN_LOG: u64 = 64 << 20;
 /// Retry delay of a truncation. Each try holds appends up for a moment.
 const WHILE_LOCKED: Duration = Duration::from_secs(10);
 
+/// Makes a complete checkpoint the whole log. It has the parameters of `portolan_end_checkpoint`, and no row if it is refused.
+const REFILL: &str = "with site as ( \
+    update portolan_site set seq = $8, entry = $9, turn = $3, checkpoint = $9, checkpoint_seq = $8, log_bytes = 0, \
+        checkpoint_bytes = (select sum(length(body)) from portolan_checkpoint c where c.turn = $3) \
+    where holder = $1 and term = $2 and log = $5 and site_key = $6 and format = $7 \
+        and $4 = (select count(*) from portolan_checkpoint c where c.turn = $3 and c.entry = $9) returning one \
+    ), entries as (delete from portolan_log where exists (select from site)) select one from site";
+
 fn binding(position: LogPosition, chunk: i64) -> String {
     let [log, entry] = [position.log, position.entry].map(u128::from_be_bytes);
     format!("log {log:x} checkpoint {} {entry:x} chunk {chunk}", position.seq)
@@ -34,8 +42,13 @@ impl LogRow {
 }
 
 impl Node {
-    /// Uploads the rows as the log's checkpoint. The first checkpoint begins the log.
-    pub(crate) async fn write_checkpoint(self: &Arc<Self>, meta: &MetaStore, term: u64) -> Result<(), ClusterError> {
+    /// Uploads the rows as the log's checkpoint. The first checkpoint begins the log. With `replaces`, so does this one, in place of the log that is there.
+    pub(crate) async fn write_checkpoint(
+        self: &Arc<Self>,
+        meta: &MetaStore,
+        term: u64,
+        replaces: bool,
+    ) -> Result<(), ClusterError> {
         self.blocking("write a checkpoint", meta, move |node, meta| {
             let (runtime, mut connection) = (Handle::current(), node.database.connection());
             let (id, term) = (node.id.as_slice(), term.cast_signed());
@@ -61,7 +74,8 @@ impl Node {
             };
             checkpoint.export(&mut send)?;
             send(Vec::new())?;
-            let end = "select portolan_end_checkpoint($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+            let end =
+                if replaces { REFILL } else { "select portolan_end_checkpoint($1, $2, $3, $4, $5, $6, $7, $8, $9)" };
             loop {
                 let row = runtime.block_on(connection.query_one(
                     LONG,
@@ -96,6 +110,7 @@ impl Node {
         self: &Arc<Self>,
         meta: &MetaStore,
         position: LogPosition,
+        keeps: Option<LogPosition>,
     ) -> Result<(), ClusterError> {
         tracing::info!(entry = position.seq, "downloading the checkpoint of the cluster's log");
         self.blocking("install a checkpoint", meta, move |node, meta| {
@@ -113,7 +128,7 @@ impl Node {
                 index += 1;
                 Ok((!chunk.is_empty()).then_some(chunk))
             };
-            Ok(meta.install(|| Ok(next()?))?)
+            Ok(meta.install(keeps, || Ok(next()?))?)
         })
         .await
     }

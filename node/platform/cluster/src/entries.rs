@@ -68,6 +68,8 @@ impl Node {
 pub(crate) struct Appender {
     node: Arc<Node>,
     term: i64,
+    /// A database that went back gives the same number to another term.
+    term_id: u64,
     connection: Mutex<Connection>,
     runtime: Handle,
 }
@@ -75,7 +77,13 @@ pub(crate) struct Appender {
 impl Appender {
     pub(crate) fn new(node: &Arc<Node>, term: u64) -> Self {
         let connection = Mutex::new(node.database.connection());
-        Self { node: Arc::clone(node), term: term.cast_signed(), connection, runtime: Handle::current() }
+        Self {
+            node: Arc::clone(node),
+            term: term.cast_signed(),
+            term_id: u128::from_be_bytes(crate::random_id(&node.files)) as u64,
+            connection,
+            runtime: Handle::current(),
+        }
     }
 
     /// Runs an idempotent statement that answers false to a deposed leader. Repeats it for as long as a lease lasts.
@@ -103,7 +111,7 @@ impl Appender {
 
 impl ClusterLog for Appender {
     fn append(&self, after: LogPosition, changes: &[u8]) -> Result<LogPosition, String> {
-        let next = LogPosition { seq: after.seq + 1, entry: crate::random_id(&self.node.files), ..after };
+        let next = after.next(self.term_id);
         let body = self.node.seal(&binding(after, next.entry), changes).map_err(|error| error.to_string())?;
         self.node.observed.lock().stuck_at = Some(after);
         let limit = SHORT + Duration::from_secs(body.len() as u64 / BYTES_PER_SECOND);

@@ -19,8 +19,7 @@ pub enum ClusterError {
     /// This node has applied entries that the database lacks.
     #[error(
         "the database lacks acknowledged writes: this node has applied entry {own}, and its log ends at {head} without \
-         it. To keep them, stop all nodes, empty the database, and start the node with the highest entry after `touch \
-         meta.newest` in its data directory. To give them up, `touch meta.rewind` there at each node"
+         it. If this lasts for a minute, `portolan recover` on its machine shows both sides, and lets you choose"
     )]
     Behind {
         /// The node's last entry.

@@ -2,6 +2,7 @@
 //!
 //! A directory is never overwritten by a log that it has not followed before.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,12 +96,29 @@ impl Node {
         self.check_readable(&log)?;
         let (fs, data, scope) = (&self.files.fs, &self.files.data, TaskScope::new());
         let part = data.join(format!("{METADATA}.part"));
-        if fs.file_len(&part)?.is_some() {
-            fs.remove_file(&part)?;
+        let meta = self.download(&log, &part, &scope).await?;
+        self.sync_files(&meta).await?;
+        scope.stop(LONG).await;
+        drop(meta);
+        fs.rename(&part, &data.join(METADATA))?;
+        fs.sync_dir(data)?;
+        Ok(Prepared::Copied)
+    }
+
+    /// Copies the checkpoint into a new file. Its writer runs in `scope`.
+    pub(crate) async fn download(
+        self: &Arc<Self>,
+        log: &LogRow,
+        path: &Path,
+        scope: &TaskScope,
+    ) -> Result<MetaStore, ClusterError> {
+        let fs = &self.files.fs;
+        if fs.file_len(path)?.is_some() {
+            fs.remove_file(path)?;
         }
         let options = OpenMetaStore {
             fs: Arc::clone(fs),
-            path: part.clone(),
+            path: path.to_owned(),
             cache: CACHE,
             sync: true,
             health: Health::new(),
@@ -109,13 +127,8 @@ impl Node {
             scope: scope.clone(),
         };
         let meta = MetaStore::open_replica(options, 0)?;
-        self.install_checkpoint(&meta, log.checkpoint).await?;
-        self.sync_files(&meta).await?;
-        scope.stop(LONG).await;
-        drop(meta);
-        fs.rename(&part, &data.join(METADATA))?;
-        fs.sync_dir(data)?;
-        Ok(Prepared::Copied)
+        self.install_checkpoint(&meta, log.checkpoint, None).await?;
+        Ok(meta)
     }
 
     /// Tries once to join the log with an open store, and begins the log if there is none.
@@ -156,7 +169,7 @@ impl Node {
                 Ok(meta.begin_log(first, &node.changed_files(meta)?, &node.files.data.join("audit"))?)
             });
             begun.await?;
-            self.write_checkpoint(meta, term).await
+            self.write_checkpoint(meta, term, false).await
         };
         self.with_lease(connection, term, upload).await
     }

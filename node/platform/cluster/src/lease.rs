@@ -12,6 +12,8 @@ use crate::{ClusterError, LEASE, Leader, Node, RETRY, TICK};
 /// The condition that the lease is free. One that ends in over a minute was taken before the clock was set back.
 pub(crate) const IS_FREE: &str = "until not between clock_timestamp() and clock_timestamp() + interval '1 minute'";
 
+const INSTANCE: &str = "extract(epoch from pg_postmaster_start_time()) || current_database() || tableoid::text";
+
 /// The site's row.
 #[derive(Clone, Debug)]
 pub(crate) struct SiteRow {
@@ -19,6 +21,8 @@ pub(crate) struct SiteRow {
     pub(crate) leader: Option<Leader>,
     /// `None` until a node has begun the log.
     pub(crate) log: Option<LogRow>,
+    /// The server's start and the table's id, which tell a database from its copies.
+    pub(crate) instance: String,
 }
 
 /// The state of the log.
@@ -49,7 +53,9 @@ pub(crate) fn head(row: &Row) -> Result<LogPosition, ClusterError> {
 
 impl Node {
     pub(crate) async fn read_site(&self, connection: &mut Connection) -> Result<SiteRow, ClusterError> {
-        let statement = format!("select *, (holder = $1 or {IS_FREE}) is not false as is_free from portolan_site");
+        let statement = format!(
+            "select *, (holder = $1 or {IS_FREE}) is not false as is_free, {INSTANCE} as instance from portolan_site"
+        );
         let row = connection.query_one(SHORT, &statement, &[(&self.id.as_slice(), Type::BYTEA)]).await?;
         if row.try_get::<_, bool>("closed")? {
             return Err(ClusterError::Refused(
@@ -58,7 +64,7 @@ impl Node {
                     .into(),
             ));
         }
-        let mut site = SiteRow { leader: None, log: None };
+        let mut site = SiteRow { leader: None, log: None, instance: row.try_get("instance")? };
         if !row.try_get::<_, bool>("is_free")? {
             let term = number(&row, "term")?;
             site.leader = Some(Leader { name: row.try_get("leader")?, address: row.try_get("address")?, term });

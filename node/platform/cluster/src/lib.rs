@@ -10,6 +10,7 @@
 
 mod barrier;
 mod checkpoints;
+mod comparison;
 mod connection;
 mod entries;
 mod error;
@@ -171,6 +172,7 @@ impl Cluster {
             clock,
             scope: TaskScope::new(),
         };
+        node.observed.lock().instance = format!("{:?}", node.id);
         node.observed.lock().rewinds = node.files.fs.list(&node.files.data.join(replication::REWOUND)).is_ok().into();
         Ok(Self { node: Arc::new(node), meta: Arc::default() })
     }
@@ -218,6 +220,7 @@ impl Cluster {
         node.spawn("heartbeats", Arc::clone(node).send_heartbeats(connection, meta.clone()));
         node.spawn("metadata syncs", Arc::clone(node).sync_metadata(meta.clone()));
         node.spawn("shared files", Arc::clone(node).share_files(meta.clone()));
+        node.spawn("comparisons", Arc::clone(node).serve_comparisons(meta.clone()));
         node.spawn("checkpoints", Arc::clone(node).truncate_log(meta.clone()));
         self.meta.get_or_init(|| meta);
         Ok(())
@@ -255,6 +258,12 @@ impl Cluster {
         if let Some(meta) = self.meta.get() {
             let _ = self.node.sync_files(meta).await;
         }
+    }
+
+    /// The name of the running database, which none of its copies has. Until it has answered, that of this process.
+    #[must_use]
+    pub fn instance(&self) -> String {
+        self.node.observed.lock().instance.clone()
     }
 
     /// The reason to give a client whose write finds no leader.

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use storage::meta::redb::LogPosition;
 use storage::meta::{MetaError, MetaStore};
+use storage::recovery_requests::RecoveryRequest;
+use tokio_postgres::types::Type;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, SHORT};
 use crate::entries::{Appender, NextEntries};
 use crate::lease::LogRow;
 use crate::{Ambition, ClusterError, LEASE, Node, RETRY, Role, TICK, position};
@@ -18,8 +20,14 @@ const POLL: Duration = Duration::from_millis(100);
 /// The folder for snapshots of rows that the database has lost. The loss is reported for as long as it exists.
 pub(crate) const REWOUND: &str = "snapshots.rewound";
 
-/// The file by which an operator lets a node give up such rows, once.
-const CONSENT: &str = "meta.rewind";
+/// The time for which a node lets the others report to a database that it has not seen before.
+const ROLL_CALL: Duration = Duration::from_secs(3);
+/// The steps between two visits to the other hosts, while this one is behind.
+const HOST_ROUND: usize = 30;
+/// Whether another node has reported an entry after `$2`, and whether one has not reported to this server of late.
+const OTHERS: &str = "select bool_or(applied > $2 and is_here) is true, bool_or(not is_here) is true from ( \
+    select applied, seen > greatest(now() - interval '6 seconds', pg_postmaster_start_time()) as is_here \
+    from portolan_nodes where address <> $1) nodes";
 
 /// The number of snapshots in that folder.
 const REWOUND_KEPT: usize = 2;
@@ -32,8 +40,12 @@ pub(crate) struct Replication {
     has_joined: bool,
     /// The position that was last found missing from the log.
     rewound: Option<LogPosition>,
-    /// The same while this node waits for its operator's choice.
-    kept: Option<LogPosition>,
+    /// A checkpoint that was found to lack this node's last entry.
+    refused: Option<LogPosition>,
+    /// The monotonic time at which this node first saw the running database.
+    met: Duration,
+    /// The consecutive steps at which a database was behind, and those of them at the same one.
+    behind: (usize, usize),
 }
 
 impl Replication {
@@ -44,7 +56,9 @@ impl Replication {
             connection: node.database.connection(),
             has_joined: false,
             rewound: None,
-            kept: None,
+            refused: None,
+            met: Duration::ZERO,
+            behind: (0, 0),
         }
     }
 
@@ -80,6 +94,9 @@ impl Replication {
         }
         let site = node.read_site(&mut self.connection).await?;
         let log = site.log.ok_or(ClusterError::NoLog)?;
+        if std::mem::replace(&mut node.observed.lock().instance, site.instance.clone()) != site.instance {
+            (self.met, self.behind.1) = (node.clock.monotonic(), 0);
+        }
         let is_free = site.leader.is_none();
         node.barrier.database_answered();
         node.observed.lock().stuck_at.take_if(|position| *position != log.head);
@@ -89,11 +106,23 @@ impl Replication {
         let outcome = self.catch_up(&log).await;
         let is_behind = matches!(outcome, Err(ClusterError::Behind { .. }));
         node.barrier.is_outdated.store(is_behind && is_free, Ordering::Relaxed);
-        // Another host may have the whole log.
-        node.database.turn.fetch_add(is_behind.into(), Ordering::Relaxed);
-        outcome?;
-        if !is_free || *node.ambition.borrow() != Ambition::Lead {
-            return Ok(None);
+        self.behind = if is_behind { (self.behind.0 + 1, self.behind.1 + 1) } else { (0, 0) };
+        let may_lead = is_free && *node.ambition.borrow() == Ambition::Lead;
+        if is_behind && may_lead && self.may_refill(&log).await? {
+            self.refill(&log).await?;
+        } else {
+            // Another host may have the whole log.
+            let tries_next = is_behind && (self.behind.0 - 1) % HOST_ROUND < node.database.settings.hosts.len();
+            node.database.turn.fetch_add(tries_next.into(), Ordering::Relaxed);
+            outcome?;
+            if !may_lead {
+                return Ok(None);
+            }
+            // A leader with fewer entries than another node would fork the log.
+            let (is_outrun, is_one_absent) = self.roll_call().await?;
+            if is_outrun || is_one_absent && node.clock.monotonic() < self.met + ROLL_CALL {
+                return Ok(None);
+            }
         }
         let Some(term) = node.acquire(&mut self.connection, position(&self.meta), LEASE).await? else {
             return Ok(None);
@@ -113,6 +142,34 @@ impl Replication {
         Ok(Some(term))
     }
 
+    /// Runs [`OTHERS`].
+    async fn roll_call(&mut self) -> Result<(bool, bool), ClusterError> {
+        let own = position(&self.meta).unwrap_or_default().seq.cast_signed();
+        let row =
+            self.connection.query_one(SHORT, OTHERS, &[(&self.node.address, Type::TEXT), (&own, Type::INT8)]).await?;
+        Ok((row.try_get(0)?, row.try_get(1)?))
+    }
+
+    /// Whether this node's rows replace a log that is behind. By itself it does so only if that loses nothing: its rows
+    /// continue the log, no other host accepts writes, and all nodes have reported no more than it has.
+    async fn may_refill(&mut self, log: &LogRow) -> Result<bool, ClusterError> {
+        let is_only_host = self.behind.0 == self.behind.1
+            && self.behind.0 > self.node.database.settings.hosts.len() + ROLL_CALL.as_secs() as usize;
+        Ok(self.meta.requests().is_open(RecoveryRequest::KeepNode)
+            || is_only_host && self.meta.includes(log.head).await? && self.roll_call().await? == (false, false))
+    }
+
+    async fn refill(&mut self, log: &LogRow) -> Result<(), ClusterError> {
+        let node = &self.node;
+        let term = node.acquire(&mut self.connection, Some(log.head), LEASE).await?.ok_or(ClusterError::Deposed)?;
+        node.with_lease(&mut self.connection, term, node.write_checkpoint(&self.meta, term, true)).await?;
+        tracing::warn!(head = log.head.seq, "the database lacked acknowledged writes, and was refilled from this node");
+        node.barrier.is_outdated.store(false, Ordering::Relaxed);
+        self.meta.requests().close(RecoveryRequest::KeepNode);
+        self.behind = (0, 0);
+        Ok(())
+    }
+
     /// Applies the log up to its head, or further.
     async fn catch_up(&mut self, log: &LogRow) -> Result<(), ClusterError> {
         let mut own = self.node.check_log(log, position(&self.meta))?;
@@ -126,10 +183,11 @@ impl Replication {
                     self.node.blocking("apply the log", &self.meta, apply).await?;
                     last
                 }
-                NextEntries::Truncated if self.kept == Some(own) => self.rewind(own, log).await?,
+                NextEntries::Truncated if self.refused == Some(log.checkpoint) => self.rewind(own, log).await?,
                 NextEntries::Truncated if own.seq < log.checkpoint.seq => {
-                    self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
-                    log.checkpoint
+                    self.node.install_checkpoint(&self.meta, log.checkpoint, Some(own)).await?;
+                    self.refused = (position(&self.meta) == Some(own)).then_some(log.checkpoint);
+                    position(&self.meta).unwrap_or(own)
                 }
                 NextEntries::Diverged if own != log.checkpoint => self.rewind(own, log).await?,
                 NextEntries::Truncated | NextEntries::Diverged => {
@@ -142,9 +200,7 @@ impl Replication {
 
     /// Goes back to the checkpoint, because the database has lost entries that this node has applied.
     async fn rewind(&mut self, own: LogPosition, log: &LogRow) -> Result<LogPosition, ClusterError> {
-        let (fs, consent) = (Arc::clone(&self.node.files.fs), self.node.files.data.join(CONSENT));
-        if fs.file_len(&consent)?.is_none() {
-            self.kept = Some(own);
+        if !self.meta.requests().is_open(RecoveryRequest::KeepDatabase) {
             return Err(ClusterError::Behind { own: own.seq, head: log.head.seq });
         }
         if self.rewound != Some(own) {
@@ -164,8 +220,9 @@ impl Replication {
             self.rewound = Some(own);
             self.node.observed.lock().rewinds += 1;
         }
-        self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
-        fs.remove_file(&consent)?;
+        self.node.install_checkpoint(&self.meta, log.checkpoint, None).await?;
+        self.refused = None;
+        self.meta.requests().close(RecoveryRequest::KeepDatabase);
         Ok(log.checkpoint)
     }
 

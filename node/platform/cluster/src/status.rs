@@ -120,6 +120,7 @@ pub(crate) struct Observed {
     /// don't end the problem.
     pub(crate) stuck_at: Option<LogPosition>,
     pub(crate) rewinds: u64,
+    pub(crate) instance: String,
     /// This node's fault, for its next heartbeat.
     pub(crate) fault: Option<&'static str>,
     pub(crate) log: Option<LogRow>,
@@ -171,10 +172,13 @@ impl Node {
         let log = self.read_site(connection).await?.log.ok_or(ClusterError::NoLog)?;
         if log.head.seq < before.seq {
             // The database has lost entries. This ends the term of an idle leader, which would not notice.
-            meta.confirm_leader().await?;
+            drop(meta.confirm_leader().await);
         }
         let applied = self.check_log(&log, position(meta))?.seq.cast_signed();
-        let fault = self.observed.lock().fault;
+        let is_ahead = matches!(self.observed.lock().problem, Some(ClusterError::Behind { .. }));
+        let fault = is_ahead
+            .then_some("it has writes that the database lacks: run `portolan recover` there")
+            .or(self.observed.lock().fault);
         connection
             .query(
                 SHORT,

@@ -61,7 +61,7 @@ impl Node {
             if replaced == Some((term, log.checkpoint)) || position(&meta) == Some(log.checkpoint) {
                 continue;
             }
-            match self.write_checkpoint(&meta, term).await {
+            match self.write_checkpoint(&meta, term, false).await {
                 Ok(()) => replaced = Some((term, log.checkpoint)),
                 Err(error) => {
                     tracing::warn!(%error, "no checkpoint was written: the cluster's log grows until one is");

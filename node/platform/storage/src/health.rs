@@ -2,7 +2,7 @@
 //!
 //! A failed sync is never retried: the kernel may have dropped the pages it could not write and would report success
 //! the second time (Rebello et al., ATC'20). The first one, wherever it happens, turns the whole store read-only until
-//! the process restarts and recovers.
+//! it is reopened.
 
 use std::sync::{Arc, OnceLock};
 
@@ -28,7 +28,7 @@ impl Health {
     pub fn fail(&self, cause: impl Into<String>) {
         let cause = cause.into();
         if self.0.set(ReadOnly { cause: cause.clone() }).is_ok() {
-            tracing::error!(%cause, "the store is read-only from now on; restart the node to recover");
+            tracing::error!(%cause, "the store is read-only until it is reopened");
         }
     }
 

@@ -16,6 +16,7 @@
 //! start creates the missing files.
 
 pub mod sealed;
+mod spare;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -8,6 +8,10 @@ pub const LOCK: &str = "lock";
 pub const SERIES: &str = "series";
 /// The bytes that crossed the uplink, by month.
 pub const UPLINK: &str = "uplink";
+/// The last trusted time.
+pub const CLOCK: &str = "clock";
+/// Copies of the small files of `identity/`, without the node's and the root's keys.
+pub const SPARE: &str = "spare";
 /// The scanner's databases and working folders.
 pub const SCANNER: &str = "scanner";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
@@ -27,7 +31,7 @@ pub enum InBackup {
 }
 
 /// The top-level entries of a data directory, by their name up to the first dot.
-pub const ENTRIES: [(&str, InBackup); 19] = [
+pub const ENTRIES: [(&str, InBackup); 21] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
@@ -45,6 +49,8 @@ pub const ENTRIES: [(&str, InBackup); 19] = [
     // No back-up is taken while it holds metadata.
     ("earlier", InBackup::LeftOut),
     ("ballast", InBackup::LeftOut),
+    (CLOCK, InBackup::LeftOut),
+    (SPARE, InBackup::LeftOut),
     (SERIES, InBackup::LeftOut),
     (UPLINK, InBackup::LeftOut),
     (SCANNER, InBackup::LeftOut),

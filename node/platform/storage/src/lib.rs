@@ -39,6 +39,7 @@ pub mod locks;
 pub mod meta;
 pub mod rebuild;
 pub mod recheck;
+pub mod recovery_requests;
 pub mod scrub;
 pub mod sealed;
 pub mod secrets;

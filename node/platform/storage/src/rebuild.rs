@@ -118,7 +118,7 @@ impl Rebuild {
         let project =
             StoredProject { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
         self.store.meta().create_project(project, self.act()).await?;
-        self.store.find_objects().await?;
+        self.store.find_objects(true).await?;
         self.check_rows().await?;
         let (images, indexes) = self.find().await?;
         if self.store.meta().scope(&self.repository.project()).await?.is_some() {
@@ -138,6 +138,7 @@ impl Rebuild {
 
     /// Only checks the rows against their files.
     pub async fn rows_only(mut self) -> Result<RebuildReport, StoreError> {
+        self.store.find_objects(false).await?;
         self.check_rows().await?;
         Ok(self.report)
     }

@@ -30,7 +30,8 @@ pub struct Snapshots {
     /// Held while a snapshot is written.
     turn: Arc<Mutex<()>>,
     bucket: Option<(Arc<BucketSnapshots>, Arc<Store>)>,
-    published: Arc<Mutex<Option<Timestamp>>>,
+    /// The time of the last upload, and the commits of this process that it holds.
+    published: Arc<Mutex<Option<(Timestamp, u64)>>>,
 }
 
 /// This process's knowledge of the newest snapshot.
@@ -117,20 +118,25 @@ impl Snapshots {
 
     /// Takes a snapshot if one is needed, and copies it to the bucket if there is one. Only a leader may.
     pub async fn publish(&self, now: Timestamp) -> Result<(), MetaError> {
-        self.take_if_needed(now).await?;
-        if let Some((bucket, store)) = &self.bucket {
+        let Some((bucket, store)) = &self.bucket else { return self.take_if_needed(now).await };
+        let commits = || *self.meta.commits().borrow();
+        let has_changed = self.published.lock().is_none_or(|(_, published)| published != commits());
+        // The snapshot must know its own batch, or it would count as older than the bucket.
+        let owned = async {
             self.meta.confirm_leader().await?;
-            store.confirm_ownership().await.map_err(|error| MetaError::Unavailable(error.to_string()))?;
-            bucket.upload(self.kept).await?;
-            *self.published.lock() = Some(now);
-        }
+            store.confirm_ownership(has_changed).await.map_err(|error| MetaError::Unavailable(error.to_string()))
+        };
+        let (owned, included) = (owned.await, commits());
+        self.take_if_needed(now).await.and(owned)?;
+        bucket.upload(self.kept).await?;
+        *self.published.lock() = Some((now, included));
         Ok(())
     }
 
     /// The last time that this process brought the bucket's snapshot up to date.
     #[must_use]
     pub fn published(&self) -> Option<Timestamp> {
-        *self.published.lock()
+        self.published.lock().map(|(at, _)| at)
     }
 
     /// Returns the time the newest snapshot was taken or last found up to date, or `None` if there is none.

@@ -420,12 +420,12 @@ impl Store {
 
     /// Commits staged bytes to the bucket and the disk. An existing copy is kept only if it has a row and is not
     /// quarantined. The caller holds the digest's lock.
-    async fn place(&self, staged: StagedBlob) -> Result<(), StoreError> {
+    async fn place(&self, mut staged: StagedBlob) -> Result<(), StoreError> {
         self.check_ownership().await?;
         let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
         let Some(objects) = &self.objects else { return Ok(self.engines.blobs.commit(staged, !vouched).await?) };
         let (digest, size, file) = (*staged.digest(), staged.size(), staged.open().map_err(BlobStoreError::from)?);
-        Box::pin(objects.upload(digest, OpenBlob { file, size }, !vouched)).await?;
+        Box::pin(objects.upload_rest(digest, OpenBlob { file, size }, !vouched, staged.early.take())).await?;
         self.engines.blobs.commit(staged, !vouched).await?;
         objects.track(digest, size);
         Ok(())

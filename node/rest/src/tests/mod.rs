@@ -187,7 +187,7 @@ impl Edge {
             identity_files.clone(),
             Vec::new(),
             None,
-            Arc::clone(&clock),
+            Arc::new(base::os::CorrectedClock::new(Arc::clone(&clock))),
             Arc::clone(&entropy),
         );
         let certificates = certificates.unwrap();

@@ -404,9 +404,11 @@ impl From<MeshError> for Error {
             MeshError::NoSite(_) | MeshError::NoMachine(_) | MeshError::NoInvitation(_) => {
                 (StatusCode::NOT_FOUND, "NOT_FOUND")
             }
-            MeshError::Taken(_) | MeshError::TooMany | MeshError::NoIds | MeshError::LastCopies(_) => {
-                (StatusCode::CONFLICT, "CONFLICT")
-            }
+            MeshError::Taken(_)
+            | MeshError::TooMany
+            | MeshError::NoIds
+            | MeshError::ClockJump(_)
+            | MeshError::LastCopies(_) => (StatusCode::CONFLICT, "CONFLICT"),
             MeshError::NotAllowed | MeshError::Suspended | MeshError::NotBelow(_) | MeshError::NotSuspended(_) => {
                 (StatusCode::FORBIDDEN, "FORBIDDEN")
             }

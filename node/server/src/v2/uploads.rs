@@ -110,6 +110,7 @@ async fn whole(
     let name = permit.repository();
     let begun = call.registry().begin_upload_once(permit, digest.algorithm(), &call.id).await;
     let mut writer = begun.map_err(|error| Error::upload(error, name))?;
+    call.registry().expect_blob(&mut writer, digest, call.content_length()).await?;
     append(&mut writer, body, None).await?;
     finish(call, permit.repository(), writer, digest).await
 }
@@ -156,6 +157,7 @@ pub(super) async fn put(
     // The client resends the whole request if it is interrupted.
     let mut writer = opened.map_err(|error| Error::upload(error, name))?.without_checkpoints();
     in_order(&writer, chunk, name)?;
+    call.registry().expect_blob(&mut writer, digest, call.content_length()).await?;
     append(&mut writer, body, chunk).await?;
     finish(call, name, writer, digest).await
 }

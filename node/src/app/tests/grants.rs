@@ -204,7 +204,10 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     let (dir, config, env) = second.stop().await;
     first.make_project("made-meanwhile").await;
     calendar.turn(200);
-    first.gets_another_than(first.grant()).await;
+    let lapsed = first.grant();
+    assert_eq!(first.node.handles.site.see_to_grant().await.unwrap(), OwnGrant::Lapsed, "no peer confirms the jump");
+    first.node.handles.site.confirm_clock().await.unwrap();
+    first.gets_another_than(lapsed).await;
     let trust = first.node.handles.store.meta().trust();
     let key = world_key(&config, &env);
     assert_eq!(trust.handshake(&key, calendar.now(), false), Handshake::RenewOnly);

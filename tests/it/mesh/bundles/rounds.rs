@@ -94,6 +94,7 @@ fn bundles_keep_a_grant_alive_and_bring_back_one_that_has_lapsed() {
         hq.setup_mut().skew = day * DAY;
         ship.setup_mut().skew = day * DAY;
         cut(&mut [&mut hq, &mut ship]);
+        said(&hq, &["job", "run", "confirm-clock", "--wait"]);
         wait::until("the authority's own grant", SOON, || site(&hq, &hq_name).filter(|it| it["standing"] == "in"));
         let (tag, before) = (day.to_string(), site(&ship, "ship").unwrap());
         assert_eq!(before["standing"], if day == 400 { "lapsed" } else { "in" });

@@ -70,6 +70,7 @@ fn a_site_is_warned_before_its_grant_lapses_and_catches_up_after_400_days() {
     shop.stop();
 
     start_on(&mut first, 230);
+    said(&first, &["job", "run", "confirm-clock", "--wait"]);
     assert_eq!(site(&first, "shop").unwrap()["standing"], "lapsed");
     pulls(&first, "library/app:before", &before);
     let missed = put(&first, "library/app:missed", "missed");

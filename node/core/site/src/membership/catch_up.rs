@@ -70,7 +70,7 @@ impl Site {
                 if ends {
                     report(
                         "the recovery can't be stored",
-                        self.store.set_recovery(Recovery { at: self.clock.now(), is_pending: false }).await,
+                        self.store.set_recovery(Recovery { at: self.clock.now(), is_pending: false, ..recovery }).await,
                     );
                 }
                 reconciled = now;

@@ -10,7 +10,7 @@ use protocol::trust::{Grant, Handshake, MeshTrust};
 use rcgen::PublicKeyData as _;
 
 use super::Site;
-use crate::ca::{Authority, Certified, SITE_DAYS, names_of, new_key};
+use crate::ca::{Authority, Certified, names_of, new_key};
 use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
 /// The request is a public key.
@@ -28,9 +28,6 @@ const LOOK: Duration = Duration::from_secs(60 * 60);
 
 /// The first and the longest retry interval while the site has no certificate.
 const AGAIN: Backoff = Backoff::seconds(1, 300);
-
-/// Days left when it is renewed.
-const EARLY_DAYS: u64 = SITE_DAYS / 2;
 
 /// Returns the names that a site with this grant may certify; any if empty.
 fn allowed(trust: &MeshTrust, grant: &RecordId, said: &Grant) -> Vec<String> {
@@ -60,19 +57,24 @@ impl Site {
     }
 
     /// Requests a certificate from an authority if one is due. Returns whether the certificate is in order.
-    async fn see_to_certified(&self) -> bool {
+    pub(super) async fn see_to_certified(&self) -> bool {
+        let (present, now) = (self.certificates.authority(), self.clock.now());
+        // The mesh's root CA has no issuer.
+        if let Some(root) = present.as_ref().filter(|it| it.certified().chain.len() == 1) {
+            if root.is_current(now) || self.check_clock().is_err() {
+                return true;
+            }
+            tracing::warn!(
+                "the mesh's CA has wrong dates, and gets new ones: give clients the output of `portolan mesh ca` again"
+            );
+            return root.redated(now, &*self.entropy).and_then(|root| self.certificates.keep(root)).is_ok();
+        }
         let (trust, me) = (self.records.trust(), self.store.meta().author());
         // The grant by which peers admit this site, which may not write under it yet.
         let Handshake::Full(own) = trust.handshake(&me, self.clock.now(), false) else { return false };
         let Some(grant) = trust.grant(&own) else { return false };
         let names = allowed(&trust, &own, grant);
-        let present = self.certificates.authority();
-        // The mesh's root CA has no issuer.
-        let is_good = |certified: &Certified| {
-            let lasts = certified.until > self.clock.now().plus(Duration::from_secs(EARLY_DAYS * 24 * 60 * 60));
-            certified.chain.len() == 1 || (certified.names == names && lasts)
-        };
-        if present.is_some_and(|authority| is_good(authority.certified())) {
+        if present.is_some_and(|it| it.certified().names == names && it.is_current(now)) {
             return true;
         } else if self.waits_for_link().await {
             return false;
@@ -98,7 +100,7 @@ impl Site {
     pub(super) fn certify_peer(&self, peer: NodeKey, key: &[u8]) -> Option<Certified> {
         let trust = self.records.trust();
         match trust.handshake(&peer, self.clock.now(), false) {
-            Handshake::Full(grant) if self.may_issue() => trust
+            Handshake::Full(grant) if self.may_issue() && self.check_clock().is_ok() => trust
                 .grant(&grant)
                 .and_then(|said| self.certificates.certify(key, &said.site, allowed(&trust, &grant, said))),
             Handshake::Full(_) | Handshake::RenewOnly | Handshake::Refused => None,

@@ -65,6 +65,7 @@ impl Site {
     /// Invites a site, and returns the token for its machine.
     pub async fn invite(&self, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         self.issues()?;
+        self.check_clock()?;
         self.running()?;
         self.resolve_own_names().await;
         let _turn = self.turn.lock().await;
@@ -77,6 +78,7 @@ impl Site {
     /// Invites several sites, or none of them when one can't be.
     pub async fn invite_all(&self, invites: Vec<SiteToInvite>) -> Result<Vec<(String, InvitationToken)>, MeshError> {
         self.issues()?;
+        self.check_clock()?;
         self.running()?;
         if invites.is_empty() || invites.len() > MAX_AT_ONCE {
             return Err(MeshError::Invalid(format!("invite 1 to {MAX_AT_ONCE} sites at a time")));

@@ -126,7 +126,9 @@ impl Site {
         if !grant.ends_within(RENEW_DAYS, now) {
             return Ok(OwnGrant::Lasts);
         }
-        if self.renew_by_root(&trust, &own, now).await? || self.renew_somewhere(&trust, &own).await {
+        if self.is_clock_confirmed().await && self.renew_by_root(&trust, &own, now).await?
+            || self.renew_somewhere(&trust, &own).await
+        {
             return Ok(OwnGrant::Renewed);
         }
         let days = grant.not_after.since(now).as_secs() / (24 * 60 * 60);
@@ -201,7 +203,12 @@ impl Site {
     }
 
     /// Renews a grant issued by the root locally, if the root key is on this machine.
-    async fn renew_by_root(&self, trust: &MeshTrust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
+    pub(super) async fn renew_by_root(
+        &self,
+        trust: &MeshTrust,
+        own: &RecordId,
+        now: Timestamp,
+    ) -> Result<bool, MeshError> {
         let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1 && !trust.is_unreadable(own)) else {
             return Ok(false);
         };
@@ -209,7 +216,11 @@ impl Site {
             return Ok(false);
         };
         let heads = self.heads(RecordKind::GRANT, &grant.node).await?;
-        let fresh = grant.renewed(grant.ids, now).by_root(&root, Incarnation(self.random()), now, heads);
+        // After a clock that was ahead, the new grant must outlast the old one to replace it.
+        let fresh = grant.renewed(grant.ids, now);
+        let fresh =
+            Grant { not_before: grant.not_before.min(now), not_after: grant.not_after.max(fresh.not_after), ..fresh };
+        let fresh = fresh.by_root(&root, Incarnation(self.random()), now, heads);
         let fresh = fresh.map_err(|error| MeshError::Invalid(error.to_string()))?;
         self.store.meta().ingest(vec![fresh], self.store.due()).await?;
         let renewed = self.take_up_best().await?;
@@ -264,6 +275,7 @@ impl Site {
 
     async fn renewed(&self, peer: NodeKey, present: &RecordId) -> Result<Option<Admission>, MeshError> {
         let Ok(own) = self.issues() else { return Ok(None) };
+        self.is_clock_confirmed().await;
         let _turn = self.turn.lock().await;
         let (trust, now) = (self.records.trust(), self.clock.now());
         let Some(last) = best(&trust, &peer, present) else { return Ok(None) };

@@ -8,13 +8,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::backoff::Backoff;
+use base::workers::report;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::Clock as _;
 use protocol::peer_time::{TimeClaim, agreed};
+use protocol::record::HybridTime;
 use protocol::roster::Roster as _;
 use storage::meta::redate::redate;
 
+use super::MeshError;
 use super::Site;
 use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
@@ -27,6 +30,10 @@ pub(super) const TIME: PeerProtocol<(), Option<Timestamp>> = PeerProtocol {
     timeout: Duration::from_secs(3),
 };
 
+/// From this length on, an unconfirmed jump keeps a site from signing grants and certificates.
+const LARGE_JUMP: Duration = Duration::from_secs(30 * 86_400);
+/// The same for scheduled deletions.
+const SMALL_JUMP: Duration = Duration::from_secs(86_400);
 /// Most sites asked, authorities first.
 const ASKED: usize = 7;
 
@@ -98,8 +105,47 @@ impl Site {
                     SELDOM
                 }
             };
-            self.clock.sleep(wait).await;
+            // A clock that is set is compared at once.
+            let (began, system) = (self.clock.monotonic(), self.time.system());
+            while let Some(left) = (began + wait).checked_sub(self.clock.monotonic()).filter(|left| !left.is_zero()) {
+                self.clock.sleep(left.min(LATER / 4)).await;
+                let expected = system.plus(self.clock.monotonic().saturating_sub(began));
+                if self.time.system().0.abs_diff(expected.0) / 1000 > LATER.as_secs() {
+                    break;
+                }
+            }
         }
+    }
+
+    /// Fails after a large jump of the clock that nobody has confirmed.
+    pub fn check_clock(&self) -> Result<(), MeshError> {
+        let jump = self.time.jump();
+        if jump < LARGE_JUMP { Ok(()) } else { Err(MeshError::ClockJump(jump.as_secs() / 86_400)) }
+    }
+
+    /// The same, but asks the connected sites first.
+    pub(super) async fn is_clock_confirmed(&self) -> bool {
+        if self.check_clock().is_err() && Box::pin(self.compare_clocks()).await == OwnClock::Right {
+            self.time.is_right();
+        }
+        self.check_clock().is_ok()
+    }
+
+    /// Whether the clock is certain enough to delete content by its age.
+    #[must_use]
+    pub fn knows_ages(&self) -> bool {
+        self.time.jump() < SMALL_JUMP
+    }
+
+    /// Takes the machine's clock as right, on an operator's word, and replaces what was dated by a wrong one.
+    pub async fn confirm_clock(&self) -> Result<Timestamp, MeshError> {
+        if !self.time.is_set() {
+            return Err(MeshError::Invalid("the clock of this machine is not set: set it first".into()));
+        }
+        Box::pin(self.write_again()).await;
+        Box::pin(self.see_to_grant()).await?;
+        Box::pin(self.see_to_certified()).await;
+        Ok(self.clock.now())
     }
 
     /// Queries the connected sites, and corrects this site's clock if it is behind.
@@ -135,7 +181,18 @@ impl Site {
 
     /// Rewrites the records written while this clock was ahead, which other sites reject, now that it is right.
     async fn write_again(&self) {
+        if self.check_clock().is_err() {
+            self.look.notify_one();
+        }
         self.time.is_right();
+        let (trust, own, now) = (self.records.trust(), self.store.meta().membership().grant, self.time.now());
+        if trust.passed(&own).is_some_and(|written| HybridTime::at(written).due() > now) {
+            let _renewing = self.renewing.lock().await;
+            report(
+                "a grant from a clock that was ahead can't be replaced",
+                self.renew_by_root(&trust, &own, now).await,
+            );
+        }
         if let Err(error) = self.forget_later_arrivals().await {
             tracing::warn!(%error, "arrival times saved while the clock was ahead can't be removed");
         }

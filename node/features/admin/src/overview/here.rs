@@ -61,6 +61,19 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
             Problem::new(Kind::OutOfMesh, Error, format!("{site} has not synchronised with its mesh yet."), advice)
                 .command("portolan mesh status")
         }
+        NodeFault::Recovering => {
+            let advice =
+                "It may serve deleted or blocked images, and collects no garbage. Reconnect or remove offline sites.";
+            Problem::new(Kind::OutOfMesh, Warning, format!("{site} {fault}."), advice)
+                .keyed("recovery")
+                .command("portolan mesh sites")
+        }
+        NodeFault::ClockJump(days) => {
+            let advice = "It signs no grant and deletes nothing by age. Set the clock, or confirm that it is right.";
+            Problem::new(Kind::Clock, Warning, format!("The clock of {site} has jumped {days} days."), advice)
+                .keyed("jump")
+                .command("portolan job run confirm-clock")
+        }
         NodeFault::DuplicateId(ids) => {
             let advice = "The site that owns the range of this ID resolves it. Check that this site is running.";
             Problem::new(Kind::DuplicateId, Warning, format!("Several items share an ID: {ids}."), advice).keyed(ids)

@@ -80,6 +80,7 @@ impl JobKind for RetentionJob {
         queue: 1024,
         keep: 1000,
         at_once: 2,
+        deletes: true,
         ..JobRules::new("retention", "Delete the images of a project that no retention rule keeps")
     };
 

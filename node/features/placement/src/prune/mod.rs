@@ -85,6 +85,7 @@ impl JobKind for PruneJob {
         attempts: 1,
         storage: JobStorage::AtStartIfRequested,
         runs_unstored: true,
+        deletes: true,
         ..JobRules::new("prune", "Drop the layers that no replication policy wants here")
     };
 

@@ -28,7 +28,7 @@ pub mod trusted_certificates;
 pub mod until;
 
 pub use clock::RealClock;
-pub use corrected::CorrectedClock;
+pub use corrected::{CorrectedClock, SavedTime};
 pub use disk::RealDisk;
 pub use entropy::{FastMap, RealEntropy};
 pub use machine::describe_machine;

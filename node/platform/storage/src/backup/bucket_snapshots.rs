@@ -53,7 +53,7 @@ impl BucketSnapshots {
     /// Downloads the newest intact snapshot. `with_files` also puts its audit log and identity into the data directory.
     ///
     /// # Errors
-    /// [`MetaError::Unavailable`] when the bucket fails, or has snapshots of which none is intact.
+    /// [`MetaError::Unavailable`] when the bucket fails, [`MetaError::Damaged`] when none of its snapshots is intact.
     pub async fn fetch(&self, with_files: bool) -> Result<Option<MetadataSnapshot>, MetaError> {
         self.run(move |this, _, sealed| {
             let mut outcome = Ok(None);
@@ -126,8 +126,12 @@ impl BucketSnapshots {
         let location = Location::bucket(self.bucket.clone(), io);
         let sealed = SealedFiles::new(location.clone(), &format!("snapshots/{}", self.secret.key()), &self.secret);
         let outcome = self.scope.run_blocking("snapshots in the bucket", move || work(&this, &location, &sealed)).await;
-        outcome
-            .map_err(|lost| MetaError::Engine(lost.to_string()))?
-            .map_err(|error| MetaError::Unavailable(error.to_string()))
+        outcome.map_err(|lost| MetaError::Engine(lost.to_string()))?.map_err(|error| {
+            if let BackupError::Damaged(what) = error {
+                MetaError::Damaged(what)
+            } else {
+                MetaError::Unavailable(error.to_string())
+            }
+        })
     }
 }

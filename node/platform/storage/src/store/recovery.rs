@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{SmallBlobRead, Store, StoreError};
 use crate::meta::{AuditContext, LinkBlob, ManifestLocation, MetaError, Page, PublishManifest};
 
-const SETTING: &str = "store.recovery";
+pub(crate) const SETTING: &str = "store.recovery";
 /// The time for which a recovery is reported, and files without a row stay: they may be pushes that no other site got.
 const GRACE: Duration = Duration::from_secs(30 * 86_400);
 const PAGE: usize = 256;
@@ -26,6 +26,8 @@ pub struct Recovery {
     pub at: Timestamp,
     /// Whether records may still return. Until then no garbage is collected.
     pub is_pending: bool,
+    /// Whether an operator went back to a back-up.
+    pub is_restore: bool,
 }
 
 impl Store {
@@ -34,6 +36,11 @@ impl Store {
         let stored = self.meta().setting(SETTING).await?.map(|bytes| postcard::from_bytes::<Recovery>(&bytes));
         let stored = stored.transpose().map_err(|error| MetaError::Damaged(format!("{SETTING}: {error}")))?;
         Ok(stored.filter(|it| it.is_pending || self.now().since(it.at) < GRACE))
+    }
+
+    /// Whether records may still return, or that can't be read.
+    pub async fn is_recovering(&self) -> bool {
+        self.recovery().await.map_or(true, |it| it.is_some_and(|it| it.is_pending))
     }
 
     /// Stores the state of a recovery.
@@ -131,7 +138,7 @@ impl Store {
         Ok(adopted)
     }
 
-    /// What is in the trash was dropped on purpose, and stays there.
+    /// Files in the trash were dropped on purpose, and stay there.
     async fn has_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
         Ok(self.stored_size(&claim.digest).await? == Some(claim.size) && self.find_claimed(claim, scope).await?)
     }

@@ -284,7 +284,7 @@ impl UploadFile {
         let tree = (self.offset > GROUP as u64).then(|| self.claim.home.path(id, "tree"));
         let path = self.claim.home.data_path(id);
         self.claim.wrote();
-        Ok(StagedBlob { path, tree, digest: actual, size: self.offset, root, claim: self.claim })
+        Ok(StagedBlob { path, tree, digest: actual, size: self.offset, root, claim: self.claim, early: None })
     }
 
     /// Returns the digest of all bytes written. An algorithm other than the running one costs a second pass.

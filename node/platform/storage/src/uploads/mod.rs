@@ -47,6 +47,15 @@ pub struct StagedBlob {
     size: u64,
     root: ContentRoot,
     claim: Claim,
+    pub(crate) early: Option<Box<EarlyUpload>>,
+}
+
+/// An object whose parts go to the bucket while the client still sends.
+#[derive(Debug)]
+pub(crate) struct EarlyUpload {
+    pub(crate) digest: Digest,
+    pub(crate) object: crate::blobs::object::StoredObject,
+    pub(crate) parts: bucket::PartUpload,
 }
 
 impl StagedBlob {

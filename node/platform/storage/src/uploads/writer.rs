@@ -55,6 +55,7 @@ pub struct Writer {
     /// batches.
     waits: Option<u32>,
     long_batches: Option<OwnedSemaphorePermit>,
+    pub(crate) early: Option<Box<super::EarlyUpload>>,
 }
 
 enum WriterState {
@@ -92,6 +93,7 @@ impl Writer {
             spare: Batch::new(),
             waits: Some(0),
             long_batches: None,
+            early: None,
         }
     }
 
@@ -215,6 +217,13 @@ impl Writer {
                 self.hand_over().await?;
             }
         }
+        while let Some(mut early) =
+            self.early.take_if(|it| it.parts.next_end().is_some_and(|end| end <= self.info.offset))
+        {
+            self.flush().await?;
+            // After a failure, the commit uploads the whole file.
+            self.early = Box::pin(early.parts.send_next()).await.is_ok().then_some(early);
+        }
         Ok(())
     }
 
@@ -283,9 +292,12 @@ impl Writer {
     ///
     /// # Errors
     /// [`StagingError::DigestMismatch`] (the session stays as it was), or an I/O error.
-    pub async fn finish(self, expected: &Digest) -> Result<StagedBlob, StagingError> {
+    pub async fn finish(mut self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         let expected = *expected;
-        self.end(move |upload_file| upload_file.finish(&expected)).await
+        let early = self.early.take().filter(|it| (it.digest, it.object.size) == (expected, self.info.offset));
+        let mut staged = self.end(move |upload_file| upload_file.finish(&expected)).await?;
+        staged.early = early;
+        Ok(staged)
     }
 
     async fn end<T: Send + 'static>(

@@ -30,6 +30,7 @@ actions!(
     partition,
     restore,
     damage,
+    wrong_clock,
     departure,
     outage
 );
@@ -266,7 +267,7 @@ fn restore(fleet: &mut Fleet) {
 
 /// A site loses its metadata after a push of which it may have the only copy.
 fn damage(fleet: &mut Fleet) {
-    let (at, (_, damage)) = (fleet.pick(1..ALL.end), DAMAGES[fleet.pick(0..DAMAGES.len())]);
+    let (at, (_, damage)) = (fleet.pick(ALL), DAMAGES[fleet.pick(0..DAMAGES.len())]);
     fleet.sync();
     run(fleet.node(at), "snapshot");
     fleet.push(at, true);
@@ -274,12 +275,20 @@ fn damage(fleet: &mut Fleet) {
     let node = &mut fleet.sites[at].node;
     node.kill9();
     damage(&node.data().join("meta.redb"));
+    std::fs::write(node.data().join("identity/mesh"), "").unwrap();
     node.restart();
-    // The file that was set aside would fill a small disk, round by round.
-    let files = std::fs::read_dir(node.data()).unwrap().map(|entry| entry.unwrap().path());
-    files
-        .filter(|path| path.to_string_lossy().contains("redb.before"))
-        .for_each(|path| std::fs::remove_file(path).unwrap());
+}
+
+/// A site boots with its clock in the 1970s or a year ahead, and then with the right one.
+fn wrong_clock(fleet: &mut Fleet) {
+    let (at, years) = (fleet.pick(ALL), [-50, 1][fleet.pick(0..2)]);
+    for skew in [years * 365 * 86_400, 0] {
+        let node = &mut fleet.sites[at].node;
+        node.stop();
+        node.setup_mut().skew = skew;
+        node.restart();
+    }
+    fleet.push(at, true);
 }
 
 /// A shop leaves with a last copy, or is removed, and a new one joins.

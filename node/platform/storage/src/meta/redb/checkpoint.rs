@@ -70,8 +70,12 @@ impl MetaStore {
     }
 
     /// Replaces a follower's rows by the chunks that `next` returns, durably. Reads see the old rows until then, and
-    /// after an error. Blocks.
-    pub fn install(&self, mut next: impl FnMut() -> Result<Option<Vec<u8>>, MetaError>) -> Result<(), MetaError> {
+    /// after an error. Nothing changes if the new rows are known to lack the entry `keeps`. Blocks.
+    pub fn install(
+        &self,
+        keeps: Option<LogPosition>,
+        mut next: impl FnMut() -> Result<Option<Vec<u8>>, MetaError>,
+    ) -> Result<(), MetaError> {
         self.transact(|transaction| {
             for definition in tables::ALL {
                 transaction.delete_table(*definition)?;
@@ -81,6 +85,12 @@ impl MetaStore {
             }
             let mut writing = Writing::begin(&transaction, &self.shared.author, self.shared.trust())?;
             let position = writing.tables.author.promised(tables::LOG)?;
+            let mut ends: Vec<LogPosition> =
+                writing.tables.settings.get(super::replica::TERM_ENDS)?.unwrap_or_default();
+            ends.push(position);
+            if keeps.and_then(|own| own.is_among(&ends)) == Some(false) {
+                return Ok(());
+            }
             writing.tables.change_all_keys();
             writing.trust_again()?;
             let ended = writing.end()?;

@@ -1,7 +1,5 @@
 //! A copy of the metadata that no engine runs on: a snapshot, or the file of a stopped node.
 
-use std::io::ErrorKind;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use protocol::Digest;
@@ -16,6 +14,7 @@ use super::tables::{Definition, View};
 use super::{check_format, tables};
 use crate::blobs::object::{OWNER_SETTING, StoredObject};
 use crate::meta::{BlobRow, MetaError};
+use crate::store::recovery::{self, Recovery};
 
 /// Page cache size. Everything is read once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
@@ -87,22 +86,6 @@ impl MetadataCopy {
         Ok(Self { database, format })
     }
 
-    /// The damage in a database file, if any. `is_thorough` verifies every page. A failing disk or a newer format is none.
-    pub fn damage(file: Arc<dyn File>, is_thorough: bool) -> Option<String> {
-        let frozen = Frozen::new(file).ok()?;
-        let open = || {
-            Builder::new()
-                .set_cache_size(CACHE)
-                .set_check_integrity_on_open(is_thorough)
-                .create_with_backend(frozen)
-                .err()
-        };
-        let Ok(error) = catch_unwind(AssertUnwindSafe(open)) else { return Some("the engine panics on it".into()) };
-        let error = redb::Error::from(error?);
-        let is_unreadable = matches!(&error, redb::Error::Io(it) if matches!(it.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof));
-        (is_unreadable || matches!(error, redb::Error::Corrupted(_))).then(|| error.to_string())
-    }
-
     /// The format of its tables.
     #[must_use]
     pub const fn format(&self) -> u32 {
@@ -171,7 +154,10 @@ pub(crate) fn forget_bucket(file: Arc<dyn File>) -> Result<(), MetaError> {
 pub(crate) fn mark_as_restored(file: Arc<dyn File>) -> Result<(), MetaError> {
     edit(file, |transaction| {
         transaction.open_table(Definition::new(tables::AUTHOR))?.remove(tables::PEN)?;
-        transaction.open_table(Definition::new("settings_1"))?.remove(OWNER_SETTING.as_bytes())?;
+        let mut settings = transaction.open_table(Definition::new("settings_1"))?;
+        settings.remove(OWNER_SETTING.as_bytes())?;
+        let recovery = Recovery { at: protocol::Timestamp(0), is_pending: true, is_restore: true };
+        settings.insert(recovery::SETTING.as_bytes(), protocol::canonical::encode(&recovery).as_slice())?;
         Ok(())
     })
 }

@@ -30,6 +30,13 @@ impl From<Box<protocol::view::ImmutableRefusal>> for Failure {
     }
 }
 
+/// Whether the file's content is wrong. A failing disk is no damage.
+pub(super) fn is_damage(error: &redb::Error) -> bool {
+    use std::io::ErrorKind::{InvalidData, UnexpectedEof};
+    matches!(error, redb::Error::Corrupted(_))
+        || matches!(error, redb::Error::Io(it) if matches!(it.kind(), InvalidData | UnexpectedEof))
+}
+
 impl Failure {
     /// Whether the disk was full.
     pub(super) fn is_full(&self) -> bool {

@@ -243,6 +243,13 @@ impl Writing<'_> {
     /// fields.
     fn read_fields_again(&mut self) -> Result<(), Failure> {
         let grown = self.tables.above_first_level()?;
+        // A version before 0.4 holds a cut as an ordinary record of an unknown kind.
+        for (id, _) in grown.iter().filter(|(_, topic)| topic.kind == RecordKind::CUT) {
+            let held = self.tables.library().promised_id(id)?;
+            if held.value.is_some() {
+                self.keep_cut(&held)?;
+            }
+        }
         let ids: Vec<RecordId> = grown.iter().map(|(id, _)| *id).collect();
         self.see(&ids, false, Timestamp(0))?;
         let mut changed = ViewChanges::default();

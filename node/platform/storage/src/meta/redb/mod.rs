@@ -39,6 +39,7 @@ mod lists;
 pub(super) mod memory_disk;
 mod operations;
 mod packing;
+mod progress;
 mod prune;
 mod publish;
 mod pull_reads;
@@ -82,12 +83,14 @@ use self::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View}
 use self::writer::Queue;
 use super::{AuditContext, Author, MetaError, MetaFuture};
 use crate::Health;
+use crate::recovery_requests::RecoveryRequests;
 
 pub use checkpoint::Checkpoint;
 pub(crate) use copy::{CopiedBlob, CopiedTables, forget_bucket, mark_as_restored};
 pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
 pub use history::{CutPlan, HistoryCounts, HistoryFill, HistoryStep, OldRecords, SuspectCuts};
+pub use progress::{FileState, Progress};
 pub use replica::{ClusterLog, LogPosition, NewestMark, ReplicaState};
 pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
@@ -191,9 +194,15 @@ impl MetaStore {
         make(fs, path, sync, author)
     }
 
+    /// The operator's requests in the directory of the file.
+    #[must_use]
+    pub fn requests(&self) -> RecoveryRequests {
+        RecoveryRequests::at(&self.fs, &self.dir)
+    }
+
     /// Runs a read immediately on this thread.
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> MetaFuture<'static, T> {
-        let answer = self.shared.view().and_then(|view| read(&view)).map_err(MetaError::from);
+        let answer = self.shared.guarded(|| read(&self.shared.view()?)).map_err(MetaError::from);
         Box::pin(ready(answer))
     }
 

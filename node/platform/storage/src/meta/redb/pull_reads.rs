@@ -34,7 +34,7 @@ impl Shared {
             return Ok(Some(answer));
         }
         let found = RefCell::default();
-        let answer = read(&PullRows::Stored(&self.view()?, &found))?;
+        let answer = self.guarded(|| read(&PullRows::Stored(&self.view()?, &found)))?;
         if answer.is_some() {
             self.rows.keep(epoch, found.into_inner());
         }

@@ -31,8 +31,27 @@ pub struct LogPosition {
     pub log: [u8; 16],
     /// Number of the entry; 0 for the rows that the log began with.
     pub seq: u64,
-    /// Random id of the entry. A database that has lost entries gives their numbers to others.
+    /// Id of the entry, see [`LogPosition::next`]. A database that has lost entries gives their numbers to others.
     pub entry: [u8; 16],
+}
+
+/// The setting with the last positions of the latest terms, and their number.
+pub(super) const TERM_ENDS: &[u8] = b"log.term_ends";
+const TERMS_KEPT: usize = 64;
+
+impl LogPosition {
+    /// The next position. Its id is the random id of its term and its number; version 0.4 draws all of it at random.
+    #[must_use]
+    pub fn next(self, term: u64) -> Self {
+        Self { seq: self.seq + 1, entry: (u128::from(term) << 64 | u128::from(self.seq + 1)).to_be_bytes(), ..self }
+    }
+
+    /// Whether this entry is in a history whose terms have these ends. `None` if it is too old to tell.
+    pub(super) fn is_among(self, ends: &[Self]) -> Option<bool> {
+        let is_found = ends.iter().any(|end| end.entry[..8] == self.entry[..8] && end.seq >= self.seq);
+        let is_covered = ends.len() <= TERMS_KEPT || ends.first().is_some_and(|first| first.seq < self.seq);
+        (is_found || is_covered && self.entry[8..] == self.seq.to_be_bytes()).then_some(is_found)
+    }
 }
 
 /// A cluster's log, as the leader of one term writes it. Both methods block, and an error, with its cause, ends the term.
@@ -269,6 +288,15 @@ impl MetaStore {
         self.shared.replica.resets.subscribe()
     }
 
+    /// Whether the rows are known to include the entry at this position.
+    pub fn includes(&self, position: LogPosition) -> MetaFuture<'_, bool> {
+        self.read(|view| {
+            let mut ends: Vec<LogPosition> = view.settings()?.get(TERM_ENDS)?.unwrap_or_default();
+            ends.extend(view.author()?.get::<LogPosition>(LOG)?);
+            Ok(position.is_among(&ends) == Some(true))
+        })
+    }
+
     /// Fails unless this node is alone, or the database confirms that it leads.
     pub fn confirm_leader(&self) -> MetaFuture<'_, ()> {
         self.write(|_| Ok(()))
@@ -287,7 +315,9 @@ impl MetaStore {
     pub(super) fn transact(&self, work: impl FnOnce(WriteTransaction) -> Result<(), Failure>) -> Result<(), MetaError> {
         let _turn = self.shared.replica.turn();
         self.check_disk()?;
-        self.shared.begin_write().and_then(work).map_err(|failure| self.shared.fail_replica(failure))
+        self.shared
+            .guarded(|| self.shared.begin_write().and_then(work))
+            .map_err(|failure| self.shared.fail_replica(failure))
     }
 
     /// Makes a follower that has applied the whole log the leader of `term`. Its first entry begins a new incarnation,
@@ -299,6 +329,9 @@ impl MetaStore {
             writing.tables.capture();
             writing.author_state = shared.author.take_up(writing.author_state.last);
             super::bring_up_to_date(&mut writing, &transaction, 0).map_err(Failure::Refused)?;
+            let mut ends: Vec<LogPosition> = writing.tables.settings.get(TERM_ENDS)?.unwrap_or_default();
+            ends.extend(shared.replica.state.borrow().position);
+            writing.tables.settings.put(TERM_ENDS, &ends.split_off(ends.len().saturating_sub(TERMS_KEPT)))?;
             writing.images.everything = true;
             let ended = writing.end()?;
             shared.commit_through(&*log, transaction, ended)

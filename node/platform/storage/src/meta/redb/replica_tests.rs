@@ -48,7 +48,7 @@ impl MemoryLog {
         let (log, leader, follower) = (Self::default(), replica(disk), replica(&MemoryDisk::default()));
         leader.begin_log(log.head(), &[], "/data/audit".as_ref()).unwrap();
         let mut chunks = rows(&leader).into_iter();
-        follower.install(|| Ok(chunks.next())).unwrap();
+        follower.install(None, || Ok(chunks.next())).unwrap();
         log.promote(&leader);
         (log, leader, follower)
     }
@@ -159,10 +159,10 @@ async fn a_checkpoint_replaces_all_rows_or_none() {
     let (before, resets, chunks) = (rows(&follower), follower.resets(), rows(&leader));
     assert_eq!(chunks.len(), 2);
     let mut first = chunks.first().cloned();
-    follower.install(|| first.take().map(Some).ok_or(MetaError::Busy)).unwrap_err();
+    follower.install(None, || first.take().map(Some).ok_or(MetaError::Busy)).unwrap_err();
     assert!(rows(&follower) == before && !resets.has_changed().unwrap());
     let mut all = chunks.iter().cloned();
-    follower.install(|| Ok(all.next())).unwrap();
+    follower.install(None, || Ok(all.next())).unwrap();
     assert!(rows(&follower) == chunks && resets.has_changed().unwrap());
 }
 
@@ -242,7 +242,7 @@ async fn the_audit_log_goes_back_with_a_database_that_gives_the_same_term_again(
     let term = leader.replica_state().borrow().term.unwrap();
     leader.demote("the database has lost entries".into());
     log.entries.lock().truncate(entries);
-    leader.install(|| Ok(chunks.next())).unwrap();
+    leader.install(None, || Ok(chunks.next())).unwrap();
     leader.promote(term, Box::new(log)).unwrap();
     audit.drain(&leader).await.unwrap();
     assert_eq!(audit.head().seq, 10);

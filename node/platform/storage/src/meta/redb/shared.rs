@@ -5,6 +5,7 @@
 //! any other failure the store is read-only. So that pulls continue, the database is then reopened on [`Frozen`], which
 //! passes no write to the disk.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, RwLockReadGuard};
 
 use base::cost::{CostUnit, RwLock, spend};
@@ -14,7 +15,7 @@ use redb::{Builder, Database, ReadTransaction, WriteTransaction};
 use tokio::sync::watch;
 
 use super::backend::{End, Fate, Frozen, OnDisk};
-use super::failure::Failure;
+use super::failure::{Failure, is_damage};
 use super::replica::{Replica, StartAs};
 use super::row_cache::RowCache;
 use super::tables::View;
@@ -115,6 +116,16 @@ impl Shared {
         Ok(View(self.begin_read()?))
     }
 
+    /// Runs a read or a commit. The engine panics on some damaged pages, and the store must not go on as healthy.
+    pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+        let panicked = |_| Err(redb::StorageError::Corrupted("the engine panicked".into()).into());
+        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(panicked).inspect_err(|failure| {
+            if matches!(failure, Failure::Engine(error) if is_damage(error)) {
+                self.health.fail(format!("the metadata is damaged: {failure}"));
+            }
+        })
+    }
+
     /// Length of the database file.
     pub(super) fn file_len(&self) -> std::io::Result<u64> {
         self.file.len()
@@ -148,7 +159,7 @@ impl Shared {
     pub(super) fn fail(&self, failure: &Failure) -> bool {
         // Readers wait a few milliseconds for this instead of hitting the failed engine.
         let mut open = self.open.write();
-        let goes_on = self.open_again(&mut open, failure);
+        let goes_on = self.guarded(|| Ok(self.open_again(&mut open, failure))).unwrap_or(false);
         self.rows.clear();
         goes_on
     }

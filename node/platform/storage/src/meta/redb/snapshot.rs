@@ -48,6 +48,10 @@ impl MetaStore {
     /// [`MetaError::Full`] when the snapshot would leave the store too little space, [`MetaError::Engine`] when the
     /// disk fails. The store keeps working, and the newest snapshots stay.
     pub fn snapshot(&self, dir: &Path, now: Timestamp, keep: usize) -> Result<(), MetaError> {
+        self.shared.guarded(|| Ok(self.write_snapshot(dir, now, keep)))?
+    }
+
+    fn write_snapshot(&self, dir: &Path, now: Timestamp, keep: usize) -> Result<(), MetaError> {
         let fs = &*self.fs;
         let folder = SnapshotFolder::read(fs, dir)?;
         folder.remove_parts()?;

@@ -182,7 +182,7 @@ impl Writer {
         }
         let log = self.shared.replica.turn();
         self.shared.replica.check_writable()?;
-        self.commit(group, log.as_deref()).map_err(|failure| {
+        self.shared.guarded(|| self.commit(group, log.as_deref())).map_err(|failure| {
             if log.is_some() {
                 return self.shared.fail_replica(failure);
             }

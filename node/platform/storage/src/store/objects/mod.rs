@@ -8,6 +8,7 @@ mod download;
 mod moves;
 mod ownership;
 mod recovery;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -30,6 +31,7 @@ use super::{Backends, Store, StoreError};
 use crate::blobs::object::{StoredObject, UnusedObject, UnusedState};
 use crate::blobs::{BlobStoreError, OpenBlob};
 use crate::locks::DigestLocks;
+use crate::uploads::{EarlyUpload, StagingError, Writer};
 use crate::verify::Reading;
 
 /// The lifetime of a signed URL. A download has to begin within it.
@@ -89,6 +91,7 @@ pub(crate) struct BucketBlobs {
     downloads: download::Downloads,
     working_copy: working_copy::WorkingCopy,
     ownership: ownership::Ownership,
+    succession: Mutex<succession::Succession>,
     /// Set once the site's marker is written.
     marked: OnceCell<()>,
     /// The cached number of blobs that have no object.
@@ -137,6 +140,23 @@ impl BucketBlobs {
     /// Puts verified bytes into the bucket. An existing object is kept unless `replace` is set. The caller holds the
     /// digest's lock.
     pub(super) async fn upload(&self, digest: Digest, blob: OpenBlob, replace: bool) -> Result<(), StoreError> {
+        self.upload_rest(digest, blob, replace, None).await
+    }
+
+    fn new_object(&self, size: u64) -> StoredObject {
+        let mut random = [0; 8];
+        self.options.entropy.fill(&mut random);
+        StoredObject { site: self.site(), random: u64::from_be_bytes(random), size }
+    }
+
+    /// Like [`Self::upload`], for bytes of which `early` has sent a part.
+    pub(super) async fn upload_rest(
+        &self,
+        digest: Digest,
+        blob: OpenBlob,
+        replace: bool,
+        early: Option<Box<EarlyUpload>>,
+    ) -> Result<(), StoreError> {
         let (meta, bucket) = (&self.engines.meta, &self.options.bucket);
         if meta.is_leaving_bucket()? {
             return Ok(());
@@ -147,15 +167,18 @@ impl BucketBlobs {
         {
             return Ok(());
         }
-        let mut random = [0; 8];
-        self.options.entropy.fill(&mut random);
-        let object = StoredObject { site: self.site(), random: u64::from_be_bytes(random), size: blob.size };
+        let object = early.as_ref().map_or_else(|| self.new_object(blob.size), |early| early.object);
         self.marked.get_or_try_init(|| Box::pin(self.write_marker(&object))).await?;
         let (key, upload) =
             (object.key(&digest), UnusedObject { digest, object, state: UnusedState::Uploading(self.clock.now()) });
         // This row lets garbage collection find the object if the commit never comes.
         let record = async { Ok::<_, StoreError>(meta.add_unused(vec![upload]).await?) };
-        let put = async { Ok::<_, StoreError>(Box::pin(bucket.put_file(&key, blob.file, blob.size)).await?) };
+        let put = async {
+            match early {
+                Some(early) => Box::pin(early.parts.complete()).await,
+                None => Box::pin(bucket.put_file(&key, blob.file, blob.size)).await,
+            }
+        };
         let (recorded, put) = tokio::join!(record, put);
         put?;
         if recorded.is_ok() && meta.commit_object(upload).await? {
@@ -190,11 +213,11 @@ impl BucketBlobs {
         loop {
             if self.clock.monotonic() >= due || bucket.status().failure.is_some() || self.needs_owner_check() {
                 // The outcomes are in the status.
-                if Box::pin(self.check_place()).await.is_ok()
-                    && Box::pin(bucket.probe()).await.is_ok()
-                    && !self.engines.meta.is_follower()
-                {
-                    drop(Box::pin(self.check_owner(ownership::Occasion::Probe)).await);
+                if Box::pin(self.check_place()).await.is_ok() {
+                    drop(Box::pin(bucket.probe()).await);
+                    if !self.engines.meta.is_follower() {
+                        drop(Box::pin(self.check_owner(ownership::Occasion::Probe)).await);
+                    }
                 }
                 due = self.clock.monotonic() + PROBE_EVERY;
             }
@@ -222,10 +245,26 @@ impl Store {
             downloads: Default::default(),
             working_copy: Default::default(),
             ownership: Default::default(),
+            succession: Mutex::default(),
             marked: OnceCell::new(),
             only_on_disk: Mutex::default(),
         }));
         self
+    }
+
+    /// Sends the bytes of an upload to the bucket as they arrive, and slows the client to its pace. So the answer follows
+    /// the last byte closely. `rest` is the length of the request's body.
+    pub async fn upload_early(&self, writer: &mut Writer, digest: Digest, rest: u64) -> Result<(), StagingError> {
+        let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy()) else {
+            return Ok(());
+        };
+        if matches!(self.object(&digest).await, Ok(None)) && objects.options.bucket.status().failure.is_none() {
+            let object = objects.new_object(writer.info().offset.saturating_add(rest));
+            let parts =
+                objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
+            writer.early = parts.ok().map(|parts| Box::new(EarlyUpload { digest, object, parts }));
+        }
+        Ok(())
     }
 
     /// The bucket, if one is configured.

@@ -1,8 +1,8 @@
 //! Ownership of the bucket: of all copies of a site's metadata, one writes there.
 //!
-//! The object `owners/<site>` names that copy, and the last batch of deletes. The metadata has both values too, and gets
-//! each new one first. Another owner means that this copy was restored or replaced, so it writes nothing. Another batch
-//! means that it went back in time, so its rows may name deleted objects.
+//! The object `owners/<site>` names that copy, and its last batch: of deletes, or a snapshot. The metadata has both values
+//! too, and gets each new one first. Another owner means that this copy was restored or replaced, and another batch that
+//! it went back in time. Either way it writes nothing until an operator decides.
 
 use std::time::Duration;
 
@@ -12,9 +12,11 @@ use protocol::{Digest, canonical};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::succession::Standing;
 use super::{BucketBlobs, PAGE, failure};
 use crate::blobs::object::{FOLDER, OWNER_SETTING, StoredObject};
 use crate::meta::local_table::Unreadable;
+use crate::recovery_requests::RecoveryRequest;
 use crate::store::{Store, StoreError};
 
 /// The longest wait for another task's check, and for the bucket at a start.
@@ -34,7 +36,7 @@ type Tenure = (Option<u64>, u64);
 struct Owner {
     /// The id of a cluster's log, or a random one for a lone node.
     id: Id,
-    /// Random id of the last batch of deletes.
+    /// Random id of the last batch.
     batch: Id,
 }
 
@@ -53,8 +55,10 @@ pub(super) enum Occasion {
     /// An earlier check of this tenure is enough.
     Push,
     Probe,
-    /// A batch of objects is about to be deleted.
-    Delete,
+    /// Objects are about to be deleted, or a snapshot to be stored.
+    Batch,
+    /// The owner has rebuilt its metadata from its newest snapshot, with nobody there.
+    Healing,
     /// This metadata replaces any other owner.
     Rebuild,
 }
@@ -65,6 +69,8 @@ enum Verdict {
     Unknown,
     Owned(Tenure),
     Foreign,
+    Older,
+    SecondCopy,
 }
 
 /// The outcome of the last check, and the lock that a check holds.
@@ -74,9 +80,18 @@ pub(super) struct Ownership {
     turn: tokio::sync::Mutex<()>,
 }
 
+/// Compares the bucket's owner with the metadata, which has the owner id `id`.
+fn objection(found: Option<Owner>, row: Option<OwnerRow>, id: Id) -> Option<Verdict> {
+    let (found, expected) = (found?, || row.into_iter().flat_map(|row| [Some(row.owner), row.previous]).flatten());
+    if found.id != id && expected().all(|known| known.id != found.id) {
+        return Some(Verdict::Foreign);
+    }
+    expected().all(|known| known.batch != found.batch).then_some(Verdict::Older)
+}
+
 impl BucketBlobs {
     /// A node that joins a mesh has new metadata, and may keep its key. So the name depends on the mesh too.
-    fn owner_key(&self) -> String {
+    pub(super) fn owner_key(&self) -> String {
         let mesh = blake3::hash(&self.engines.meta.trust().mesh().0).to_hex();
         format!("owners/{:016x}{}", self.site(), &mesh[..16])
     }
@@ -93,18 +108,50 @@ impl BucketBlobs {
         id
     }
 
-    fn foreign(&self) -> StoreError {
-        failure(format!(
-            "the bucket belongs to another copy of this site: this one was restored from a back-up, or has been \
-             replaced. Give a restored node a new prefix. If the other copy is gone for good, delete the object {}",
-            self.owner_key()
-        ))
+    fn refusal(&self, verdict: Verdict) -> Option<StoreError> {
+        Some(failure(match verdict {
+    Verdict::Unknown | Verdict::Owned(_) => return None,
+    Verdict::Foreign => format!(
+                "the bucket belongs to another copy of this site: this one was restored from a back-up, or has been \
+                 replaced. Give a restored node a new prefix. If the other copy is gone for good, delete the object {}",
+        self.owner_key()),
+    Verdict::SecondCopy => "another copy of this site is running on the bucket. Stop this one, or stop the other and restart this one".into(),
+    Verdict::Older if self.engines.meta.is_replica() => "the bucket has newer metadata than the database. If no other copy of \
+         this site runs, recover from the bucket as after a lost database, or give the newer changes up with \
+         `portolan recover --keep database` at the leader".into(),
+    Verdict::Older => "the bucket has newer metadata than this disk. If no other copy of this site runs, stop the node \
+         and run `portolan rebuild-index`".into(),
+}))
+    }
+
+    /// Records a verdict, and fails if it forbids writes.
+    fn conclude(&self, verdict: Verdict) -> Result<(), StoreError> {
+        let (before, refusal) =
+            (std::mem::replace(&mut *self.ownership.verdict.lock(), verdict), self.refusal(verdict));
+        if refusal.is_some() || self.refusal(before).is_some() {
+            self.options.bucket.set_problem(refusal.as_ref().map(ToString::to_string));
+        }
+        if let Some(cause) = refusal.as_ref().filter(|_| before != verdict) {
+            tracing::error!(%cause, "this node refuses pushes, and deletes no object");
+        }
+        refusal.map_or(Ok(()), Err)
+    }
+
+    /// Waits for the outcome of this instance's claim, if it has to make one. Returns `false` if `stop` comes first.
+    pub(super) async fn await_succession(&self, stop: &(dyn Fn() -> bool + Send + Sync)) -> Result<bool, StoreError> {
+        while !stop() {
+            Box::pin(self.check_owner(Occasion::Probe)).await?;
+            if self.succession.lock().standing == Standing::Writer {
+                return Ok(true);
+            }
+            self.clock.sleep(super::PROBE_AGAIN).await;
+        }
+        Ok(false)
     }
 
     /// The error to report while this node would write to the bucket of another owner.
     pub(super) fn ownership_problem(&self) -> Option<StoreError> {
-        let is_foreign = *self.ownership.verdict.lock() == Verdict::Foreign;
-        (is_foreign && !self.engines.meta.is_follower()).then(|| self.foreign())
+        self.refusal(*self.ownership.verdict.lock()).filter(|_| !self.engines.meta.is_follower())
     }
 
     /// Whether this node writes, and has not passed a check in its tenure.
@@ -125,29 +172,37 @@ impl BucketBlobs {
         let log = meta.replica_state().borrow().position.map(|position| position.log);
         let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
         let id = log.or(kept).unwrap_or_else(|| self.random_id());
-        let expected: Vec<Owner> = row.into_iter().flat_map(|row| [Some(row.owner), row.previous]).flatten().collect();
-        let is_known = found.is_none_or(|found| found.id == id || expected.iter().any(|known| known.id == found.id));
-        if !is_known && occasion != Occasion::Rebuild {
-            if std::mem::replace(&mut *self.ownership.verdict.lock(), Verdict::Foreign) != Verdict::Foreign {
-                tracing::error!(cause = %self.foreign(), "this node refuses pushes, and deletes no object");
-            }
-            self.options.bucket.set_problem(Some(self.foreign().to_string()));
-            return Err(self.foreign());
+        let (objection, requests) = (objection(found, row, id), meta.requests());
+        let is_overruled = requests.is_open(RecoveryRequest::OverruleBucket);
+        match (objection, occasion) {
+            (None, _) | (_, Occasion::Rebuild) | (Some(Verdict::Older), Occasion::Healing) => {}
+            (Some(Verdict::Older), _) if is_overruled => {}
+            (Some(verdict), _) => return self.conclude(verdict),
         }
-        let batch = found.map(|found| found.batch).filter(|batch| expected.iter().any(|known| known.batch == *batch));
+        Box::pin(self.check_writer(found.is_none_or(|found| found.id != id))).await?;
+        let (standing, batch) =
+            (self.succession.lock().standing, found.filter(|_| objection.is_none()).map(|found| found.batch));
+        match standing {
+            Standing::Writer => {}
+            Standing::SecondCopy => return self.conclude(Verdict::SecondCopy),
+            // New objects have names of their own, so pushes need not wait.
+            _ if batch.is_some() && occasion != Occasion::Batch => return self.conclude(Verdict::Owned(tenure)),
+            Standing::Unknown | Standing::Claiming(_) => {
+                return Err(failure("another copy of this site may be running: try again in two minutes"));
+            }
+        }
         if batch.is_none() {
-            *self.ownership.verdict.lock() = Verdict::Unknown;
+            self.conclude(Verdict::Unknown)?;
             Box::pin(self.find_deleted_objects()).await?;
         }
-        let batch = batch.filter(|_| occasion != Occasion::Delete).unwrap_or_else(|| self.random_id());
+        let batch = batch.filter(|_| occasion != Occasion::Batch).unwrap_or_else(|| self.random_id());
         let owner = Owner { id, batch };
         if found != Some(owner) || row.map(|row| row.owner) != found {
             let row = OwnerRow { owner, previous: found, is_cluster: log.is_some() };
             meta.put_setting(OWNER_SETTING, canonical::encode(&row)).await?;
             Box::pin(self.options.bucket.put(&self.owner_key(), canonical::encode(&owner).into())).await?;
         }
-        *self.ownership.verdict.lock() = Verdict::Owned(tenure);
-        Ok(())
+        self.conclude(Verdict::Owned(tenure))
     }
 
     async fn read_owner(&self) -> Result<Option<Owner>, StoreError> {
@@ -217,20 +272,24 @@ impl Store {
         }
     }
 
-    /// Asks the bucket whether this metadata still owns it.
-    pub(crate) async fn confirm_ownership(&self) -> Result<(), StoreError> {
+    /// Fails unless this metadata may store a snapshot. With `has_changed`, all earlier copies of it become older than the bucket.
+    pub(crate) async fn confirm_ownership(&self, has_changed: bool) -> Result<(), StoreError> {
         let Some(objects) = &self.objects else { return Ok(()) };
-        Box::pin(objects.check_owner(Occasion::Probe)).await
+        objects.await_succession(&|| false).await?;
+        if has_changed { Box::pin(objects.check_owner(Occasion::Batch)).await } else { Ok(()) }
     }
 
-    /// Keeps a restored node from starting on its original's prefix. If the bucket is away, the later checks decide.
+    /// Keeps a restored or older disk from starting on its original's prefix. If the bucket is away, the later checks decide.
     pub async fn refuse_foreign_bucket(&self) -> Result<(), StoreError> {
         let is_in_log = self.meta().replica_state().borrow().position.is_some();
         if let Some(objects) = self.objects.as_ref().filter(|_| !is_in_log)
-            && objects.read_owner_row().await?.is_none()
-            && matches!(timeout(START_WAIT, objects.read_owner()).await, Ok(Ok(Some(_))))
+            && let Ok(Ok(found)) = timeout(START_WAIT, objects.read_owner()).await
         {
-            return Err(objects.foreign());
+            let row = objects.read_owner_row().await?;
+            // A node that was replaced still serves its pulls.
+            let objection =
+                objection(found, row, objects.random_id()).filter(|it| row.is_none() || *it == Verdict::Older);
+            return objection.and_then(|verdict| objects.refusal(verdict)).map_or(Ok(()), Err);
         }
         Ok(())
     }

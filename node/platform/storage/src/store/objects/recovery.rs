@@ -25,8 +25,8 @@ impl Store {
     }
 
     /// Corrects the rows of objects from a listing of the bucket, for a rebuild of a store that nobody else uses.
-    /// It becomes the bucket's owner. Returns the number of this site's objects that had no row.
-    pub async fn find_objects(&self) -> Result<u64, StoreError> {
+    /// Returns the number of this site's objects that had no row.
+    pub async fn find_objects(&self, replaces_owner: bool) -> Result<u64, StoreError> {
         self.check_bucket().await?;
         let Some(objects) = &self.objects else { return Ok(0) };
         let (meta, site, mut listing) = (self.meta(), objects.site(), objects.options.bucket.list(FOLDER));
@@ -50,7 +50,7 @@ impl Store {
         for batch in unknown.chunks(PAGE) {
             adopted += meta.adopt_objects(batch.to_vec()).await?;
         }
-        Box::pin(objects.check_owner(Occasion::Rebuild)).await?;
+        Box::pin(objects.check_owner(if replaces_owner { Occasion::Rebuild } else { Occasion::Healing })).await?;
         Ok(adopted)
     }
 

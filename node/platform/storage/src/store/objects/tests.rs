@@ -150,7 +150,9 @@ async fn an_absent_or_wrong_bucket_acknowledges_nothing_and_loses_nothing() {
         let node = node.restart(0);
         node.store.scan_working_copy(node.store.objects.as_ref().unwrap()).await.unwrap();
         assert!(node.push(2).await.is_err() && node.push(3).await.is_err());
-        assert!(node.evict().await.is_err() && node.read(1).await.is_err() && node.store.find_objects().await.is_err());
+        assert!(
+            node.evict().await.is_err() && node.read(1).await.is_err() && node.store.find_objects(true).await.is_err()
+        );
         assert_eq!(node.read(2).await.unwrap(), Some(content(2)));
         assert!(node.store.meta().held(&digest(3)).await.unwrap().is_none());
         assert!(node.store.damaged_blobs().await.unwrap().is_empty());
@@ -247,7 +249,7 @@ async fn collection_deletes_abandoned_uploads_and_no_object_that_it_has_no_row_f
         assert_eq!(node.keys().await.len(), left, "{hours} hours later");
     }
     assert!(!node.store.meta().commit_object(upload).await.unwrap(), "its object is gone");
-    assert_eq!(node.store.find_objects().await.unwrap(), 1, "a rebuild takes only those of its own site");
+    assert_eq!(node.store.find_objects(true).await.unwrap(), 1, "a rebuild takes only those of its own site");
     assert_eq!(node.key(1).await, newer.key(1).await);
 }
 
@@ -315,15 +317,15 @@ async fn only_the_owner_writes_and_a_rebuild_replaces_it() {
     old.store.refuse_foreign_bucket().await.unwrap();
     old.collect(HOUR).await;
 
-    copy.store.find_objects().await.unwrap();
+    copy.store.find_objects(true).await.unwrap();
     assert!(old.store.collect_garbage(GcMode::Now, || false).await.is_err());
     assert!(old.push(2).await.unwrap_err().to_string().contains("another copy"));
-    assert!(old.store.confirm_ownership().await.is_err());
+    assert!(old.store.confirm_ownership(true).await.is_err());
     assert!(copy.push(2).await.unwrap() && copy.keys().await.len() == 2);
 }
 
 #[tokio::test]
-async fn metadata_from_before_a_delete_is_compared_with_the_bucket_before_a_push() {
+async fn metadata_from_before_a_delete_is_refused_and_on_request_compared_with_the_bucket() {
     let node = Node::new().await;
     node.push(0).await.unwrap();
     let before = node.owner_row().await;
@@ -340,7 +342,30 @@ async fn metadata_from_before_a_delete_is_compared_with_the_bucket_before_a_push
 
     node.set_owner_row(before).await;
     let node = node.restart(0);
+    assert!(node.store.refuse_foreign_bucket().await.is_err() && node.store.confirm_ownership(true).await.is_err());
+    assert!(node.push(4).await.unwrap_err().to_string().contains("newer metadata"));
+    node.bucket.delete(&[node.store.objects.as_ref().unwrap().owner_key()]).await.unwrap();
     node.push(4).await.unwrap();
     assert_eq!(Vec::from_iter(node.store.damaged_blobs().await.unwrap()), [digest(2)]);
     assert!(node.keys().await.contains(&node.key(3).await), "the disk had its file");
+}
+
+#[tokio::test]
+async fn second_instance_deletes_only_if_the_first_stays_silent() {
+    use ownership::Occasion::{Batch, Probe};
+    let check = async |node: &Node, occasion| node.store.objects.as_ref().unwrap().check_owner(occasion).await;
+    for is_alive in [true, false] {
+        let first = Node::new().await;
+        first.store.set_instance("first");
+        first.push(1).await.unwrap();
+        let second = Node { bucket: first.bucket.clone(), ..Node::on_disk().await }.restart(0);
+        second.set_owner_row(first.owner_row().await).await;
+        second.store.set_instance("second");
+        assert!(second.push(2).await.is_ok() && check(&second, Batch).await.is_err());
+        if is_alive {
+            check(&first, Probe).await.unwrap();
+        }
+        second.test_disk.clock.advance(HOUR);
+        assert_eq!([check(&second, Batch).await.is_ok(), check(&first, Batch).await.is_ok()], [!is_alive, is_alive]);
+    }
 }

@@ -56,6 +56,9 @@ impl BucketBlobs {
             after = page.last().copied();
             due.extend(page.into_iter().filter(is_due));
             while due.len() >= BATCH || (after.is_none() && !due.is_empty()) {
+                if !self.await_succession(stop).await? {
+                    return Ok(deleted);
+                }
                 let rest = due.split_off(due.len().min(BATCH));
                 let batch = meta.begin_deleting(std::mem::replace(&mut due, rest)).await?;
                 self.delete(&batch).await?;
@@ -72,7 +75,7 @@ impl BucketBlobs {
 
     async fn delete(&self, batch: &[UnusedObject]) -> Result<(), StoreError> {
         let keys: Vec<_> = batch.iter().map(|unused| unused.object.key(&unused.digest)).collect();
-        Box::pin(self.check_owner(Occasion::Delete)).await?;
+        Box::pin(self.check_owner(Occasion::Batch)).await?;
         Box::pin(self.options.bucket.delete(&keys)).await?;
         let gone = batch.iter().map(|unused| (unused.digest, unused.object)).collect();
         Ok(self.engines.meta.remove_objects(gone).await?)

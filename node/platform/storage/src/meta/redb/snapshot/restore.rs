@@ -16,6 +16,8 @@ use crate::meta::redb::backend::OnDisk;
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::shared::begin_write;
 use crate::meta::redb::{CopiedTables, MetadataCopy};
+use crate::meta::redb::{FileState, Progress};
+use crate::meta::rows::{self, Totals};
 
 /// Bytes of rows in one transaction: bounds the memory.
 pub(super) const BATCH: usize = 4 * 1024 * 1024;
@@ -56,6 +58,17 @@ impl MetadataSnapshot {
             chain.push(checked.map_err(|error| MetaError::Damaged(format!("a snapshot is unusable: {error}")))?);
         }
         Ok(Self::of_chain(chain))
+    }
+
+    /// The progress of the metadata when it was taken. Reads all rows.
+    #[must_use]
+    pub fn progress(&self) -> Option<Progress> {
+        let mut rows = match &self.0 {
+            Source::Database(file) => return FileState::of(Arc::clone(file), false).progress(),
+            Source::Chain(chain) => ChainRows::open(chain).ok()?,
+        };
+        let (_, row) = std::iter::from_fn(|| rows.next_row().ok()?).find(|(key, _)| key == b"totals_1\0totals")?;
+        rows::decode::<Totals>(&row).ok().map(Progress::from)
     }
 
     /// Its files, oldest first. Later snapshots share all but the last few.

@@ -1,0 +1,31 @@
+//! The job `confirm-clock`: an operator's word that the machine's clock is right.
+
+use jobs::{JobHandle, JobKind, JobRules, JobStorage};
+use protocol::Timestamp;
+use serde::{Deserialize, Serialize};
+use site::MeshError;
+
+use crate::Admin;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ConfirmClockJob {}
+
+impl JobKind for ConfirmClockJob {
+    type Service = Admin;
+    type Output = Timestamp;
+    type Error = MeshError;
+
+    // Stored earlier, it would run again after a restart, with a clock that nobody has seen.
+    const RULES: JobRules = JobRules {
+        attempts: 1,
+        storage: JobStorage::AtEnd,
+        ..JobRules::new("confirm-clock", "Take the clock of the machine as right")
+    };
+
+    async fn run(&self, admin: &Admin, job: &JobHandle) -> Result<Timestamp, MeshError> {
+        let now = admin.site.confirm_clock().await?;
+        job.log(format!("the time is {}", api_types::time(now)));
+        Ok(now)
+    }
+}
