@@ -174,7 +174,9 @@ impl PlacementRule {
         }
     }
 
-    fn counts(&self, tag: &str) -> bool {
+    /// Whether a tag matches its patterns and its range of versions.
+    #[must_use]
+    pub fn counts(&self, tag: &str) -> bool {
         meets(&self.policy.tags, tag)
             && !self.policy.except_tags.iter().any(|pattern| matches(pattern, tag))
             && self.versions.as_ref().is_none_or(|range| range.contains(tag))

@@ -305,12 +305,16 @@ fn of_external() -> Vec<Row> {
         single_active: true,
         created,
         updated,
+        versions: "x".into(),
+        newest: 3,
+        platforms: ["p".to_owned()].into(),
     };
     vec![row(
         44,
         rule,
         "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 01 02 0d 01 01 0f 02 's 11 07 01 01 01 'v 01 01 13 01 02 15 02 'c \
-         17 02 'm 19 01 01 1a 01 01 1c 01 01 1f 01 06 20 01 01 22 01 01 24 01 05 26 02 ac 02",
+         17 02 'm 19 01 01 1a 01 01 1c 01 01 1f 01 06 20 01 01 22 01 01 24 01 05 26 02 ac 02 \
+         29 02 'x 2b 01 03 2d 03 01 'p",
     )]
 }
 

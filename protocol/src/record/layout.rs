@@ -28,8 +28,10 @@ impl FormatLevel {
     pub const NUMBERED_FIELDS: Self = Self(2);
     /// Cuts remove records from the set.
     pub const CUTS: Self = Self(3);
+    /// Replication rules select by versions, age and platforms.
+    pub const RULE_SELECTION: Self = Self(4);
     /// The level this version reads.
-    pub const CURRENT: Self = Self::CUTS;
+    pub const CURRENT: Self = Self::RULE_SELECTION;
 }
 
 impl fmt::Display for FormatLevel {

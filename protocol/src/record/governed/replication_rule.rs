@@ -1,5 +1,7 @@
 //! Record values for rules that copy images to or from an external registry.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -86,6 +88,21 @@ pub struct ReplicationRule {
     pub created: Timestamp,
     /// The time of the last change.
     pub updated: Timestamp,
+    /// The range of versions that a tag must be in. Empty for any tag.
+    pub versions: String,
+    /// The number of newest matching images of each repository; 0 for all.
+    pub newest: u32,
+    /// The platforms that are pulled of an index. Empty for all.
+    pub platforms: BTreeSet<String>,
+}
+
+impl ReplicationRule {
+    /// Whether both have the same conditions.
+    #[must_use]
+    pub fn selects_like(&self, other: &Self) -> bool {
+        (&self.filters, &self.versions, self.newest, &self.platforms)
+            == (&other.filters, &other.versions, other.newest, &other.platforms)
+    }
 }
 
 layout!(ReplicationRule {
@@ -109,6 +126,9 @@ layout!(ReplicationRule {
     17 => single_active, level 2, optional;
     18 => created, level 2, optional;
     19 => updated, level 2, optional;
+    20 => versions, level 4, critical;
+    21 => newest, level 4, critical;
+    22 => platforms, level 4, critical;
 });
 
 impl KindValue for ReplicationRule {
@@ -119,8 +139,9 @@ impl KindValue for ReplicationRule {
 
     /// Versions that disagree on the source, destination or filters copy nothing until the conflict is resolved.
     fn stricter(earlier: Self, later: Self) -> Self {
-        let agree = (earlier.upstream, earlier.pulls, &earlier.filters, &earlier.namespace)
-            == (later.upstream, later.pulls, &later.filters, &later.namespace);
+        let agree = (earlier.upstream, earlier.pulls, &earlier.namespace)
+            == (later.upstream, later.pulls, &later.namespace)
+            && earlier.selects_like(&later);
         Self {
             disabled: earlier.disabled || later.disabled || !agree,
             overrides: earlier.overrides && later.overrides,

@@ -140,7 +140,11 @@ impl Site {
             aside,
             erased,
             last_cut,
-            older_sites: if levels.level() < FormatLevel::CUTS { levels.held_back_by() } else { Vec::new() },
+            older_sites: if levels.level() < FormatLevel::CUTS {
+                levels.others_below(FormatLevel::CUTS)
+            } else {
+                Vec::new()
+            },
             awaited: awaited.map(|node| self.name_of(&node)),
             misses_cuts: self.member().is_some_and(|member| member.misses_cuts()),
             suspect: suspect.map(|cuts| (self.name_of(&cuts.author), cuts.removed)),
