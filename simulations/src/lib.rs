@@ -7,10 +7,8 @@
 pub mod clock;
 pub mod disk;
 pub mod event_log;
-pub mod fault_injection;
 pub mod faults;
 pub mod fleet;
-pub mod history;
 pub mod invariants;
 pub mod machine;
 pub mod network;
@@ -20,6 +18,8 @@ pub mod rng;
 pub mod scenario;
 #[cfg(test)]
 mod scenarios;
+pub mod schedules;
+mod site;
 pub mod swarm;
 pub mod workload;
 pub mod world;

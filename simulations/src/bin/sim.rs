@@ -8,13 +8,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use simulations::event_log::EventLog;
-use simulations::fault_injection::{MishapCounts, MishapRun};
 use simulations::fleet::genesis::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
-use simulations::history::{self, HistoryRun};
 use simulations::placement::{Estate, EstateSize};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;
+use simulations::schedules::{self, Counts, ScheduleRun};
 use simulations::swarm::Swarm;
 use simulations::world::World;
 
@@ -39,10 +38,8 @@ enum Command {
         /// A built-in name or a path; all built-in ones without it.
         scenario: Option<String>,
     },
-    /// Run schedules of verdicts, deletes, partitions, wrong clocks and upgrades, and print what was counted.
-    Mishaps(Schedules),
-    /// Run schedules of cuts, absences, rollbacks and thefts, and print what was counted.
-    History(Schedules),
+    /// Run schedules of cuts, holds, restores, wrong clocks, thefts and upgrades, and print what was counted.
+    Schedules(Schedules),
     /// Push and delete at one site for three years, and print what it keeps after each.
     Years {
         /// The pushes of a day.
@@ -102,22 +99,17 @@ struct Schedules {
 }
 
 impl Schedules {
-    /// Runs each seed by `play`, which adds to the counts and returns the log and any fault.
-    fn run(
-        &self,
-        name: &str,
-        out: &mut impl Write,
-        play: impl Fn(u64, &mut MishapCounts) -> (Vec<String>, Option<String>),
-    ) -> Result<bool, Box<dyn Error>> {
-        let (mut total, mut failed) = (MishapCounts::new(), 0);
+    fn run(&self, out: &mut impl Write) -> Result<bool, Box<dyn Error>> {
+        let (mut total, mut failed) = (Counts::new(), 0);
         for seed in self.from..self.from.saturating_add(self.seeds) {
-            let (log, fault) = play(seed, &mut total);
+            let run = ScheduleRun::of(seed, None);
+            run.add_to(&mut total);
             if self.log {
-                writeln!(out, "{}", log.join("\n"))?;
+                writeln!(out, "{}", run.log.join("\n"))?;
             }
-            if let Some(fault) = fault {
+            if let Some(fault) = run.fault {
                 failed += 1;
-                writeln!(out, "{fault} (cargo sim {name} --from {seed} --seeds 1 --log)")?;
+                writeln!(out, "{fault} (cargo sim schedules --from {seed} --seeds 1 --log)")?;
             }
         }
         total.iter().try_for_each(|(event, count)| writeln!(out, "{count:9} {event}"))?;
@@ -152,18 +144,9 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
             }
             Ok(good)
         }
-        Command::Mishaps(schedules) => schedules.run("mishaps", out, |seed, total| {
-            let run = MishapRun::of(seed, None);
-            run.add_to(total);
-            (run.log, run.violation.map(|violation| violation.to_string()))
-        }),
-        Command::History(schedules) => schedules.run("history", out, |seed, total| {
-            let run = HistoryRun::of(seed, None);
-            run.add_to(total);
-            (run.log, run.fault)
-        }),
+        Command::Schedules(schedules) => schedules.run(out),
         Command::Years { pushes } => {
-            let years = history::years(pushes)?;
+            let years = schedules::years(pushes)?;
             years.iter().try_for_each(|year| writeln!(out, "{year:?}"))?;
             Ok(years.is_sorted_by(|earlier, later| later.held <= earlier.held))
         }

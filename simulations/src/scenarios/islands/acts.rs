@@ -55,7 +55,7 @@ impl Islands {
         let now = self.now_at(by);
         let site = self.site_mut(by);
         site.ledger.take(held.record.clone(), held.value, now);
-        site.disk.extend(site.ledger.entries());
+        site.flush();
         held.record.id()
     }
 

@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 
 use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::ledger::{Bytes, Entry, Identity, Ledger, Reception};
+use protocol::ledger::{Bytes, Identity, Ledger, Reception};
 use protocol::record::{
     GrantAction, Incarnation, Record, RecordId, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
 };
 use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, RightExtent};
 
+pub(crate) use crate::site::Clock;
+use crate::site::SimSite;
 pub(crate) use acts::Forged;
 pub(crate) use sight::{image, manifest_topic, named, pushed, repository, tag_topic, view_of, void, voids};
 
@@ -23,27 +25,9 @@ pub(crate) const YEAR: u64 = 365 * DAY;
 /// The start time of every test: a day in 2026.
 pub(crate) const START: u64 = 1_795_000_000_000;
 
-/// A site's wall clock.
-#[derive(Clone, Copy)]
-pub(crate) enum Clock {
-    /// The true time plus this many milliseconds.
-    Off(i64),
-    /// No battery: the clock read 1970 at this moment.
-    Booted(u64),
-}
-
-/// A site: its ledger, and the part of it that would survive a crash.
-#[derive(Clone)]
-pub(crate) struct Site {
-    pub(crate) ledger: Ledger,
-    identity: Identity,
-    disk: Vec<Entry>,
-    pub(crate) clock: Clock,
-}
-
 /// All sites of a mesh.
 pub(crate) struct Islands {
-    sites: BTreeMap<&'static str, Site>,
+    sites: BTreeMap<&'static str, SimSite>,
     /// The true time.
     pub(crate) now: u64,
     lives: u64,
@@ -126,9 +110,8 @@ impl Islands {
     /// Creates a site with this name and grant, and an empty disk.
     pub(crate) fn found(&mut self, name: &'static str, grant: RecordId) {
         let identity = Identity { secret: secret(name), root: key("root"), grant };
-        let mut ledger = Ledger::open(identity.clone(), [], self.life());
-        let disk = ledger.entries();
-        self.sites.insert(name, Site { ledger, identity, disk, clock: Clock::Off(0) });
+        let site = SimSite::new(identity, self.life());
+        self.sites.insert(name, site);
     }
 
     fn life(&mut self) -> Incarnation {
@@ -140,16 +123,16 @@ impl Islands {
         &self.sites[name].ledger
     }
 
-    pub(crate) fn site_mut(&mut self, name: &str) -> &mut Site {
+    pub(crate) fn site_mut(&mut self, name: &str) -> &mut SimSite {
         self.sites.get_mut(name).expect("there is such a site")
     }
 
     /// Copies a site, like a virtual machine's snapshot.
-    pub(crate) fn snapshot(&self, name: &str) -> Site {
+    pub(crate) fn snapshot(&self, name: &str) -> SimSite {
         self.sites[name].clone()
     }
 
-    pub(crate) fn put(&mut self, name: &'static str, site: Site) {
+    pub(crate) fn put(&mut self, name: &'static str, site: SimSite) {
         self.sites.insert(name, site);
     }
 
@@ -166,15 +149,12 @@ impl Islands {
         let now = self.now_at(name);
         let site = self.site_mut(name);
         let taken = site.ledger.wake(now);
-        site.disk.extend(site.ledger.entries());
+        site.flush();
         taken
     }
 
     pub(crate) fn now_at(&self, name: &str) -> Timestamp {
-        Timestamp(match self.sites[name].clock {
-            Clock::Off(ms) => self.now.saturating_add_signed(ms),
-            Clock::Booted(at) => self.now - at,
-        })
+        self.sites[name].time(self.now)
     }
 
     /// Runs an operation at a site a moment later, as the node would: durably, and in a new incarnation if one is
@@ -188,7 +168,7 @@ impl Islands {
             site.ledger.begin(life);
         }
         let said = act(&mut site.ledger, now);
-        site.disk.extend(site.ledger.entries());
+        site.flush();
         said
     }
 
@@ -202,9 +182,7 @@ impl Islands {
     /// Cuts a site's power and restarts it at once.
     pub(crate) fn blink(&mut self, name: &str) {
         let life = self.life();
-        let site = self.site_mut(name);
-        site.ledger = Ledger::open(site.identity.clone(), site.disk.clone(), life);
-        site.disk.extend(site.ledger.entries());
+        self.site_mut(name).reopen(life);
     }
 
     /// Corrects a site's clock.
@@ -213,7 +191,7 @@ impl Islands {
         let (life, now) = (self.life(), Timestamp(self.now));
         let site = self.site_mut(name);
         let again = site.ledger.step_back(life, now);
-        site.disk.extend(site.ledger.entries());
+        site.flush();
         again
     }
 

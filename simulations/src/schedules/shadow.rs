@@ -12,10 +12,11 @@ use protocol::record::{
 use protocol::trust::{Judge, MeshTrust, VoidReason};
 use protocol::view::{MemoryViewStore, Topic, VersionState, View, ViewStore as _};
 
+use super::journal::Write;
+use super::revocations::Verdict;
 use super::schedule::{SAFE, World};
 use super::site::Site;
-use super::verdicts::Verdict;
-use super::{Ids, Step, WINDOW};
+use super::{Ids, Profile, Step, WINDOW};
 
 type Limits = BTreeSet<&'static str>;
 
@@ -176,7 +177,7 @@ impl Oracle {
         let mut counting = site.ledger.counting_cuts().peekable();
         for (id, named) in &self.cuts {
             if counting.next_if_eq(id).is_none() {
-                self.disturbed.extend(if site.is_upgraded && site.has(id) { &named[..] } else { &[] });
+                self.disturbed.extend(if site.is_upgraded() && site.has(id) { &named[..] } else { &[] });
             } else if now < self.all[id].written + WINDOW && (erases_at_once || site.ledger.is_final(id)) {
                 self.rash.extend(named);
             }
@@ -252,7 +253,7 @@ impl Oracle {
 
 impl World {
     pub(super) fn check(&mut self, at: usize) -> Step {
-        if !self.is_captured(at) {
+        if !self.is_captured(at) && self.profile != Profile::Upgrades {
             let limits = self.oracle.compare(&mut self.sites[at], None)?;
             self.run
                 .count(if limits.is_empty() { "checks without a difference" } else { "checks that meet a limit" }, 1);
@@ -273,6 +274,13 @@ impl World {
         };
         let lost = safe.shadow.arrived.keys().copied().filter(is_lost).collect();
         self.oracle.compare(&mut self.sites[SAFE], Some(&lost))
+    }
+
+    /// Checks the shadow against the journal. A write may have been lost with its machine.
+    pub(super) fn check_shadow(&mut self) -> Step {
+        let Shadow { set, view, void, arrived, .. } = &self.sites[SAFE].shadow;
+        let stands = |write: &Write, _: &ScopeId| Some(arrived.contains_key(&write.id) && !void.contains(&write.id));
+        self.journal.check((set, view), stands, &mut self.run)
     }
 
     pub(super) fn check_nothing_is_left(&mut self) -> Step {

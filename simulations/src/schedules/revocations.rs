@@ -3,12 +3,12 @@
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, Incarnation, RecordId, RecordKey, RecordKind, ValueLayout as _};
-use protocol::trust::{RootStatement, VerdictOrder};
+use protocol::trust::{RevocationVerdict, RootStatement, VerdictDraft, VerdictOrder};
 
-use super::oracle::{Oracle, is_content};
-use super::schedule::{SAFE, World};
+use super::schedule::{SAFE, STOLEN, World};
+use super::shadow::{Oracle, is_content};
 use super::site::{Site, root, secret};
-use super::{DAY, Ids, PATIENCE, Step, WINDOW};
+use super::{DAY, Defect, Ids, PATIENCE, Profile, START, Step, WINDOW};
 
 pub(super) struct Verdict {
     id: RecordId,
@@ -60,13 +60,82 @@ impl World {
         let Some(name) = target.map(|at| self.sites[at].name) else { return Ok(()) };
         let wrong = self.now - DAY * self.pick(&[0, 10, 30, 100]);
         let since = self.captured.get(&name).copied().filter(|_| self.rng.chance(0.7)).unwrap_or(wrong);
-        self.sign_verdict(judge, name, since, false)?;
+        self.sign_revocation(judge, name, since, false)?;
         self.check(judge)
     }
 
+    /// Revokes the stolen site: without a time, with the right one, with one in 1970, or with a guess.
+    pub(super) fn revoke_stolen(&mut self, at: usize) -> Step {
+        let Some(theft) = self.captured.get(&STOLEN).copied() else { return Ok(()) };
+        if !self.sites[at].is_upgraded() {
+            return self.upgrade(at);
+        }
+        let guess = START + self.rng.below(self.now - START);
+        let since = self.pick(&[None, None, Some(theft), Some(theft), Some(START / 1000), Some(guess)]);
+        let order = self.order(at, STOLEN, since);
+        let (id, level, narrows, _) = self.write_revocation(at, order, None)?;
+        for kind in self.bounds.add(&self.sites[at], order, id, level, narrows)? {
+            self.note(at, kind, format_args!("{id:?} since {since:?}"));
+        }
+        self.run.count("revocations over a week late", (self.now - theft > 7 * DAY).into());
+        self.write_due_records(at)
+    }
+
+    fn order(&self, at: usize, name: u8, since: Option<u64>) -> VerdictOrder {
+        let (site, node) = (&self.sites[at], secret(name).key());
+        let grant = (name >= self.authorities).then_some(site.identity.grant);
+        VerdictOrder { node, by: site.ledger.key(), grant, since: since.map(Timestamp), now: site.time(self.now) }
+    }
+
+    /// Does what `mesh revoke` does, or keeps the `chosen` records. Returns the revocation's id, its level, whether it
+    /// narrows the grant, and those that it replaces.
+    fn write_revocation(
+        &mut self,
+        at: usize,
+        mut order: VerdictOrder,
+        chosen: Option<&Ids>,
+    ) -> Step<(Option<RecordId>, FormatLevel, bool, Vec<RecordId>)> {
+        let (site, random, now) = (&mut self.sites[at], self.rng.next_u64(), order.now);
+        order.since = order.since.or((self.defect == Some(Defect::RepeatsAsOfNow)).then_some(now));
+        let arrived = |id: &RecordId| match chosen {
+            Some(chosen) => Some(Timestamp(if chosen.contains(id) { 0 } else { u64::MAX })),
+            None => site.arrived.get(id).copied().map(Timestamp),
+        };
+        let (ledger, mut level) = (&mut site.sim.ledger, FormatLevel::CURRENT);
+        if self.profile == Profile::Upgrades && self.defect != Some(Defect::IgnoresLevel) {
+            let mut draft = VerdictDraft::new(ledger.trust(), order);
+            ledger
+                .set()
+                .iter()
+                .for_each(|held| draft.see(held, arrived(&held.record.id()).map(|at| at < draft.since())));
+            level = draft.level_afterwards();
+        }
+        let (mut first, mut narrows, mut replaces) = (None, false, Vec::new());
+        for mut revocation in ledger.prepare_verdict(order, level, random, arrived)? {
+            if let Some(terms) = &mut revocation.terms {
+                replaces.clone_from(&terms.replaces);
+                terms.replaces.retain(|_| self.defect != Some(Defect::CorrectsNothing));
+            }
+            narrows |= matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
+            let id = if order.grant.is_some() {
+                ledger.revoke(&revocation, "admin", now)?
+            } else {
+                let (kind, key, value) =
+                    (RecordKind::REVOCATION, RecordKey::named(&random.to_string()), revocation.to_bytes());
+                let held =
+                    RootStatement { kind, key, value, prev: Vec::new() }.by_root(&root(), Incarnation(random), now)?;
+                ledger.take(held.record.clone(), held.value, now);
+                held.record.id()
+            };
+            first = first.or(Some(id));
+        }
+        self.note_records(at);
+        Ok((first, level, narrows, replaces))
+    }
+
     /// Revokes a site. The root signs if that is an authority. A liar keeps any records.
-    pub(super) fn sign_verdict(&mut self, at: usize, name: u8, since: u64, is_lying: bool) -> Step {
-        let (target, now, site) = (secret(name).key(), Timestamp(self.now), self.sites[at].clone());
+    pub(super) fn sign_revocation(&mut self, at: usize, name: u8, since: u64, is_lying: bool) -> Step {
+        let (target, site) = (secret(name).key(), self.sites[at].clone());
         let in_time = |(id, arrived): (&RecordId, &u64)| (*arrived < since).then_some(*id);
         let [mut had, mut in_shadow] =
             [&site.arrived, &site.shadow.arrived].map(|all| all.iter().filter_map(in_time).collect::<Ids>());
@@ -74,23 +143,9 @@ impl World {
             had = self.some(had).into_iter().collect();
             in_shadow.clone_from(&had);
         }
-        let grant = (name >= self.authorities).then_some(site.grant);
-        let order = VerdictOrder { node: target, by: site.ledger.key(), grant, since: Some(Timestamp(since)), now };
-        let arrived = |id: &RecordId| Some(Timestamp(if had.contains(id) { 0 } else { since }));
-        let (ledger, random) = (&mut self.sites[at].ledger, self.rng.next_u64());
-        let revocation =
-            ledger.prepare_verdict(order, FormatLevel::CUTS, random, arrived)?.pop().ok_or("no revocation")?;
-        let id = if grant.is_some() {
-            ledger.revoke(&revocation, "admin", now)?
-        } else {
-            let (kind, key, value) =
-                (RecordKind::REVOCATION, RecordKey::named(&random.to_string()), revocation.to_bytes());
-            let held =
-                RootStatement { kind, key, value, prev: Vec::new() }.by_root(&root(), Incarnation(random), now)?;
-            ledger.take(held.record.clone(), held.value, now);
-            held.record.id()
-        };
-        self.note_records(at);
+        let order = self.order(at, name, Some(since));
+        let (id, _, _, replaces) = self.write_revocation(at, order, is_lying.then_some(&had))?;
+        let id = id.ok_or("no revocation")?;
 
         let is_here = |id: &RecordId| site.has(id) || site.ledger.set().aside().any(|held| held.record.id() == *id);
         let mut received: Ids = had.iter().copied().filter(is_here).collect();
@@ -104,7 +159,6 @@ impl World {
             received.retain(|id| earlier.iter().any(|one| one.received.contains(id)));
             in_shadow.retain(|id| earlier.iter().any(|one| one.in_shadow.contains(id)));
         }
-        let replaces = revocation.terms.map(|terms| terms.replaces).unwrap_or_default();
         let event = if is_lying {
             "forged revocations"
         } else if replaces.is_empty() {

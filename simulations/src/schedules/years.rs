@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use protocol::cut::{Cut, MIN_NAMES, is_cut};
 use protocol::ledger::Say;
+use protocol::record::value::TagMode;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::{Digest, Timestamp};
 
@@ -32,7 +33,8 @@ pub struct YearEnd {
 /// Runs three years at so many pushes a day.
 pub fn years(pushes: u64) -> Step<Vec<YearEnd>> {
     let mut site = Site::authority(0)?;
-    let (scope, repository, image) = (site.create_project(0)?, "team/app".parse()?, manifest(Vec::new())?);
+    let (scope, repository, image) =
+        (site.create_project(0, TagMode::Converge, START)?, "team/app".parse()?, manifest(Vec::new())?);
     let (ledger, digest) = (&mut site.ledger, |n: u64| Digest::sha256(&n.to_le_bytes()));
     let (mut total, mut ends) = (YearEnd::default(), Vec::new());
     for day in 1..=3 * 365 {

@@ -1,28 +1,41 @@
-//! A sample of the schedules, each rule switched off, and cases that the schedules do not reach.
+//! A sample of the schedules, the planted defects, and cases that the schedules do not reach.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::cut::{Cut, NameList, RecordName};
 use protocol::ledger::Ledger;
+use protocol::record::value::TagMode;
 use protocol::record::{RecordId, RecordLookup as _, ScopeId};
 use protocol::trust::{Suspension, VerdictDraft, VerdictOrder};
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::site::{Site, grant, manifest, secret};
-use super::{CutRule, DAY, HistoryRun, START, years};
+use super::{Counts, CutRule, DAY, Defect, Profile, START, ScheduleRun, years};
 
-const SEEDS: u64 = 200;
 const NOW: Timestamp = Timestamp(START);
 
-#[test]
-fn sites_show_what_they_would_show_without_cuts() {
-    let mut total = BTreeMap::new();
-    for seed in 0..SEEDS {
-        let run = HistoryRun::of(seed, None);
-        assert_eq!(run.fault, None, "cargo sim history --from {seed} --seeds 1 --log");
+fn seeds(profile: Profile, count: u64) -> impl Iterator<Item = u64> {
+    (0..count).map(move |n| 3 * n + profile as u64)
+}
+
+/// Runs schedules that must pass. Returns their counts, and the total.
+fn sample(seeds: impl Iterator<Item = u64>) -> (Vec<Counts>, Counts) {
+    let mut total = Counts::new();
+    let each = seeds.map(|seed| {
+        let run = ScheduleRun::of(seed, None);
+        assert_eq!(run.fault, None, "cargo sim schedules --from {seed} --seeds 1 --log");
         run.add_to(&mut total);
-    }
+        run.counts
+    });
+    (each.collect(), total)
+}
+
+#[test]
+fn schedules_combine_cuts_holds_restores_and_clocks_without_loss() {
+    let (each, total) = sample(seeds(Profile::Thefts, 50).chain(seeds(Profile::Combined, 100)));
+    let together = ["rollbacks with a hold and a cut", "clock jumps with a hold and a cut", "holds that expired"];
+    let combined = each.iter().filter(|counts| together.iter().all(|event| counts.get(event) > Some(&0))).count();
+    assert!(combined >= 3, "only {combined} schedules have all of {together:?}");
     for event in [
         "anchors",
         "bundles",
@@ -35,11 +48,57 @@ fn sites_show_what_they_would_show_without_cuts() {
         "guarded tags",
         "records that revocations brought back",
         "rollbacks",
+        "deliveries that a wrong clock cut short",
+        "versions checked to be there",
         "withdrawals",
     ] {
-        assert!(total[event] >= SEEDS / 20, "too rare: {event}\n{total:#?}");
+        assert!(total[event] >= 10, "too rare: {event}\n{total:#?}");
     }
     assert!(total["checks that meet a limit"] * 5 < total["checks without a difference"], "{total:#?}");
+}
+
+#[test]
+fn revocations_across_versions_lose_and_revive_nothing() {
+    let (_, total) = sample(seeds(Profile::Upgrades, 300));
+    for event in [
+        "revocations, repeated",
+        "revocations, corrected to a later time",
+        "revocations, corrected to another time",
+        "revocations, unaware of another",
+        "revocations over a week late",
+        "revocations at level 1",
+        "revocations at level 2",
+        "upgrades",
+        "views compared across versions",
+        "writes refused",
+        "projects restored",
+        "images back from a hold",
+        "holds that expired",
+    ] {
+        assert!(total[event] >= 30, "too rare: {event}\n{total:#?}");
+    }
+    assert!(total["versions that may end either way"] * 10 < total["versions checked to be there"], "{total:#?}");
+}
+
+#[test]
+fn each_planted_defect_is_found() {
+    for (defect, profile, expected) in [
+        (Defect::IgnoresLevel, Profile::Upgrades, "views differ"),
+        (Defect::ShortHold, Profile::Combined, "dropped bytes"),
+        (Defect::TrustsClockJumps, Profile::Combined, "dropped bytes"),
+        (Defect::CorrectsNothing, Profile::Upgrades, "lost: the write"),
+        (Defect::RepeatsAsOfNow, Profile::Upgrades, "revived"),
+        (Defect::DeletesBlindly, Profile::Upgrades, "revived"),
+        (Defect::DeletesBlindly, Profile::Combined, "revived"),
+    ] {
+        let mut faults = seeds(profile, 300).filter_map(|seed| ScheduleRun::of(seed, Some(defect)).fault);
+        assert!(faults.any(|fault| fault.contains(expected)), "{defect:?} goes unnoticed");
+    }
+}
+
+#[test]
+fn a_seed_repeats_exactly() {
+    (0..3).for_each(|seed| assert_eq!(ScheduleRun::of(seed, None).log, ScheduleRun::of(seed, None).log));
 }
 
 /// Each search starts at a seed that is known to fail. It goes on from there if the schedules have changed.
@@ -47,30 +106,32 @@ fn sites_show_what_they_would_show_without_cuts() {
 fn each_rule_is_needed() {
     for (rule, first) in [
         (CutRule::Kinds, 66),
-        (CutRule::Names, 67),
-        (CutRule::Remember, 1),
+        (CutRule::Names, 4),
+        (CutRule::Remember, 4),
         (CutRule::Chain, 132),
         (CutRule::Anchors, 6),
         (CutRule::DeleteWins, 0),
         (CutRule::Age, 9),
         (CutRule::Restart, 831),
         (CutRule::Authorities, 2625),
-        (CutRule::Patience, 1),
-        (CutRule::Running, 496),
-        (CutRule::Last, 1),
+        (CutRule::Patience, 10),
+        (CutRule::Running, 504),
+        (CutRule::Last, 55),
         (CutRule::Aside, 87),
         (CutRule::Endorse, 132),
-        (CutRule::Final, 94),
-        (CutRule::Level, 52),
+        (CutRule::Final, 16),
+        (CutRule::Level, 202),
     ] {
         // Only the lack of patience may show as a mere waste of space.
         let is_found = |fault: String| match rule == CutRule::Patience {
             true => fault.contains("is left"),
             false => fault.contains("lacks") || fault.contains("wrongly shows"),
         };
-        let seed = (first..first + 20_000).find(|seed| HistoryRun::of(*seed, Some(rule)).fault.is_some_and(is_found));
+        let seed = (first..first + 30_000)
+            .step_by(3)
+            .find(|seed| ScheduleRun::of(*seed, Some(Defect::Without(rule))).fault.is_some_and(is_found));
         println!("{rule:?} is found by seed {seed:?}");
-        assert_eq!(seed.map(|seed| HistoryRun::of(seed, None).fault), Some(None), "{rule:?}");
+        assert_eq!(seed.map(|seed| ScheduleRun::of(seed, None).fault), Some(None), "{rule:?}");
     }
 }
 
@@ -84,8 +145,8 @@ fn only_the_names_grow_after_the_first_year() {
 
 fn lone() -> (Ledger, ScopeId, RepositoryName) {
     let mut site = Site::authority(0).unwrap();
-    let scope = site.create_project(0).unwrap();
-    (site.ledger, scope, "team/app".parse().unwrap())
+    let scope = site.create_project(0, TagMode::Converge, START).unwrap();
+    (site.sim.ledger, scope, "team/app".parse().unwrap())
 }
 
 fn copy(from: &Ledger, to: &mut Ledger) {
@@ -158,8 +219,8 @@ fn a_site_restates_its_hidden_push_but_nothing_that_a_cut_has_covered() {
 #[test]
 fn only_cuts_of_authorities_count_and_a_suspension_voids_none() {
     let (mut hub, scope, _) = lone();
-    let mut shop = Site::new(2, hub.grant(&grant(2, false), "admin", NOW).unwrap()).ledger;
-    let mut peer = Site::authority(1).unwrap().ledger;
+    let mut shop = Site::new(2, hub.grant(&grant(2, false), "admin", NOW).unwrap()).sim.ledger;
+    let mut peer = Site::authority(1).unwrap().sim.ledger;
     let [_, cut] = [&mut shop, &mut peer].map(|ledger| {
         copy(&hub, ledger);
         let cut = forge(ledger, scope, &[], &[]);
