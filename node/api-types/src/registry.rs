@@ -52,6 +52,9 @@ pub struct RegistryOurs {
     /// Most bytes a second; 0: no bound.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
+    /// The sites that fetch from it for all others, by name or label. Their answers for tags are trusted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fetched_by: Option<Vec<String>>,
 }
 
 /// By what one logs in, without the secret.
@@ -87,6 +90,7 @@ macro_rules! requests {
                 pub max_connections: Option<u32>,
                 pub requests_per_minute: Option<u32>,
                 pub bytes_per_second: Option<u64>,
+                pub fetched_by: Option<Vec<String>>,
             }
 
             impl $name {
@@ -99,6 +103,7 @@ macro_rules! requests {
                         max_connections: self.max_connections,
                         requests_per_minute: self.requests_per_minute,
                         bytes_per_second: self.bytes_per_second,
+                        fetched_by: self.fetched_by.clone(),
                     }
                 }
             }

@@ -400,7 +400,13 @@ impl RequestContext {
         name: &RepositoryName,
         help: impl FnOnce() -> Challenge,
     ) -> Result<Permit<R>, Error> {
-        self.authorizer().permit::<R>(&self.principal, name).map_err(|denied| {
+        let to_fill = |denied| {
+            self.headers()
+                .get("portolan-fill")
+                .and_then(|_| self.authorizer().permit_fill(&self.principal, name))
+                .ok_or(denied)
+        };
+        self.authorizer().permit::<R>(&self.principal, name).or_else(to_fill).map_err(|denied| {
             let is_token_of_account = denied == AccessDenial::Challenge && !self.principal.is_anonymous();
             if is_token_of_account
                 && self.principal.scope_names(name)

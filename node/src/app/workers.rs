@@ -123,6 +123,7 @@ impl Node {
             forward::serve(&api.0, api.1.caller(peer), request, responder).await
         });
         site.register(&mut node.protocols);
+        self.handles.cache.register(&mut node.protocols);
         let blobs = SiteBlobs {
             store: Arc::clone(store),
             site: Arc::clone(site),

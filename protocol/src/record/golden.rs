@@ -208,6 +208,7 @@ fn of_settings() -> Vec<Row> {
         private,
         open,
         limits: UpstreamLimits { connections: Some(2), requests: Some(3), bytes: Some(4) },
+        fetched_by: Default::default(),
         created,
         updated,
     };
@@ -236,6 +237,11 @@ fn of_settings() -> Vec<Row> {
         row(27, Quota { bytes: Some(9), updated }, "01 09 ac 02"),
         row(28, label, "07 'n 'd 'c 05 ac 02"),
         row(31, upstream(false, true), "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02"),
+        row(
+            31,
+            Upstream { fetched_by: ["s".into()].into(), ..upstream(false, true) },
+            "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02 02 03 01 's",
+        ),
         row(31, upstream(true, false), "07 'n 'k 'u 'd 01 'c 01 'r 01 00 01 02 01 03 01 04 05 ac 02"),
         row(35, LabelAssignment { at: created }, "05"),
     ]

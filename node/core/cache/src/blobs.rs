@@ -41,7 +41,7 @@ impl ProxyCache {
         self.0.check_prefetched(proxied, digest)?;
         let mut why = None;
         for upstream in &proxied.upstreams {
-            let said = match self.client(upstream, proxied.tenant).await {
+            let said = match self.0.direct_client(upstream, proxied).await {
                 Ok(client) => client.blob_size(&proxied.remote, digest).await,
                 Err(error) => Err(error),
             };
@@ -105,12 +105,14 @@ impl ProxyCache {
         let share = self.0.shares.of(proxied.repository.project(), &proxied.settings);
         let source = |(rank, upstream): (usize, &_)| {
             let (cache, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
-            let (repository, share) = (proxied.remote.clone(), Arc::clone(&share));
-            Arc::new(FromUpstream { mirror: cache, upstream, rank, repository, share, tenant: proxied.tenant })
-                as Arc<dyn ContentSource>
+            let (proxied, share) = (proxied.clone(), Arc::clone(&share));
+            Arc::new(FromUpstream { mirror: cache, upstream, rank, proxied, share }) as Arc<dyn ContentSource>
         };
-        let sources =
-            self.0.parts.fetch.neighbours().into_iter().chain(proxied.upstreams.iter().enumerate().map(source));
+        let (fetch, has_sites) =
+            (&self.0.parts.fetch, named.is_some() && !self.0.online_sites(proxied).await.is_empty());
+        let sites = if has_sites { fetch.through_sites(self.0.fetchers(proxied).await) } else { None };
+        let (first, last) = if self.0.prefers_sites(proxied) { (sites, None) } else { (fetch.neighbours(), sites) };
+        let sources = first.into_iter().chain(proxied.upstreams.iter().enumerate().map(source)).chain(last);
         let begun = self.0.parts.fetch.blob(wanted, sources.collect()).await;
         let follower = begun.map_err(|error| failed(error, proxied))?;
         let size = follower.size();
@@ -133,7 +135,8 @@ impl ProxyCache {
             let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
             upstreams == Some(&place.settings.upstreams) && index.names(&project.scope, digest)
         };
-        Ok(self.0.is_held_by(digest, came_from_there).await?
+        Ok(!self.0.prefers_sites(place)
+            && self.0.is_held_by(digest, came_from_there).await?
             && matches!(Box::pin(self.size_there(place, digest)).await, Ok(Some(_))))
     }
 }

@@ -130,6 +130,7 @@ pub(super) fn terms(
     terms.limits.bytes_per_second = is.limits.bytes.unwrap_or_default();
     // The operator's credential files take precedence over the stored login.
     terms.credentials = operators(is, own, fs).unwrap_or_else(|| kept(login));
+    terms.checks_refusals = true;
     terms.given_for = given_for;
     Ok(terms)
 }

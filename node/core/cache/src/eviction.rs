@@ -43,26 +43,16 @@ impl ProxyCache {
                 inner.changes.fetch_add(changes, Ordering::Relaxed);
             }
         }
+        inner.probe_upstreams();
         inner.make_room().await;
         inner.settle_logins().await;
     }
 
     /// Renews the leases of an idle cache, or of one that was on a shelf. Call it before jobs start; it looks once a day.
     pub async fn renew_lapsed(&self) {
-        let (inner, mut first) = (&self.0, None);
-        let day = inner.parts.clock.now().as_secs() / 86_400;
-        if inner.lease_day.swap(day, Ordering::Relaxed) == day {
-            return;
-        }
-        loop {
-            let next = inner.index().lapsing(inner.parts.clock.now().plus(AGAIN), 1).pop().map(|it| it.digest);
-            if next.is_none()
-                || std::mem::replace(&mut first, next) == next
-                || !inner.write().await
-                || inner.extend().await.is_err()
-            {
-                return;
-            }
+        let day = self.0.parts.clock.now().as_secs() / 86_400;
+        if self.0.lease_day.swap(day, Ordering::Relaxed) != day && self.0.next_lapsing().is_some() {
+            self.0.renew_leases().await;
         }
     }
 
@@ -88,6 +78,19 @@ impl Inner {
             }
             Err(_) => false,
         }
+    }
+
+    fn next_lapsing(&self) -> Option<Digest> {
+        self.index().lapsing(self.parts.clock.now().plus(AGAIN), 1).pop().map(|it| it.digest)
+    }
+
+    /// Writes the index, and renews all leases that are due. Returns whether that succeeded.
+    pub(super) async fn renew_leases(self: &Arc<Self>) -> bool {
+        let (mut is_saved, mut first) = (self.write().await, None);
+        while is_saved && let Some(next) = self.next_lapsing().filter(|next| first != Some(*next)) {
+            (is_saved, first) = (self.extend().await.is_ok(), Some(next));
+        }
+        is_saved
     }
 
     async fn extend(&self) -> Result<(), StoreError> {

@@ -35,6 +35,8 @@ pub(super) fn plan(freshness: Freshness, known: Known) -> Plan {
         _ if !is_here => Plan::Ask,
         _ if is_immutable => Plan::Serve,
         Freshness::UpstreamFirst => Plan::Ask,
+        // A tag that is pulled less often than it moves would always be one version behind.
+        Freshness::Ttl(ttl) if age > ttl.saturating_mul(2) => Plan::Ask,
         Freshness::Ttl(ttl) if age > ttl => Plan::ServeAndAsk,
         Freshness::Ttl(_) | Freshness::LocalFirst | Freshness::Pinned => Plan::Serve,
     }

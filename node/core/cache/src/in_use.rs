@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
+use protocol::RepositoryName;
 use protocol::record::ScopeId;
 use protocol::{Digest, Tag};
 
+use crate::Inner;
 use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 impl ProxyCache {
@@ -50,8 +52,33 @@ impl ProxyCache {
         Ok(())
     }
 
-    /// Whether the upstream has deleted a tag, and the project follows such deletes.
+    /// Whether the upstream has deleted a tag, and nothing keeps it.
     pub fn is_tag_deleted(&self, proxied: &ProxiedRepository, tag: &Tag) -> bool {
-        !proxied.settings.local_on_not_found && self.0.index().is_tag_deleted(proxied.whose(), tag)
+        self.0.is_tag_deleted(proxied, tag)
+    }
+
+    /// The images that their upstream has deleted, and that a set, a pin or a policy keeps.
+    #[must_use]
+    pub fn kept_after_deletion(&self) -> Vec<String> {
+        let deleted = self.0.index().deleted_tags();
+        let is_kept = |(name, tag): &(RepositoryName, Tag)| {
+            self.proxied(name).is_some_and(|it| !it.settings.local_on_not_found && self.0.outlives_deletion(&it, tag))
+        };
+        deleted.into_iter().filter(is_kept).map(|(name, tag)| format!("{name}:{tag}")).collect()
+    }
+}
+
+impl Inner {
+    pub(super) fn is_tag_deleted(&self, proxied: &ProxiedRepository, tag: &Tag) -> bool {
+        let is_deleted = self.index().is_tag_deleted(proxied.whose(), tag);
+        is_deleted && !self.outlives_deletion(proxied, tag)
+    }
+
+    /// Whether a tag has a reason to be served after its upstream has deleted it.
+    pub(super) fn outlives_deletion(&self, proxied: &ProxiedRepository, tag: &Tag) -> bool {
+        let project = self.parts.model.read(|snapshot| snapshot.project_of(&proxied.scope).cloned());
+        let settings =
+            project.and_then(|project| self.with_policy_pins(&project)).unwrap_or_else(|| proxied.settings.clone());
+        settings.local_on_not_found || self.index().keeps_tag(proxied.whose(), tag, crate::eviction::pinned(&settings))
     }
 }

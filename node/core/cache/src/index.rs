@@ -4,6 +4,7 @@
 //! An image is used as a whole: pulling a manifest makes its parts as fresh as the manifest, even if the client already
 //! has most of them. So no image in use loses a layer.
 
+mod answers;
 mod history;
 pub(crate) mod images;
 mod in_use;
@@ -67,6 +68,8 @@ struct Rack {
     /// Stored apart from the rest, where 0.3.0 does not look.
     #[serde(skip)]
     histories: TagHistories,
+    #[serde(skip)]
+    answers: answers::Answers,
     /// The manifests of the images in use at this site.
     #[serde(skip)]
     in_use: BTreeSet<Digest>,
@@ -162,6 +165,13 @@ impl Rack {
         self.links -= usize::from(listed.remove(digest));
         if listed.is_empty() {
             self.by_repository.remove(repository);
+            self.answers.lists.remove(repository);
+        }
+        for name in crate::signatures::tags_about(digest)
+            .map(|tag| (repository.clone(), tag))
+            .filter(|it| !self.tags.contains_key(it))
+        {
+            self.histories.remove(&name);
         }
     }
 
@@ -217,6 +227,7 @@ impl Rack {
 
     fn remove(&mut self, digest: &Digest) {
         let Some(item) = self.items.remove(digest) else { return };
+        self.answers.filled.remove(digest);
         self.bytes -= item.size;
         item.repositories.iter().for_each(|repository| self.unlist(repository, digest));
         self.parts -= item.parts.len();
@@ -232,11 +243,7 @@ impl Rack {
     fn pinned(&self, is_pinned: impl Fn(&RepositoryName, &Tag) -> bool) -> BTreeSet<Digest> {
         let tags = self.tags.iter().filter(|((repository, tag), _)| is_pinned(repository, tag));
         let versions = tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest]));
-        let mut pinned = self.with_parts(versions.copied().collect());
-        if !self.in_use.is_empty() {
-            pinned.extend(self.parts_in_use());
-        }
-        pinned
+        self.with_signatures(versions.chain(&self.in_use).chain(&self.answers.filled).copied().collect())
     }
 }
 
@@ -253,6 +260,9 @@ impl CacheIndex {
         for (project, histories) in section::<Vec<(ScopeId, TagHistories)>>(&mut bytes) {
             racks.entry(project).and_modify(|rack| rack.histories = histories);
         }
+        for (project, answers) in section::<Vec<(ScopeId, answers::Answers)>>(&mut bytes) {
+            racks.entry(project).and_modify(|rack| rack.answers = answers);
+        }
         racks.extend(named.into_iter().filter_map(|(name, rack)| Some((scope(&name)?, rack))));
         let mut index = Self(racks);
         index.0.values_mut().for_each(Rack::count);
@@ -264,7 +274,8 @@ impl CacheIndex {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let none: BTreeMap<ProjectName, Rack> = BTreeMap::new();
         let histories: Vec<_> = self.0.iter().map(|(project, rack)| (project, &rack.histories)).collect();
-        postcard::to_stdvec(&(none, &self.0, histories)).unwrap_or_default()
+        let answers: Vec<_> = self.0.iter().map(|(project, rack)| (project, &rack.answers)).collect();
+        postcard::to_stdvec(&(none, &self.0, histories, answers)).unwrap_or_default()
     }
 
     /// Records a use of a blob.

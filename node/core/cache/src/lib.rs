@@ -15,6 +15,7 @@ mod clients;
 mod credential_bindings;
 mod eviction;
 mod exposure;
+mod fill;
 mod freshness;
 mod in_use;
 mod index;
@@ -25,10 +26,13 @@ mod metrics;
 mod placed;
 mod platforms;
 mod prefetch;
+mod route;
 mod service_clients;
 mod shared_index;
 mod shares;
+mod signatures;
 mod single_flight;
+mod site_lookup;
 mod source;
 mod tags;
 #[cfg(test)]
@@ -220,6 +224,9 @@ struct Inner {
     /// Cached "not found" results, each with its monotonic expiry.
     absent: Mutex<BTreeMap<Key, (Duration, CacheError)>>,
     manifests: SingleFlight<Key, Result<manifests::Brought, CacheError>>,
+    lists: lists::ListRequests,
+    /// The projects whose upstreams this site does not reach.
+    outages: Mutex<BTreeMap<ScopeId, route::Outage>>,
     index: Mutex<CacheIndex>,
     /// Whether the images in use are not known yet, so that nothing may be evicted.
     awaits_in_use: AtomicBool,
@@ -292,12 +299,20 @@ pub struct ProxiedRepository {
     only_prefetched: bool,
     /// Whether the content is only inspected. That is not a pull, and does not delay eviction.
     pub is_uncounted: bool,
+    /// Whether another site has asked, so that the request must not come back to it.
+    is_for_site: bool,
 }
 
 impl ProxiedRepository {
     /// The same repository for requests that are not pulls.
     pub fn uncounted(self) -> Self {
         Self { is_uncounted: true, ..self }
+    }
+
+    /// The same repository for the requests of another site.
+    #[must_use]
+    pub fn for_site(self) -> Self {
+        Self { is_for_site: true, ..self }
     }
 
     /// Returns the request key for a tag or digest in it.
@@ -365,6 +380,8 @@ impl ProxyCache {
             shares: Shares::default(),
             absent: Mutex::default(),
             manifests: SingleFlight::default(),
+            lists: Default::default(),
+            outages: Mutex::default(),
             index: Mutex::new(index),
             awaits_in_use: AtomicBool::default(),
             evicting: tokio::sync::Mutex::default(),
@@ -403,6 +420,7 @@ impl ProxyCache {
                 tenant,
                 only_prefetched,
                 is_uncounted: false,
+                is_for_site: false,
             })
         })
     }

@@ -26,6 +26,8 @@ pub(super) struct Brought {
     pub(super) digest: Digest,
     /// `None`: the manifest is unchanged.
     pub(super) manifest: Option<StoredManifest>,
+    /// Whether it is another site's last answer, which no upstream has confirmed.
+    pub(super) is_stale: bool,
 }
 
 /// A manifest that was found.
@@ -194,7 +196,7 @@ impl Inner {
         fetched: Brought,
         copy: Option<&StoredManifest>,
     ) -> Result<StoredManifest, CacheError> {
-        let Brought { digest, manifest } = fetched;
+        let Brought { digest, manifest, .. } = fetched;
         if let Some(known) = manifest.or_else(|| copy.filter(|copy| copy.digest == digest).cloned()) {
             return Ok(known);
         }
@@ -221,7 +223,9 @@ impl Inner {
         let question = || {
             let (cache, proxied, reference) = (Arc::clone(self), proxied.clone(), reference.clone());
             async move {
-                let fetched = Box::pin(cache.question(&proxied, &reference, known)).await;
+                cache.numbers.uses.miss(&proxied);
+                let sites = Box::pin(cache.manifest_from_sites(&proxied, &reference, known));
+                let fetched = cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
                 if let Err(why) = &fetched {
                     cache.record_absent(&proxied, &reference, why);
                 }
@@ -238,11 +242,10 @@ impl Inner {
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {
-        self.numbers.uses.miss(proxied);
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
         for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.client(upstream, proxied.tenant).await {
+            let said = match self.direct_client(upstream, proxied).await {
                 Ok(client) => ask(&client, proxied, reference, known).await,
                 Err(error) => Err(error),
             };
@@ -250,7 +253,10 @@ impl Inner {
                 Ok(Some(Said::Same(digest, size))) => {
                     trail.replied(&upstream.name, SourceReply::Unchanged);
                     trail.identify(digest, size);
-                    return trail.ended(Ok(Brought { digest, manifest: None }));
+                    if let Reference::Tag(tag) = reference {
+                        self.checked(proxied, tag, digest, self.parts.clock.now());
+                    }
+                    return trail.ended(Ok(Brought { digest, manifest: None, is_stale: false }));
                 }
                 Ok(Some(Said::Here(here))) => {
                     trail.replied(&upstream.name, SourceReply::Sends);
@@ -302,10 +308,29 @@ impl Inner {
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
         }
+        let sites = async {
+            let fetched = self.manifest_from_sites(proxied, reference, None).await?;
+            Some(async { self.served(proxied, fetched?).await }.await)
+        };
+        let outcome = self.route(proxied, Box::pin(self.head(proxied, reference)), Box::pin(sites)).await;
+        outcome.inspect_err(|why| self.record_absent(proxied, reference, why))
+    }
+
+    /// The response for a manifest of which this site had no copy.
+    pub(super) async fn served(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
+        fetched: Brought,
+    ) -> Result<Served, CacheError> {
+        let warning = fetched.is_stale.then(|| self.stale_warning(proxied, "has not confirmed it"));
+        Ok(Served { warning, ..self.bindings(proxied, fetched, None).await?.into() })
+    }
+
+    async fn head(self: &Arc<Self>, proxied: &ProxiedRepository, reference: &Reference) -> Result<Served, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
         for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.client(upstream, proxied.tenant).await {
+            let said = match self.direct_client(upstream, proxied).await {
                 Ok(client) => client.head(&proxied.remote, reference).await,
                 Err(error) => Err(error),
             };
@@ -329,7 +354,6 @@ impl Inner {
                 }
             }
         }
-        self.record_absent(proxied, reference, &why);
         trail.ended(Err(why))
     }
 
@@ -345,7 +369,7 @@ impl Inner {
         if let Reference::Tag(tag) = reference {
             self.named(proxied, tag, digest).await;
         }
-        Brought { digest, manifest: Some(StoredManifest { digest, media_type, bytes }) }
+        Brought { digest, manifest: Some(StoredManifest { digest, media_type, bytes }), is_stale: false }
     }
 
     pub(super) async fn cache(
@@ -361,7 +385,7 @@ impl Inner {
     }
 
     /// Stores a manifest only if the index accepts it.
-    async fn try_cache(
+    pub(super) async fn try_cache(
         &self,
         proxied: &ProxiedRepository,
         digest: &Digest,
@@ -387,16 +411,29 @@ impl Inner {
 
     /// Records the digest that an upstream just reported for a tag.
     async fn named(self: &Arc<Self>, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
+        if self.set_tag(proxied, tag, digest, self.parts.clock.now()).await {
+            self.observe(proxied, tag, digest).await;
+        }
+    }
+
+    /// Points a tag at the digest that an upstream reported at a time. Returns whether that is news.
+    pub(super) async fn set_tag(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
+        tag: &Tag,
+        digest: Digest,
+        at: protocol::Timestamp,
+    ) -> bool {
         let before = self.last(proxied, tag).await.ok().flatten().map(|before| before.digest);
         let has_moved = self.record(|index, _| index.move_tag(proxied.whose(), tag, before, digest));
-        self.checked(proxied, tag, digest);
+        self.checked(proxied, tag, digest, at);
         // The record replaces the earlier version, so only the index knows that after a crash.
         if has_moved {
             self.write().await;
+        } else if before.is_none() {
+            self.write_at.store(0, Ordering::Relaxed);
         }
-        if before != Some(digest) {
-            self.observe(proxied, tag, digest).await;
-        }
+        before != Some(digest)
     }
 }
 

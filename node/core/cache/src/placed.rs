@@ -24,12 +24,10 @@ impl ProxyCache {
     pub async fn revalidate(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Digest, CacheError> {
         let plan = self.plan(proxied, tag).await?;
         let cached = plan.known.filter(|_| plan.is_here).map(|(digest, _)| digest);
-        let digest = self.0.fetch(proxied, &Reference::Tag(tag.clone()), cached).await?.digest;
-        self.0.checked(proxied, tag, digest);
-        Ok(digest)
+        Ok(self.0.fetch(proxied, &Reference::Tag(tag.clone()), cached).await?.digest)
     }
 
-    /// The newest version of a tag that any site has recorded.
+    /// The newest version of a tag that this site or a trusted one has recorded.
     pub async fn observed(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<ObservedTag>, CacheError> {
         self.0.observed(proxied, tag).await
     }
@@ -46,6 +44,9 @@ impl Inner {
             let topic = Self::topic(proxied, repository, tag);
             heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
         }
+        heads.retain(|head| {
+            head.record.author() == self.parts.store.meta().author() || self.is_trusted(proxied, &head.record.author())
+        });
         let all = heads.iter().filter_map(|head| match Value::read(RecordKind::UPSTREAM_TAG, head.value.as_deref()?) {
             Ok(Value::Observed(observed)) => Some(observed),
             _ => None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::workers::slots::Tenant;
 use bytes::Bytes;
-use client::{RemoteName, UpstreamBlobStream, UpstreamError};
+use client::{UpstreamBlobStream, UpstreamError};
 use model::UpstreamEntry;
 use protocol::io::Clock;
 use protocol::transfer::TransferClass;
@@ -24,10 +24,9 @@ pub(super) struct FromUpstream {
     pub(super) upstream: UpstreamEntry,
     /// Its position among the project's upstreams.
     pub(super) rank: usize,
-    pub(super) repository: RemoteName,
+    pub(super) proxied: crate::ProxiedRepository,
     /// Its project's limits.
     pub(super) share: Arc<Share>,
-    pub(super) tenant: Tenant,
 }
 
 struct Coming {
@@ -57,9 +56,12 @@ impl FromUpstream {
         trail: &TransferTrail,
     ) -> Result<ContentStream, SourceError> {
         let clock = Arc::clone(&self.mirror.parts.clock);
-        let turn = self.share.turn(&*clock, self.tenant).await?;
-        let client = self.mirror.client(&self.upstream, self.tenant).await.map_err(|error| failed(&error))?;
-        let incoming = client.blob(&self.repository, &wanted.digest, wanted.size, from).await;
+        let turn = self.share.turn(&*clock, self.proxied.tenant).await?;
+        let client = self.mirror.direct_client(&self.upstream, &self.proxied).await.map_err(|error| failed(&error))?;
+        let incoming = client.blob(&self.proxied.remote, &wanted.digest, wanted.size, from).await;
+        if incoming.as_ref().is_err_and(crate::route::is_outage) {
+            self.mirror.begin_outage(&self.proxied, false);
+        }
         let incoming = incoming.map_err(|error| failed(&error))?;
         let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
         let (size, at) = (incoming.size(), incoming.offset());
@@ -100,7 +102,7 @@ impl ContentSource for FromUpstream {
     }
 
     fn tenant(&self) -> Option<Tenant> {
-        Some(self.tenant)
+        Some(self.proxied.tenant)
     }
 
     fn misled(&self, wanted: &WantedContent) {

@@ -17,8 +17,8 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::StoredManifest;
 
 use crate::freshness::Known;
-use crate::manifests::{Brought, Served};
-use crate::{BACKGROUND, CacheError, Checked, Inner, MOST_KNOWN, PATIENCE, ProxiedRepository, ProxyCache, freshness};
+use crate::manifests::Served;
+use crate::{BACKGROUND, CacheError, Checked, Inner, MOST_KNOWN, ProxiedRepository, ProxyCache, freshness};
 
 /// The most tag observations written for all sites in an hour. As many again are reserved for tenants below
 /// [`TOLD_RESERVED`].
@@ -52,11 +52,16 @@ impl ProxyCache {
                 return Err(CacheError::Pinned);
             }
             let reference = Reference::Tag(tag.clone());
-            if head {
+            if inner.index().is_tag_deleted(proxied.whose(), tag) && attachment_subject(tag.as_str()).is_some() {
+                // The last answer was that there is no such signature.
+                return match inner.briefly(proxied, Box::pin(inner.fetch(proxied, &reference, None))).await {
+                    Some(Ok(fetched)) => inner.served(proxied, fetched).await,
+                    Some(Err(_)) | None => Err(CacheError::Absent(proxied.names())),
+                };
+            } else if head {
                 return inner.described(proxied, &reference).await;
             }
-            let fetched = inner.fetch(proxied, &reference, None).await?;
-            return Ok(inner.bindings(proxied, fetched, None).await?.into());
+            return inner.served(proxied, inner.fetch(proxied, &reference, None).await?).await;
         };
         // Only its tag ties such a signature to an image in use, and a crash may have left that out of the index.
         if attachment_subject(tag.as_str()).is_some() && !inner.index().is_tag_deleted(proxied.whose(), tag) {
@@ -70,9 +75,9 @@ impl ProxyCache {
                 let stop = inner.parts.scope.clone();
                 // The next pull gets the result.
                 inner.parts.scope.spawn("ask an upstream again", async move {
-                    let reference = Reference::Tag(tag.clone());
+                    let reference = Reference::Tag(tag);
                     tokio::select! {
-                        said = cache.fetch(&proxied, &reference, Some(digest)) => cache.received(&proxied, &tag, &said),
+                        _ = cache.fetch(&proxied, &reference, Some(digest)) => {}
                         () = stop.stopping() => {}
                     }
                 });
@@ -91,23 +96,24 @@ impl ProxyCache {
         copy: StoredManifest,
     ) -> Result<Served, CacheError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
-        let Some(said) = inner.parts.clock.within(PATIENCE, inner.fetch(proxied, &reference, Some(copy.digest))).await
+        let Some(said) = inner.briefly(proxied, Box::pin(inner.fetch(proxied, &reference, Some(copy.digest)))).await
         else {
             return inner.stale(copy, "does not answer in time", proxied, tag);
         };
-        inner.received(proxied, tag, &said);
+        let is_stale = said.as_ref().is_ok_and(|it| it.is_stale);
         let bindings = match said {
             Ok(fetched) => inner.bindings(proxied, fetched, Some(&copy)).await,
             Err(why) => Err(why),
         };
         match bindings {
+            Ok(manifest) if is_stale => inner.stale(manifest, "has not confirmed it", proxied, tag),
             Ok(manifest) => {
                 if manifest.digest == copy.digest {
                     inner.numbers.uses.hit(proxied, 0);
                 }
                 Ok(manifest.into())
             }
-            Err(CacheError::Absent(_)) if proxied.settings.local_on_not_found => {
+            Err(CacheError::Absent(_)) if inner.outlives_deletion(proxied, tag) => {
                 inner.stale(copy, "has no such tag any more", proxied, tag)
             }
             Err(why @ (CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => Err(why),
@@ -182,18 +188,20 @@ impl Inner {
         true
     }
 
-    /// Returns a tag's last known digest, from memory or from the records.
+    /// Returns a tag's last known digest, from memory, the index or the records.
     pub(super) async fn last(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
         let key = proxied.tag_key(tag);
         if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
         }
-        Ok(self.observed(proxied, tag).await?.map(|ObservedTag { digest, at }| Checked { digest, at }))
+        let recorded = self.observed(proxied, tag).await?.map(|ObservedTag { digest, at }| Checked { digest, at });
+        let index = self.index();
+        let own = proxied.repositories().find_map(|name| index.last_answer((proxied.scope, name), tag));
+        Ok(own.into_iter().chain(recorded).max_by_key(|it| it.at))
     }
 
-    /// Records that an upstream just reported a tag's digest.
-    pub(super) fn checked(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
-        let at = self.parts.clock.now();
+    /// Records that an upstream reported a tag's digest at a time.
+    pub(super) fn checked(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest, at: protocol::Timestamp) {
         let mut asked = self.asked.lock();
         if asked.len() >= MOST_KNOWN {
             // The records keep the digests. Only the revalidation times are lost, which costs one request each.
@@ -201,14 +209,7 @@ impl Inner {
         }
         asked.insert(proxied.tag_key(tag), Checked { digest, at });
         drop(asked);
-        self.record(|index, _| index.tag(proxied.whose(), tag, digest));
-    }
-
-    /// Records that an upstream confirmed the known digest.
-    fn received(&self, proxied: &ProxiedRepository, tag: &Tag, said: &Result<Brought, CacheError>) {
-        if let Ok(Brought { digest, manifest: None }) = said {
-            self.checked(proxied, tag, *digest);
-        }
+        self.record(|index, _| index.answer(proxied.whose(), tag, Checked { digest, at }));
     }
 
     /// Writes a tag's digest as a record, for later and for other sites. Without it a restart costs one request.
@@ -250,11 +251,14 @@ impl Inner {
         proxied: &ProxiedRepository,
         tag: &Tag,
     ) -> Result<Served, CacheError> {
-        if !proxied.settings.local_on_not_found && self.index().is_tag_deleted(proxied.whose(), tag) {
+        if self.is_tag_deleted(proxied, tag) {
             return Err(CacheError::Absent(proxied.names()));
         }
+        Ok(Served { warning: Some(self.stale_warning(proxied, why)), ..copy.into() })
+    }
+
+    pub(super) fn stale_warning(&self, proxied: &ProxiedRepository, why: &str) -> String {
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
-        let warning = format!("{} {why}: serving the last known version of the tag", proxied.names());
-        Ok(Served { warning: Some(warning), ..copy.into() })
+        format!("{} {why}: serving the last known version of the tag", proxied.names())
     }
 }

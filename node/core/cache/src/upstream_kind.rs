@@ -55,6 +55,8 @@ const FIELDS: &[FieldSpec] = &[
         Switch,
         "Serve as its mirror for runtimes that do not log in. The project must be public too",
     ),
+    FieldSpec::new("fetched_by", Set("SITE"), "A site, or KEY=VALUE of sites, that fetches for all others")
+        .flag("fetched-by"),
     FieldSpec::new("max_connections", Count, "Maximum open connections; 0 for no limit").flag("max-connections"),
     FieldSpec::new("requests_per_minute", Count, "Maximum requests per minute; 0 for no limit")
         .flag("requests-per-minute"),
@@ -160,6 +162,8 @@ impl GovernedResource for UpstreamKind {
             access_key: login.user,
             access_secret: SECRET_MASK.into(),
         });
+        let is_rejected =
+            matches!(cache.last_error(&Arc::new(upstream.clone())), Some(UpstreamError::LoginRejected { .. }));
         let standing = cache.standings().into_iter().find(|(known, _)| known.id == upstream.id);
         Ok(api_types::registry::Registry {
             id: upstream.id.into(),
@@ -170,7 +174,8 @@ impl GovernedResource for UpstreamKind {
             credential,
             insecure: upstream.insecure,
             ca_certificate: (!upstream.certificates.is_empty()).then(|| upstream.certificates.clone()),
-            status: standing.map(|(_, how)| if how.resting { "unhealthy" } else { "healthy" }.to_owned()),
+            status: standing
+                .map(|(_, how)| if how.resting || is_rejected { "unhealthy" } else { "healthy" }.to_owned()),
             creation_time: api_types::time(upstream.created),
             update_time: api_types::time(upstream.updated),
             ours: RegistryOurs {
@@ -180,6 +185,7 @@ impl GovernedResource for UpstreamKind {
                 max_connections: upstream.limits.connections,
                 requests_per_minute: upstream.limits.requests,
                 bytes_per_second: upstream.limits.bytes,
+                fetched_by: (!upstream.fetched_by.is_empty()).then(|| upstream.fetched_by.iter().cloned().collect()),
             },
         })
     }
@@ -235,7 +241,16 @@ fn presets() -> Vec<ItemPreset> {
 /// Sets the requested fields, in the spelling in which they are stored.
 fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelError> {
     let RegistryChange { name, kind, url, description, insecure, ca_certificate, credential, ours } = change;
-    let RegistryOurs { realms, private_address, public, max_connections, requests_per_minute, bytes_per_second } = ours;
+    let RegistryOurs {
+        realms,
+        private_address,
+        public,
+        max_connections,
+        requests_per_minute,
+        bytes_per_second,
+        fetched_by,
+    } = ours;
+    assign(&mut upstream.fetched_by, &fetched_by.as_ref().map(|sites| sites.iter().cloned().collect()));
     if let Some(other) = credential.kind.as_deref().filter(|kind| !matches!(*kind, "" | "basic" | "secret")) {
         return Err(invalid(format!("the type of credentials must be basic, not {}", other.escape_default())));
     }
@@ -257,7 +272,14 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelEr
     Ok(())
 }
 
-fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstream) -> Result<(), ModelError> {
+fn check(
+    Upstream { name, description, kind, realms, certificates, fetched_by, .. }: &Upstream,
+) -> Result<(), ModelError> {
+    if fetched_by.len() > MAX_REALMS
+        || !fetched_by.iter().all(|site| site.splitn(2, '=').all(site::membership::is_word))
+    {
+        return Err(invalid(format!("fetched_by must be at most {MAX_REALMS} sites, each a name or one KEY=VALUE")));
+    }
     TextRules::name("a registry's name", 128).check(name)?;
     TextRules::text("a registry's description", 1024).check(description)?;
     if name.trim() != name {

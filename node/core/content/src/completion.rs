@@ -59,6 +59,12 @@ impl<'a> ImageFetch<'a> {
         }
     }
 
+    /// Only its manifests and small blobs: all of a signature, and no large SBOM.
+    #[must_use]
+    pub fn small_parts(self) -> Self {
+        Self { filter: &|part| part.is_manifest || part.size <= SMALL_BLOB, ..self }
+    }
+
     /// Only its manifests, after which its parts are known.
     #[must_use]
     pub fn manifests(self) -> Self {
@@ -167,6 +173,28 @@ impl Content {
                 join_all((0..concurrency).map(|_| self.fetch_queue(&image, &shared))).await;
                 attempt = std::mem::take(&mut *shared.lock());
             }
+        })
+    }
+
+    /// Fetches the signatures and other attachments of a cached image's manifests, and returns the parts of each. No
+    /// record names them, and the image does without those that can't be had. `refreshes` asks the upstream anew.
+    pub fn complete_attachments<'a>(
+        &'a self,
+        image: ImageFetch<'a>,
+        refreshes: bool,
+    ) -> BoxFuture<'a, Vec<FetchedImage>> {
+        Box::pin(async move {
+            let (Some(cache), mut found, all) = (image.cache, Vec::new(), BTreeSet::new()) else { return Vec::new() };
+            let parts = self.pull_parts(image.name, image.digest, image.platforms).await.unwrap_or_default().parts;
+            for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here) {
+                for digest in self.cache.attachments(cache, &part.digest, refreshes).await {
+                    found.extend(
+                        self.complete_image(ImageFetch { digest, platforms: &all, pace: image.pace.clone(), ..image })
+                            .await,
+                    );
+                }
+            }
+            found
         })
     }
 

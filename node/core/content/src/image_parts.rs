@@ -314,7 +314,7 @@ impl Content {
     }
 
     /// A manifest on this site's disk, pushed or cached.
-    async fn stored_manifest(
+    pub async fn stored_manifest(
         &self,
         name: &RepositoryName,
         cache: Option<&ProxiedRepository>,

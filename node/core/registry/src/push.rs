@@ -14,7 +14,9 @@ use model::ModelError;
 use projects::NewProject;
 use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::json;
+use storage::audit::{AuditEvent, AuditResource};
 use storage::error::InternalError;
+use storage::meta::Operation;
 use storage::meta::{AuditContext, MetaError, PublishManifest, StoredProject};
 
 use crate::Registry;
@@ -65,6 +67,24 @@ impl Registry {
         self.projects.check_region(permit.repository())?;
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
+        if let Some(cache) = self.cache.proxied(permit.repository()).filter(|_| permit.fills_cache()) {
+            let stored =
+                storage::meta::StoredManifest { digest, media_type: parsed.kind().media_type(), bytes: push.body };
+            let dated = Vec::from_iter(tags.iter().map(|tag| (tag.clone(), self.store.now())));
+            let blobs = Box::pin(self.cache.fill(&cache, &stored, &parsed, &dated)).await?;
+            if !blobs.is_empty() {
+                return Err(ManifestError::Missing { blobs, children: Vec::new() });
+            }
+            Box::pin(self.cache.save()).await?;
+            let told =
+                AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{}@{digest}", cache.repository));
+            self.audit.record(
+                permit.actor(),
+                request,
+                AuditEvent { after: Some(serde_json::json!({ "cached_from_file": tags })), ..told },
+            );
+            return Ok(PushedManifest { digest, subject: parsed.subject().map(|it| it.digest), tags, is_held: false });
+        }
         let act = self.audit.act(permit.actor(), request);
         let project = self.project_for_push(&permit.repository().project(), &act).await?;
         let project = project.ok_or(ManifestError::NoProject)?;

@@ -109,6 +109,16 @@ impl Peers {
         None
     }
 
+    /// A site that fetches an upstream's blob for this one, or else any that has it.
+    pub(super) async fn through_fetcher(&self, search: &Search<'_>, may_order: bool) -> Result<Found, SourceError> {
+        for site in self.fetchers.iter().flatten().filter(|site| may_order && self.may_ask(site, search.wanted)) {
+            if let Ordered::Found(found) = self.order(search, *site, SourceGround::FetchesUpstream).await {
+                return Ok(*found);
+            }
+        }
+        self.search(search, false).await
+    }
+
     /// Fetches through one of the sites that responded but lack the blob. Authorities go first, since most sites reach
     /// them, and leaves last.
     pub(super) async fn through_site_between(&self, search: &Search<'_>, lacking: &[NodeKey]) -> Option<Found> {

@@ -37,6 +37,8 @@ pub(super) struct Peers {
     pub(super) throttle: Throttle,
     /// The sites for which this download runs. They are not asked to fetch.
     pub(super) passed: Vec<NodeKey>,
+    /// In place of an upstream: the sites that are asked to fetch from it, before any that has the blob is sought.
+    pub(super) fetchers: Option<Vec<NodeKey>>,
     history: Arc<Mutex<History>>,
 }
 
@@ -123,13 +125,24 @@ impl Transfers {
     /// Other sites, when this one takes part in a mesh.
     pub(super) fn peers(&self, throttle: Throttle, passed: Vec<NodeKey>) -> Option<Peers> {
         let member = Arc::clone(self.0.parts.site.member()?);
-        Some(Peers { fetch: self.clone(), member, throttle, passed, history: Arc::default() })
+        Some(Peers { fetch: self.clone(), member, throttle, passed, fetchers: None, history: Arc::default() })
     }
 
     /// Other sites as a source of an upstream's blobs: those behind this site's uplink, and authorities for deltas.
     #[must_use]
     pub fn neighbours(&self) -> Option<Arc<dyn ContentSource>> {
         Some(Arc::new(self.peers(Throttle::default(), Vec::new())?))
+    }
+
+    /// Other sites in place of an upstream that this one can't or must not ask.
+    pub fn through_sites(&self, fetchers: Vec<NodeKey>) -> Option<Arc<dyn ContentSource>> {
+        Some(Arc::new(Peers { fetchers: Some(fetchers), ..self.peers(Throttle::default(), Vec::new())? }))
+    }
+
+    /// This node's site.
+    #[must_use]
+    pub fn site(&self) -> &Arc<site::Site> {
+        &self.0.parts.site
     }
 
     /// The kind of link to a site, by the labels of both.
@@ -220,6 +233,7 @@ impl Peers {
         let search = Search { wanted, project, request, trail };
         let found = match Box::pin(self.nearby(&search, !is_part)).await {
             Some(found) => found,
+            None if self.fetchers.is_some() => Box::pin(self.through_fetcher(&search, !is_part)).await?,
             None if matches!(wanted.basis, FetchBasis::Upstream(_)) => {
                 let delta = Box::pin(self.delta_from_hub(&search, bases)).await;
                 return delta.ok_or_else(|| SourceError::Absent("the mesh".into()));

@@ -74,6 +74,8 @@ pub enum SourceGround {
     Referred,
     /// It has an earlier version of a cached layer.
     HasBase,
+    /// It fetches from the upstream for this site.
+    FetchesUpstream,
     /// It has this index, from 0, among the project's upstreams.
     Upstream(usize),
 }
@@ -92,6 +94,7 @@ impl SourceGround {
             Self::FetchesForRegion => "It fetches the image for the sites of this region".into(),
             Self::Between => "It fetches the blob from a site that this one can't reach".into(),
             Self::Referred => "It was receiving the blob too, and a busy source named it".into(),
+            Self::FetchesUpstream => "It fetches from the upstream for this site".into(),
             Self::HasBase => "It has an earlier version of the layer, and sends a delta".into(),
             Self::Upstream(0) => "It is the project's first upstream".into(),
             Self::Upstream(place) => format!("It is upstream number {} of the project", place + 1),

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
+use cache::ProxiedRepository;
+use content::ImageFetch;
 use content::{ArtifactError, CopyError, CopyPlan, MAX_LOOKED, ManifestError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -51,6 +53,13 @@ impl Artifacts {
         source: CopySource<'_>,
         request: &Arc<str>,
     ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
+        proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
+        let cache = self.cache.proxied(source.repository);
+        let is_pushed = self.resolve(source.repository, source.reference).await.is_ok();
+        let source = CopySource {
+            repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
+            ..source
+        };
         let (plan, order, taken) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
         let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
         let copy = async {
@@ -81,18 +90,22 @@ impl Artifacts {
     ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>, Vec<Tag>), ArtifactError> {
         proven(permit, CREATE, to)?;
         self.is_own(to)?;
-        proven(source.permit, PULL, source.repository)?;
         let regions = self.projects.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
         regions.map_err(ManifestError::from)?;
         let (from, sparse) = (source.repository, permit.project().settings.sparse);
-        let root = self.resolve(from, source.reference).await?;
-        if root.subject.is_some() {
+        let (root, subject) = match (self.resolve(from, source.reference).await, self.cache.proxied(from)) {
+            (Err(ArtifactError::UnknownArtifact), Some(cache)) => {
+                (Box::pin(self.complete_cached(&cache, source.reference, sparse)).await?, None)
+            }
+            (pushed, _) => pushed.map(|it| (it.digest, it.subject))?,
+        };
+        if subject.is_some() {
             return Err(ArtifactError::Accessory);
         }
-        let (free, taken) = self.tags_for(to, source, &root.digest).await?;
-        let mut tags = HashMap::from([(root.digest, free)]);
+        let (free, taken) = self.tags_for(to, source, &root).await?;
+        let mut tags = HashMap::from([(root, free)]);
         let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
-        for digest in self.in_order(from, to, root.digest, &mut tags).await? {
+        for digest in self.in_order(from, to, root, &mut tags).await? {
             let stored = self.in_source(source, digest).await?;
             Box::pin(self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored))
                 .await?;
@@ -104,9 +117,32 @@ impl Artifacts {
         Ok((plan, order, taken))
     }
 
+    /// Resolves a reference as a pull does, and fetches what the cache lacks of the image.
+    async fn complete_cached(
+        &self,
+        cache: &ProxiedRepository,
+        reference: &Reference,
+        sparse: bool,
+    ) -> Result<Digest, ArtifactError> {
+        let (digest, all) = (
+            self.cache.manifest(cache, reference, false).await.map_err(ManifestError::from)?.digest(),
+            Default::default(),
+        );
+        let fetch = || ImageFetch { cache: Some(cache), ..ImageFetch::of(&cache.repository, digest, &all) };
+        if let Some(obstacle) = self.content.complete_image(fetch()).await?.obstacle.filter(|_| !sparse) {
+            let why = format!("a copy needs all platforms, unless its project is sparse: {}", obstacle.summary());
+            return Err(ManifestError::from(FetchError::Unreachable(why)).into());
+        }
+        self.content.complete_attachments(fetch(), true).await;
+        Ok(digest)
+    }
+
     async fn in_source(&self, source: &CopySource<'_>, digest: Digest) -> Result<StoredManifest, ArtifactError> {
         let meta = self.store.meta();
-        let found = meta.manifest(source.repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
+        let found = self
+            .content
+            .stored_manifest(source.repository, self.cache.proxied(source.repository).as_ref(), &digest)
+            .await?;
         // During a download, the source's name may have passed to another project.
         let named = meta.scope(source.permit.name()).await.map_err(InternalError::from)?;
         found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ArtifactError::UnknownArtifact)
@@ -171,15 +207,37 @@ impl Artifacts {
             if seen.len() > MAX_COPIED {
                 return Err(ArtifactError::TooMany { what: "manifests", most: MAX_COPIED });
             }
-            let found = self.content.pushed_manifest(from, &Reference::Digest(digest)).await?;
+            let (pushed, cache) =
+                (self.content.pushed_manifest(from, &Reference::Digest(digest)).await?, self.cache.proxied(from));
+            let cache = cache.filter(|_| pushed.is_none());
+            let found = if cache.is_some() {
+                self.content.stored_manifest(from, cache.as_ref(), &digest).await?
+            } else {
+                pushed
+            };
             // A sparse index names children that are absent; publishing decides whether that is allowed.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
             let there = self.content.attached(to, &digest).await?;
-            for (tag, view) in self.content.attached(from, &digest).await? {
-                if view.digest != root && there.iter().all(|(taken, by)| *taken != tag || by.digest == view.digest) {
-                    tags.entry(view.digest).or_default().push(tag);
-                    steps.push(Step::Look(view.digest));
+            let mut attached = Vec::from_iter(
+                self.content.attached(from, &digest).await?.into_iter().map(|(tag, view)| (tag, view.digest)),
+            );
+            if let Some(cache) = &cache {
+                for found in Box::pin(self.cache.known_attachments(cache, &digest)).await {
+                    let names = self.cache.tags_of(cache, &found);
+                    steps.extend(names.is_empty().then_some(Step::Look(found)));
+                    attached.extend(
+                        names
+                            .into_iter()
+                            .map(|(tag, _)| (tag, found))
+                            .filter(|(tag, _)| protocol::selection::subject_of(tag) == Some(digest)),
+                    );
+                }
+            }
+            for (tag, found) in attached {
+                if found != root && there.iter().all(|(taken, by)| *taken != tag || by.digest == found) {
+                    tags.entry(found).or_default().push(tag);
+                    steps.push(Step::Look(found));
                 }
             }
             steps.push(Step::Take(digest));

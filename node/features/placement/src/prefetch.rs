@@ -164,14 +164,9 @@ impl Placement {
                     (true, Some(cache)) => {
                         // Reading what was cached already marks it as used.
                         Box::pin(self.cache.manifest(cache, &Reference::Digest(part.digest), false)).await?;
-                        waiting.extend(
-                            self.cache
-                                .referrers(cache, &part.digest)
-                                .await
-                                .unwrap_or_default()
-                                .iter()
-                                .map(|it| it.digest),
-                        );
+                        if digest == first {
+                            waiting.extend(Box::pin(self.cache.attachments(cache, &part.digest, true)).await);
+                        }
                     }
                     (false, Some(cache)) if !is_new => _ = Box::pin(self.cache.fetch_blob(cache, &part.digest)).await?,
                     _ => {}

@@ -63,19 +63,25 @@ impl Placement {
         let is_able = !is_metered
             && !self.site.is_leaving()
             && self.transfers.running() < MAX_RUNNING
-            && request.terms.state.progress <= MAX_PROGRESS
+            && (request.terms.state.progress <= MAX_PROGRESS
+                || self
+                    .cache
+                    .proxied(repository)
+                    .is_some_and(|it| self.cache.is_trusted(&it, &self.store.meta().author())))
             && self.transfers.check_region(repository).is_ok();
         let spare = self.disk.spare().saturating_sub(self.transfers.running_bytes());
         let has_room = |size: Option<u64>| size.is_some_and(|size| size <= spare);
         if !is_able {
             return Err(BlobArrival::Declined);
         } else if let Some(proxied) = self.cache.proxied(repository) {
-            let proxied = proxied.uncounted();
+            let proxied = proxied.uncounted().for_site();
             // The manifest gives the size, and lets a pull at this site join the download.
             if let Some(image) = image.filter(|_| self.cache.size(&proxied, &request.digest).is_none()) {
                 drop(self.cache.manifest(&proxied, &Reference::Digest(image), false).await);
             }
-            let is_named = has_room(self.cache.size(&proxied, &request.digest));
+            let size = self.cache.size(&proxied, &request.digest);
+            // A full cache makes room for the next try.
+            let is_named = self.store.request_room(size.unwrap_or(0)) && has_room(size);
             return if is_named {
                 self.cache_for_site(proxied, request.digest).await
             } else {

@@ -161,6 +161,8 @@ pub struct UpstreamConfig {
     pub library: bool,
     /// Whether it lists tags in a custom order, so that `last` means something else there.
     pub own_order: bool,
+    /// Whether a 404 and a 401 are checked against the base endpoint, for a client that remembers answers.
+    pub checks_refusals: bool,
     /// The source of this node's login there.
     pub credentials: UpstreamCredentials,
     /// The registry that a file or a helper was set up for, if it does not name one itself; `None` if unknown.
@@ -192,6 +194,7 @@ impl UpstreamConfig {
             origin,
             library: false,
             own_order: false,
+            checks_refusals: false,
             credentials: UpstreamCredentials::default(),
             given_for: None,
             realms: Vec::new(),

@@ -167,6 +167,12 @@ pub enum UpstreamError {
         /// 401 or 403.
         status: u16,
     },
+    /// The login was rejected for the whole registry.
+    #[error("{host} rejects the login")]
+    LoginRejected {
+        /// The registry.
+        host: Arc<str>,
+    },
     /// Too many requests.
     #[error("{host} is rate-limiting requests")]
     Limited {
@@ -231,6 +237,7 @@ impl UpstreamError {
             Self::Late { stage: Stage::Turn, .. } => "has too many requests waiting at this node",
             Self::Late { .. } => "does not answer in time",
             Self::Denied { .. } => "refuses this name or the credentials",
+            Self::LoginRejected { .. } => "rejects the login",
             Self::Limited { .. } => "is rate-limiting requests",
             Self::Failing { .. } => "reports an error",
             Self::Hostile { .. } => "sent a response that was rejected",
@@ -251,6 +258,7 @@ impl UpstreamError {
             | Self::Credentials { .. }
             | Self::Tls { .. }
             | Self::Denied { .. }
+            | Self::LoginRejected { .. }
             | Self::Hostile { .. } => false,
         }
     }
@@ -268,6 +276,7 @@ impl UpstreamError {
             | Self::Late { .. }
             | Self::Broken { .. }
             | Self::Denied { .. }
+            | Self::LoginRejected { .. }
             | Self::Failing { .. }
             | Self::Hostile { .. } => None,
         }

@@ -34,6 +34,7 @@ pub mod preset;
 mod push;
 mod rate_limit;
 mod referrers;
+mod refusals;
 mod request;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted;
@@ -122,6 +123,7 @@ struct Inner {
     bytes: Mutex<UpstreamThrottle>,
     failures: AtomicU64,
     last_error: Mutex<Option<UpstreamError>>,
+    login_check: tokio::sync::Mutex<Option<refusals::LoginCheck>>,
 }
 
 /// An upstream's health and usage, for metrics and for users.
@@ -169,6 +171,7 @@ impl UpstreamClient {
             bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
             failures: AtomicU64::default(),
             last_error: Mutex::default(),
+            login_check: Default::default(),
             terms,
             io,
             guards,

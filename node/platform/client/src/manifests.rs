@@ -115,7 +115,7 @@ impl UpstreamClient {
         let answer = self.0.ask(self.1, &ask).await?;
         let described = match answer.status().as_u16() {
             200 => described(&answer, reference)?.map(Some),
-            404 => Some(None),
+            404 => return self.0.confirm_absence(answer).await.map(|()| None),
             // Some registries do not support HEAD.
             405 | 501 => None,
             status => return Err(answer.fault(UpstreamViolation::Status(status))),
@@ -158,10 +158,7 @@ impl UpstreamClient {
                 answer.leave().await;
                 Ok(ManifestAnswer::NotModified)
             }
-            404 => {
-                answer.leave().await;
-                Ok(ManifestAnswer::Absent)
-            }
+            404 => self.0.confirm_absence(answer).await.map(|()| ManifestAnswer::Absent),
             status => Err(answer.fault(UpstreamViolation::Status(status))),
         }
     }

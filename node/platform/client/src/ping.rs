@@ -14,7 +14,7 @@ use crate::target::RemoteUrl;
 const MAX_BODY: u64 = 64 * 1024;
 
 /// A registry names its API in a header, or answers with JSON or with nothing.
-async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
+pub(super) async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
     if answer.head.headers.contains_key("docker-distribution-api-version") {
         answer.leave().await;
         return Ok(());
@@ -32,31 +32,36 @@ impl UpstreamClient {
     /// Requests the base endpoint that every registry serves to authenticated clients. Without a login, a challenge
     /// counts as success: many registries issue no token without a scope, yet serve content to everybody.
     pub async fn ping(&self) -> Result<(), UpstreamError> {
-        let inner = &*self.0;
-        let mut place = RemoteUrl::new(inner.terms.origin.clone(), "/v2/".into());
+        self.0.ping().await
+    }
+}
+
+impl crate::Inner {
+    pub(super) async fn ping(&self) -> Result<(), UpstreamError> {
+        let mut place = RemoteUrl::new(self.terms.origin.clone(), "/v2/".into());
         let (mut shown, mut trail, mut is_asked) = (None, Vec::new(), false);
         loop {
             let headers = HeaderMap::from_iter(shown.take().map(|shown| (AUTHORIZATION, shown)));
             let question = Question { method: Method::GET, headers, body: Bytes::new(), size: Size::Small };
-            let answer = inner.pool.ask(&place, &question).await?;
+            let answer = self.pool.ask(&place, &question).await?;
             let status = answer.status().as_u16();
-            let is_home = place.origin == inner.terms.origin;
+            let is_home = place.origin == self.terms.origin;
             match status {
                 200..=299 => return check_registry(answer).await,
                 301 | 302 | 303 | 307 | 308 => {
-                    let next = inner.redirected(&answer, &place, &trail)?;
+                    let next = self.redirected(&answer, &place, &trail)?;
                     answer.leave().await;
                     trail.push(std::mem::replace(&mut place, next));
                     continue;
                 }
-                401 if !is_asked && inner.tokens.challenged_by(&answer.head.headers, is_home)? => {
+                401 if !is_asked && self.tokens.challenged_by(&answer.head.headers, is_home)? => {
                     answer.leave().await;
                     // The login is never presented for another registry's challenge.
-                    if !is_home || inner.tokens.is_anonymous().await? {
+                    if !is_home || self.tokens.is_anonymous().await? {
                         return Ok(());
                     }
                     is_asked = true;
-                    shown = inner.tokens.authorization(&inner.pool, "", None).await?;
+                    shown = self.tokens.authorization(&self.pool, "", None).await?;
                     if shown.is_some() {
                         continue;
                     }
@@ -64,7 +69,7 @@ impl UpstreamClient {
                 401 | 403 => {}
                 _ => return Err(answer.fault(UpstreamViolation::Status(status))),
             }
-            return Err(UpstreamError::Denied { host: inner.terms.origin.host().into(), status });
+            return Err(UpstreamError::Denied { host: self.terms.origin.host().into(), status });
         }
     }
 }

@@ -43,7 +43,7 @@ impl Inner {
         loop {
             self.may_ask(tenant)?;
             let turn = Box::pin(self.turn(tenant, ask.size)).await?;
-            let error = match Box::pin(self.once(tenant, ask)).await {
+            let error = match Box::pin(self.checked(tenant, ask)).await {
                 Ok(mut answer) => {
                     answer.body.tenant_turn = Some(turn);
                     self.health.lock().answered();
@@ -81,6 +81,7 @@ impl Inner {
             UpstreamError::Late { stage: Stage::Turn, .. }
             | UpstreamError::Terms(_)
             | UpstreamError::Credentials { .. }
+            | UpstreamError::LoginRejected { .. }
             | UpstreamError::Resting { .. } => {}
             // Opening the circuit would only hide the certificate error.
             UpstreamError::Tls { .. } => {
@@ -150,7 +151,7 @@ impl Inner {
     }
 
     /// Makes one attempt, with as many requests as authentication and redirects take.
-    async fn once(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
+    pub(super) async fn once(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
         let (mut scope, path) = match ask.repository.map(|name| self.remote(name)) {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
             None => (REGISTRY.to_owned(), format!("/v2/{}", ask.path)),

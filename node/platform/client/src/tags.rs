@@ -47,14 +47,26 @@ impl UpstreamClient {
         last: Option<&Tag>,
         n: usize,
     ) -> Result<Option<Page>, UpstreamError> {
+        self.tags_ahead(repository, last, n, 0).await
+    }
+
+    /// The same, with the further tags that had to be read anyway, up to `most` in all.
+    pub async fn tags_ahead(
+        &self,
+        repository: &RemoteName,
+        last: Option<&Tag>,
+        n: usize,
+        most: usize,
+    ) -> Result<Option<Page>, UpstreamError> {
         let n = n.clamp(1, MOST);
+        let found = |all| Found { kept: most.max(n), ..Found::after(last, n, all) };
         if !self.0.terms.own_order {
             let mut query = format!("n={}", (n + 1).min(PAGE));
             if let Some(last) = last {
                 query.push_str("&last=");
                 encode(&mut query, last.as_str());
             }
-            let listed = self.listed(repository, query, Found::after(last, n, false)).await?;
+            let listed = self.listed(repository, query, found(false)).await?;
             match listed {
                 None => return Ok(None),
                 // Without `last` everything was read, in whatever order.
@@ -63,7 +75,7 @@ impl UpstreamClient {
             }
         }
         // In a custom order, `last` is a position in the list and implies nothing about earlier tags, so read them all.
-        let listed = self.listed(repository, format!("n={PAGE}"), Found::after(last, n, true)).await?;
+        let listed = self.listed(repository, format!("n={PAGE}"), found(true)).await?;
         Ok(listed.map(Found::page))
     }
 
@@ -90,10 +102,7 @@ impl UpstreamClient {
             let answer = self.0.ask(self.1, &ask).await?;
             match answer.status().as_u16() {
                 200 => {}
-                404 => {
-                    answer.leave().await;
-                    return Ok(None);
-                }
+                404 => return self.0.confirm_absence(answer).await.map(|()| None),
                 status => return Err(answer.fault(UpstreamViolation::Status(status))),
             }
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
@@ -108,7 +117,7 @@ impl UpstreamClient {
             let enough = found.in_order && found.tags.len() > found.n;
             match next {
                 Some(next) if !enough && (found.in_order || from_start) => query = next,
-                Some(_) | None => return Ok(Some(found)),
+                next => return Ok(Some(Found { is_cut: next.is_some(), ..found })),
             }
         }
     }
@@ -173,6 +182,10 @@ fn next_link(header: &str) -> Option<&str> {
 struct Found {
     last: Option<Tag>,
     n: usize,
+    /// The most tags to return.
+    kept: usize,
+    /// Whether a further page was left unread.
+    is_cut: bool,
     /// Whether the list is read from its start whatever `last` is.
     all: bool,
     tags: BTreeSet<Tag>,
@@ -182,7 +195,16 @@ struct Found {
 
 impl Found {
     fn after(last: Option<&Tag>, n: usize, all: bool) -> Self {
-        Self { last: last.cloned(), n, all, tags: BTreeSet::new(), in_order: true, before: None }
+        Self {
+            last: last.cloned(),
+            n,
+            kept: n,
+            is_cut: false,
+            all,
+            tags: BTreeSet::new(),
+            in_order: true,
+            before: None,
+        }
     }
 
     fn read(&mut self, page: &[u8]) -> serde_json::Result<()> {
@@ -197,7 +219,7 @@ impl Found {
         self.in_order &= self.before.as_ref().is_none_or(|before| *before < tag);
         if self.last.as_ref().is_none_or(|last| *last < tag) {
             self.tags.insert(tag.clone());
-            if self.tags.len() > self.n + 1 {
+            if self.tags.len() > self.kept + 1 {
                 self.tags.pop_last();
             }
         }
@@ -205,8 +227,8 @@ impl Found {
     }
 
     fn page(self) -> Page {
-        let more = self.tags.len() > self.n;
-        Page { tags: self.tags.into_iter().take(self.n).collect(), more }
+        let more = self.is_cut || self.tags.len() > self.kept;
+        Page { tags: self.tags.into_iter().take(self.kept).collect(), more }
     }
 }
 

@@ -38,10 +38,14 @@ pub struct Upstream {
     pub created: Timestamp,
     /// The time of the last change.
     pub updated: Timestamp,
+    /// The sites that fetch for all others, by name or label. Empty: each fetches for itself, as older sites always do.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fetched_by: BTreeSet<String>,
 }
 
 layout!(Upstream {
     base: [id, name, kind, url, description, insecure, certificates, realms, private, open, limits, created, updated];
+    1 => fetched_by, level 2, optional;
 });
 
 impl KindValue for Upstream {
@@ -55,7 +59,14 @@ impl KindValue for Upstream {
     }
 
     fn strictest(self) -> Self {
-        Self { insecure: false, private: false, open: false, realms: BTreeSet::new(), ..self }
+        Self {
+            insecure: false,
+            private: false,
+            open: false,
+            realms: BTreeSet::new(),
+            fetched_by: BTreeSet::new(),
+            ..self
+        }
     }
 }
 

@@ -58,6 +58,14 @@ fn allows(snapshot: &ModelSnapshot, principal: &Principal, action: RepositoryAct
         && rights::because_of_any_name(snapshot, principal.kind(), permission_of(action), on).is_some()
 }
 
+impl<R: RepositoryRight> Permit<R> {
+    /// Whether it comes from [`Authorizer::permit_fill`].
+    #[must_use]
+    pub const fn fills_cache(&self) -> bool {
+        self.fills_cache
+    }
+}
+
 /// The authorizer, which issues permits.
 #[derive(Clone, Debug)]
 pub struct Authorizer {
@@ -95,6 +103,22 @@ impl Authorizer {
         })
     }
 
+    /// A permit to fill a proxy cache from a file. Its images pass for the upstream's, so only an administrator may.
+    pub fn permit_fill<R: RepositoryRight>(
+        &self,
+        principal: &Principal,
+        repository: &RepositoryName,
+    ) -> Option<Permit<R>> {
+        let cache = self.model.read(|snapshot| {
+            snapshot.project_of_repository(repository).filter(|it| it.proxied.is_some()).map(|it| it.scope)
+        })?;
+        let may = R::ACTION == RepositoryAction::Push
+            && self.is_administrator(principal)
+            && principal.scope_allows(R::ACTION, repository)
+            && principal.key_allows(R::ACTION, || Some(cache));
+        may.then(|| Permit { fills_cache: true, ..Permit::new(principal, repository, Some(cache)) })
+    }
+
     /// Issues the permit of a replication rule, whose author had rights in all projects. It has no holder, so it gets
     /// none of the gate exemptions of pushers and scanners. `project` is the one that the rule began with.
     pub fn permit_of_rule<R: RepositoryRight>(
@@ -117,6 +141,7 @@ impl Authorizer {
             is_of_pull_key: false,
             is_for_push: false,
             may_be_to_run: false,
+            fills_cache: false,
             right,
         }
     }

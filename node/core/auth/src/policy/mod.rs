@@ -67,6 +67,7 @@ pub struct Permit<R> {
     is_of_pull_key: bool,
     is_for_push: bool,
     may_be_to_run: bool,
+    fills_cache: bool,
     right: PhantomData<fn() -> R>,
 }
 
@@ -84,6 +85,7 @@ impl<R: RepositoryRight> Permit<R> {
             is_of_pull_key,
             is_for_push,
             may_be_to_run: false,
+            fills_cache: false,
             right: PhantomData,
         }
     }

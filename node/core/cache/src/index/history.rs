@@ -95,10 +95,13 @@ impl CacheIndex {
         has_grown
     }
 
-    /// Records that the upstream has deleted a tag.
+    /// Records that the upstream has deleted a tag, or has no such signature for a cached manifest.
     pub(crate) fn tag_deleted(&mut self, (project, repository): Whose<'_>, tag: &Tag) {
         let name = (repository.clone(), tag.clone());
-        if let Some(rack) = self.0.get_mut(&project).filter(|rack| rack.tags.contains_key(&name)) {
+        if let Some(rack) = self.0.get_mut(&project).filter(|rack| {
+            rack.tags.contains_key(&name)
+                || crate::signatures::subject_of(tag).is_some_and(|it| rack.is_in(repository, &it))
+        }) {
             rack.histories.insert(name, TagHistory::Deleted);
         }
     }

@@ -4,20 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Digest;
 use protocol::record::ScopeId;
-use protocol::selection::attachment_subject;
 
 use super::{CacheIndex, Rack, Whose};
 
 impl Rack {
-    /// The parts of the images in use, and of their signatures, without which a gate would refuse them.
-    pub(super) fn parts_in_use(&self) -> BTreeSet<Digest> {
-        let mut parts = self.with_parts(self.in_use.iter().copied().collect());
-        let attached = self.tags.iter().filter_map(|((_, tag), digest)| {
-            // The list of an image's referrers has the tag `ALGORITHM-HEX`.
-            let subject =
-                attachment_subject(tag.as_str()).or_else(|| tag.as_str().replacen('-', ":", 1).parse().ok())?;
-            parts.contains(&subject).then_some(*digest)
-        });
+    /// The parts of images, and of their signatures, without which a gate would refuse them.
+    pub(super) fn with_signatures(&self, images: Vec<Digest>) -> BTreeSet<Digest> {
+        let mut parts = self.with_parts(images);
+        let attached = self
+            .tags
+            .iter()
+            .filter_map(|((_, tag), digest)| parts.contains(&crate::signatures::subject_of(tag)?).then_some(*digest));
         let referrers = parts.iter().flat_map(|part| self.referrers.of(*part)).map(|(referrer, ())| *referrer);
         let signatures = self.with_parts(attached.chain(referrers).collect());
         parts.extend(signatures);

@@ -84,12 +84,13 @@ impl CacheIndex {
 
     /// Removes the tags whose manifests are not cached. A pull adds them again.
     pub(crate) fn forget_loose_tags(&mut self, project: &ScopeId) {
-        let Some(Rack { tags, tagged, items, histories, .. }) = self.0.get_mut(project) else { return };
+        let Some(Rack { tags, tagged, items, histories, answers, .. }) = self.0.get_mut(project) else { return };
         tags.retain(|name, digest| {
             let is_here = items.contains_key(digest) || matches!(histories.get(name), Some(TagHistory::Moved(_)));
             if !is_here {
                 tagged.remove(*digest, name.clone());
                 histories.remove(name);
+                answers.confirmed.remove(name);
             }
             is_here
         });

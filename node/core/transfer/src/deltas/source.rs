@@ -40,6 +40,7 @@ impl Peers {
         };
         let is_slow = match wanted.basis {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => links.has_slow(),
+            FetchBasis::Upstream(_) if self.fetchers.is_some() => links.has_slow(),
             FetchBasis::Upstream(_) => links.upstream() < FAST && !self.hubs(wanted).await.is_empty(),
         };
         if !is_slow && self.rate_limit() >= FAST || self.history().wants_whole {

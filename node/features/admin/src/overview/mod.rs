@@ -87,6 +87,7 @@ impl Admin {
                 local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
             }
         }
+        local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
         local.extend(self.last_backups().await?.failed.map(|failure| work::backup(&mesh.site, failure)));
         local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(&mesh.site, it)));
         local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(&mesh.site, made, now)));

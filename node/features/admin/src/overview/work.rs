@@ -98,6 +98,15 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
     let failure = error.filter(|error| !is_limited && !matches!(error, UpstreamError::Denied { .. }));
     let problem = if is_limited && statistics.resting {
         limited(format!("The upstream {name} is rate-limiting this site.")).because(left)
+    } else if matches!(error, Some(UpstreamError::LoginRejected { .. })) {
+        let advice = "Cached images are still served, but they are not updated. Enter a valid login at this site.";
+        Problem::new(
+            Kind::UpstreamUnhealthy,
+            Warning,
+            format!("The upstream {name} rejects this site's login."),
+            advice,
+        )
+        .command_for("portolan upstream edit --login USER", name)
     } else if failure.is_some() || statistics.resting {
         let advice = "Cached images are still served. Check the upstream's address and this site's connection to it.";
         Problem::new(
@@ -112,6 +121,17 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
         limited(format!("The rate limit of the upstream {name} is nearly used up.")).because([left?])
     };
     Some(problem.about(name))
+}
+
+pub(super) fn deleted_upstream(images: &[String]) -> Option<Problem> {
+    let summary = format!(
+        "{} served although the upstream has deleted the tag.",
+        counted(images.len(), "kept image is", "kept images are")
+    );
+    let advice = "It can't be fetched again. Move to another version, or save it with `portolan artifact copy`.";
+    let names = [format!("kept: {}", site::some(images.iter().map(String::as_str)))];
+    (!images.is_empty())
+        .then(|| Problem::new(Kind::UpstreamUnhealthy, Warning, summary, advice).keyed("deleted tags").because(names))
 }
 
 pub(super) fn pending_joins(machines: &[PendingMachine]) -> Option<Problem> {

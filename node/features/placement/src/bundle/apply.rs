@@ -9,8 +9,10 @@ use protocol::cut::is_cut;
 use protocol::record::{ScopeId, StoredRecord, Timeliness};
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::StoredManifest;
 use storage::meta::{AuditContext, PublishManifest};
 
+use super::format::CachedPart;
 use super::format::MAX_RECORD_FILE;
 use super::import::{Received, open_records};
 use super::inventory::{Inventory, mark};
@@ -63,7 +65,9 @@ impl Placement {
     ) -> Result<BundleReport, BundleError> {
         let (mut left, statement) = (LeftOut::default(), received.statement.clone());
         received.new.records = Box::pin(self.take_all_records(&received, &mut left)).await?;
-        let incomplete = self.take_content(&mut received, &act, &mut left).await?;
+        self.model.refresh().await.map_err(std::io::Error::other)?;
+        let mut incomplete = self.take_content(&mut received, &act, &mut left).await?;
+        incomplete.extend(Box::pin(self.take_cached(&mut received)).await?);
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
         let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
         let mut ledger = Ledger::load(meta, &statement.exporter.key).await?;
@@ -173,7 +177,7 @@ impl Placement {
         for part in &statement.manifests {
             let mut places = Vec::new();
             for name in &part.repositories {
-                match self.place_for(name, &part.digest).await? {
+                match self.place_for(name, &part.digest, &statement.exporter.key).await? {
                     Ok(scope) => places.push((name.clone(), scope)),
                     Err(why) => drop(left.repositories.insert(name.clone(), why)),
                 }
@@ -230,8 +234,45 @@ impl Placement {
         Ok(incomplete)
     }
 
+    /// Enters the manifests of proxy caches with their tags. Returns the repositories in which one lacks a part.
+    async fn take_cached(&self, received: &mut Received) -> Result<BTreeSet<RepositoryName>, BundleError> {
+        let (statement, mut incomplete) = (received.statement.clone(), BTreeSet::new());
+        let carried: BTreeMap<_, _> = statement.manifests.iter().map(|part| (part.digest, part)).collect();
+        for CachedPart { repository: name, digest, tags } in &statement.cached {
+            let is_accepted = self.place_for(name, digest, &statement.exporter.key).await?.is_ok();
+            let Some(cache) = self.cache.proxied(name).filter(|_| is_accepted) else { continue };
+            let mut stored = self.content.stored_manifest(name, Some(&cache), digest).await?;
+            if let (None, Some(part)) = (&stored, carried.get(digest)) {
+                stored = Some(StoredManifest {
+                    digest: *digest,
+                    media_type: part.media_type.clone(),
+                    bytes: self.manifest_of(received, part).await?.0,
+                });
+                received.new.manifests += 1;
+            }
+            let is_whole = match stored.and_then(|it| Some((cache::read(&it.bytes)?, it))) {
+                // An index must not take a tag while a child is missing.
+                Some((parsed, _)) if parsed.kind().is_index() && incomplete.contains(name) => false,
+                Some((parsed, stored)) => {
+                    self.cache.fill(&cache, &stored, &parsed, tags).await.map_err(std::io::Error::other)?.is_empty()
+                }
+                None => false,
+            };
+            incomplete.extend((!is_whole).then(|| name.clone()));
+        }
+        if !statement.cached.is_empty() {
+            self.cache.save().await.map_err(std::io::Error::other)?;
+        }
+        Ok(incomplete)
+    }
+
     /// Returns the scope in which a repository accepts a manifest and its blobs, or the reason it does not.
-    async fn place_for(&self, name: &RepositoryName, digest: &Digest) -> Result<Result<ScopeId, String>, BundleError> {
+    async fn place_for(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        exporter: &protocol::identity::NodeKey,
+    ) -> Result<Result<ScopeId, String>, BundleError> {
         let (meta, roster) = (self.store.meta(), self.site.records().present());
         let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
         let Some(scope) = scope else {
@@ -239,6 +280,15 @@ impl Placement {
         };
         if let Err(refusal) = self.projects.check_region_of(&roster.me(), name) {
             return Ok(Err(refusal.to_string()));
+        }
+        if let Some(cache) = self.cache.proxied(name) {
+            let trusted = self.cache.is_trusted(&cache, exporter).then_some(scope);
+            let why =
+                || "cached images are taken only from an authority, or a site that fetches for the upstream".to_owned();
+            return Ok(cache
+                .check_included()
+                .map_err(|error| error.to_string())
+                .and_then(|()| trusted.ok_or_else(why)));
         }
         // The blobs of a deleted image stay as long as an upload would, because a later bundle may rely on them.
         let is_recorded = meta.artifact(name, &Reference::Digest(*digest)).await?.is_some()

@@ -242,6 +242,7 @@ impl Placement {
             manifests: content.manifests.values().cloned().collect(),
             blobs: blobs.map(|(digest, size)| Part { digest: *digest, size: *size }).collect(),
             deltas,
+            cached: std::mem::take(&mut content.cached),
         };
         let text = serde_json::to_vec(&statement).map_err(std::io::Error::other)?;
         let fits =

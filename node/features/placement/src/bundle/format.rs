@@ -105,6 +105,15 @@ pub(super) struct ManifestPart {
     pub(super) repositories: BTreeSet<RepositoryName>,
 }
 
+/// A manifest of a proxy cache, which no record describes. It may have come with an earlier bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CachedPart {
+    pub(super) repository: RepositoryName,
+    pub(super) digest: Digest,
+    /// Each with the time at which an upstream last confirmed it.
+    pub(super) tags: Vec<(protocol::Tag, protocol::Timestamp)>,
+}
+
 /// A layer that the receiver rebuilds from a base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DeltaPart {
@@ -160,6 +169,8 @@ pub(super) struct Statement {
     pub(super) blobs: Vec<Part>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) deltas: Vec<DeltaPart>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) cached: Vec<CachedPart>,
 }
 
 /// The kind of an entry's content.
@@ -217,7 +228,7 @@ impl Statement {
 
     /// Checks the bounds on counts and sizes.
     pub(super) fn check(&self) -> Result<(), String> {
-        if self.manifests.len() + self.blobs.len() > MAX_PARTS {
+        if self.manifests.len() + self.blobs.len() > MAX_PARTS || self.cached.len() > MAX_PARTS {
             return Err(format!("it has more than {MAX_PARTS} manifests and blobs"));
         }
         if self.records.len() > MAX_RECORD_FILES || self.record_count > MAX_RECORDS as u64 {

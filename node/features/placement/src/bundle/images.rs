@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::workers::yield_now;
+use cache::ProxiedRepository;
 use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PlacementView, Purpose};
 use model::ProjectEntry;
 use protocol::pattern::matches;
@@ -16,6 +17,7 @@ use transfer::FetchError;
 
 use super::BundleError;
 use super::export::Order;
+use super::format::CachedPart;
 use super::format::{MAX_PARTS, ManifestPart};
 use super::inventory::manifest_mark;
 use crate::Placement;
@@ -47,6 +49,8 @@ pub(super) struct Content {
     /// For each blob, one of its repositories, and the blobs that the receiver has stated to hold in all of them.
     pub(super) bases: BTreeMap<Digest, (RepositoryName, Arc<BTreeSet<Digest>>)>,
     pub(super) images: u64,
+    /// Children before their index.
+    pub(super) cached: Vec<CachedPart>,
     /// The projects of those images.
     pub(super) scopes: BTreeSet<ScopeId>,
     /// The keys of the records that describe them: manifests, verdicts and tags.
@@ -125,29 +129,48 @@ impl Placement {
                 yield_now().await;
                 let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
                 let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
-                let wanted = self.wanted_images(order, &view, (&project, name), &mut unmatched).await?;
-                let has_there = self.take_inventory(order, (&project, name), !wanted.is_empty(), &mut content).await?;
-                if wanted.is_empty() || !self.may_leave(order, (&project, name), &mut content) {
-                    continue;
-                }
-                for (image, platforms) in &wanted {
-                    content.selected += 1;
-                    let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
-                    Box::pin(self.add_image(order, &image, &mut content)).await?;
-                }
+                self.add_repository(order, &view, (&project, name), &mut unmatched, &mut content).await?;
             }
             after = page.items.last().filter(|_| page.more).map(ToString::to_string);
             if after.is_none() {
                 break;
             }
         }
+        for project in
+            self.model.read(|snapshot| Vec::from_iter(snapshot.projects().filter(|it| it.proxied.is_some()).cloned()))
+        {
+            for name in self.cache.repositories(&project.name) {
+                self.add_repository(order, &view, (&project, &name), &mut unmatched, &mut content).await?;
+            }
+        }
         match unmatched.first() {
             Some(image) => Err(BundleError::Absent(format!(
-                "no image matches {image:?}: name it as PROJECT/REPOSITORY:TAG, without the registry's host. Images of \
-                 proxy caches can't be exported"
+                "no image matches {image:?}: name it as PROJECT/REPOSITORY:TAG, without the registry's host. An image \
+                 of a proxy cache must be cached here: see `portolan prefetch`"
             ))),
             None => Ok(content),
         }
+    }
+
+    async fn add_repository(
+        &self,
+        order: &Order,
+        view: &PlacementView,
+        (project, name): (&ProjectEntry, &RepositoryName),
+        unmatched: &mut BTreeSet<&String>,
+        content: &mut Content,
+    ) -> Result<(), BundleError> {
+        let wanted = self.wanted_images(order, view, (project, name), unmatched).await?;
+        let has_there = self.take_inventory(order, (project, name), !wanted.is_empty(), content).await?;
+        if wanted.is_empty() || !self.may_leave(order, (project, name), content) {
+            return Ok(());
+        }
+        for (image, platforms) in &wanted {
+            content.selected += 1;
+            let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
+            Box::pin(self.add_image(order, &image, content)).await?;
+        }
+        Ok(())
     }
 
     fn check_policies(&self, order: &Order, view: &PlacementView) -> Result<(), BundleError> {
@@ -186,6 +209,15 @@ impl Placement {
             request.policies.iter().any(|policy| is_called(rule, project, policy))
         };
         let mut rules = view.rules().of_project(project);
+        if let Some(cache) = self.cache.proxied(name) {
+            let site = order.receiver.as_ref().map(|it| view.site(&it.key));
+            rules.retain(|rule| {
+                rule.is_active()
+                    && is_asked(rule)
+                    && site.is_none_or(|site| site.is_some_and(|it| rule.selects_site(it)))
+            });
+            return self.wanted_from_cache(order, &cache, rules, unmatched).await;
+        }
         rules.retain(|rule| rule.is_active() && rule.covers_repository(name.path()) && is_asked(rule));
         let named: Vec<_> = request.images.iter().filter(|image| matches(split(image).0, name.as_str())).collect();
         if rules.is_empty() && named.is_empty() {
@@ -208,6 +240,51 @@ impl Placement {
             for digest in self.images_named(name, image, &images).await? {
                 unmatched.remove(image);
                 want(&mut wanted, digest, &BTreeSet::new());
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Policies and requests may use either name of an image of Docker Hub.
+    async fn wanted_from_cache(
+        &self,
+        order: &Order,
+        cache: &ProxiedRepository,
+        rules: Vec<&PlacementRule>,
+        unmatched: &mut BTreeSet<&String>,
+    ) -> Result<Wanted, BundleError> {
+        let (mut wanted, platforms) = (Wanted::new(), cache.settings.platforms.iter().cloned().collect());
+        if cache.check_included().is_err() {
+            return Ok(wanted);
+        }
+        for rule in
+            rules.into_iter().filter(|rule| cache.repositories().any(|name| rule.covers_repository(name.path())))
+        {
+            self.cached_images(cache, &[rule])
+                .await?
+                .iter()
+                .for_each(|it| want(&mut wanted, it.digest, &rule.policy().platforms));
+        }
+        for text in order
+            .request
+            .images
+            .iter()
+            .filter(|it| cache.repositories().any(|name| matches(split(it).0, name.as_str())))
+        {
+            for (found, _) in self.cache.manifests(cache) {
+                let mut tags = self
+                    .cache
+                    .tags_of(cache, &found)
+                    .into_iter()
+                    .filter(|(tag, _)| !tag.as_str().starts_with(protocol::selection::PREFIX));
+                let (_, pattern, digest) = split(text);
+                if digest.map_or_else(
+                    || tags.any(|(tag, _)| pattern.is_none_or(|it| matches(it, tag.as_str()))),
+                    |it| it == found.to_string(),
+                ) {
+                    unmatched.remove(text);
+                    want(&mut wanted, found, &platforms);
+                }
             }
         }
         Ok(wanted)
@@ -259,6 +336,18 @@ impl Placement {
         if !order.may_hold(&project.scope) {
             return Ok(has_there);
         }
+        for (digest, parts) in self.cache.proxied(name).map(|it| self.cache.manifests(&it)).unwrap_or_default() {
+            let mark = manifest_mark(&project.scope, name, &digest);
+            into.alive.insert(mark);
+            if with_blobs && order.ledger.has_manifest(mark) {
+                if order.ledger.stated.manifests.contains(&mark) {
+                    Arc::make_mut(&mut has_there.stated).extend(&parts);
+                }
+                has_there.expected.extend(parts);
+            }
+            into.whole
+                .extend(self.content.pull_parts(name, digest, &BTreeSet::new()).await?.is_whole().then_some(mark));
+        }
         for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
             let mut after = None;
             loop {
@@ -301,6 +390,15 @@ impl Placement {
     async fn add_image(&self, order: &Order, image: &Image<'_>, into: &mut Content) -> Result<(), BundleError> {
         let (meta, Image { scope, name, .. }) = (self.store.meta(), *image);
         let Some(found) = self.gather(order, image, into).await? else { return Ok(()) };
+        let cache = self.cache.proxied(name);
+        if let Some(cache) = &cache {
+            let manifests = found.parts.iter().rev().filter(|part| part.is_manifest);
+            into.cached.extend(manifests.map(|it| CachedPart {
+                repository: name.clone(),
+                digest: it.digest,
+                tags: self.cache.tags_of(cache, &it.digest),
+            }));
+        }
         if !found.parts.iter().any(|part| image.is_lacking(order, part)) {
             return Ok(());
         }
@@ -313,22 +411,35 @@ impl Placement {
                 }
                 continue;
             }
-            let Some(view) = meta.artifact(name, &Reference::Digest(digest)).await? else { continue };
-            let tags = meta.tags_of(name, &digest, MAX_TAGS).await?;
+            let (media_type, tags, is_referrer): (_, Vec<_>, _) = if let Some(cache) = &cache {
+                let Some(stored) = self.content.stored_manifest(name, Some(cache), &digest).await? else { continue };
+                (
+                    stored.media_type,
+                    self.cache.tags_of(cache, &digest).into_iter().map(|(tag, _)| tag).collect(),
+                    part.is_accessory,
+                )
+            } else {
+                let Some(view) = meta.artifact(name, &Reference::Digest(digest)).await? else { continue };
+                (
+                    view.media_type,
+                    meta.tags_of(name, &digest, MAX_TAGS).await?.into_iter().map(|it| it.name).collect(),
+                    view.subject.is_some(),
+                )
+            };
             into.keys.insert((scope, RecordKey::manifest(name, &digest)));
-            into.keys.extend(tags.iter().map(|tag| (scope, RecordKey::tag(name, &tag.name))));
-            let plain = json!({ "mediaType": view.media_type, "digest": digest, "size": size });
-            if tags.is_empty() && (digest == image.digest || view.subject.is_some()) {
+            into.keys.extend(tags.iter().map(|tag| (scope, RecordKey::tag(name, tag))));
+            let plain = json!({ "mediaType": media_type, "digest": digest, "size": size });
+            if tags.is_empty() && (digest == image.digest || is_referrer) {
                 descriptors.push(plain.clone());
             }
             for tag in tags {
-                let (mut named, whole) = (plain.clone(), format!("{name}:{}", tag.name));
+                let (mut named, whole) = (plain.clone(), format!("{name}:{tag}"));
                 named["annotations"] =
                     json!({ "org.opencontainers.image.ref.name": whole, "io.containerd.image.name": whole });
                 descriptors.push(named);
             }
             if is_lacking {
-                let new = ManifestPart { digest, size, media_type: view.media_type, repositories: BTreeSet::new() };
+                let new = ManifestPart { digest, size, media_type, repositories: BTreeSet::new() };
                 into.manifests.entry(digest).or_insert(new).repositories.insert(name.clone());
                 into.sent.insert(manifest_mark(&scope, name, &digest));
             }
@@ -358,12 +469,20 @@ impl Placement {
         };
         let has_given_up = into.unreachable >= MAX_UNREACHABLE;
         let filter = &|part: &ImagePart| !has_given_up && is_needed(part);
-        let fetch = ImageFetch {
+        let cache = self.cache.proxied(image.name).map(ProxiedRepository::prefetching);
+        let fetch = || ImageFetch {
             purpose: Purpose::Placement,
             filter,
+            cache: cache.as_ref(),
             ..ImageFetch::of(image.name, image.digest, image.platforms)
         };
-        let found = self.content.complete_image(fetch).await?;
+        let mut found = self.content.complete_image(fetch()).await?;
+        for attachment in self.content.complete_attachments(fetch(), !order.is_dry_run).await {
+            found
+                .parts
+                .parts
+                .extend(attachment.parts.parts.into_iter().map(|part| ImagePart { is_accessory: true, ..part }));
+        }
         if !found.fetched.is_empty() {
             into.unreachable = 0;
         }

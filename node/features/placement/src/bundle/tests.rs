@@ -30,6 +30,7 @@ fn bundle() -> Vec<u8> {
         inventory: Part::of(contents[1]),
         index: Part::of(contents[2]),
         manifests: Vec::new(),
+        cached: Vec::new(),
         deltas: Vec::new(),
         blobs: vec![Part::of(contents[3]), Part { digest: Digest::of(Algorithm::Sha512, contents[4]), size: 512 }],
     };

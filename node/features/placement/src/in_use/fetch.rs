@@ -127,12 +127,16 @@ impl Placement {
     async fn fetch_into_cache(&self, cache: &ProxiedRepository, image: Digest, target: &Target) -> Result<(), String> {
         // The tag may have been resolved just now, after the last review.
         self.cache.add_image_in_use(cache, image);
-        let fetch = ImageFetch {
+        let fetch = || ImageFetch {
             cache: Some(cache),
             is_background: true,
             ..ImageFetch::of(&target.repository, image, &target.platforms)
         };
-        let attempt = self.content.complete_image(fetch).await.map_err(|error| summary(&error))?;
+        // Signatures come before the layers, so that a whole image has them.
+        let known = self.content.complete_image(fetch().manifests()).await.map_err(|error| summary(&error))?;
+        known.obstacle.map_or(Ok(()), |obstacle| Err(obstacle.summary()))?;
+        self.content.complete_attachments(fetch().small_parts(), false).await;
+        let attempt = self.content.complete_image(fetch()).await.map_err(|error| summary(&error))?;
         attempt.obstacle.map_or(Ok(()), |obstacle| Err(obstacle.summary()))
     }
 }

@@ -151,8 +151,12 @@ impl Placement {
         let failure = Box::pin(self.resolve_tag(&proxied, tag, platforms)).await.err();
         let digest = self.cache.newest(&proxied, tag).await.ok().flatten();
         let failures = if failure.is_some() { last.failures.saturating_add(1) } else { 0 };
-        let counts =
-            |it: &CacheError| digest.is_none() || matches!(it, CacheError::Absent(_) | CacheError::NotTaken(_));
+        let counts = |it: &CacheError| {
+            digest.is_none()
+                || matches!(it, CacheError::NotTaken(_))
+                || matches!(it, CacheError::Absent(_))
+                    && self.cache.image(name, &protocol::Reference::Tag(tag.clone())).is_none()
+        };
         let error = failure.filter(counts).map(|error| error.to_string());
         let check = TagCheck { at, recorded, digest, platforms: platforms.to_vec(), failures, error };
         self.sync.tag_checks.lock().insert(key.clone(), check);
@@ -176,7 +180,15 @@ impl Placement {
                     .complete_image(ImageFetch { cache: Some(proxied), purpose: Purpose::Placement, ..manifests })
                     .await;
                 match image.map_err(|error| CacheError::Here(error.to_string()))?.obstacle {
-                    None => {}
+                    None => {
+                        let signatures = ImageFetch::of(&proxied.repository, digest, platforms).small_parts();
+                        self.content
+                            .complete_attachments(
+                                ImageFetch { cache: Some(proxied), is_background: true, ..signatures },
+                                false,
+                            )
+                            .await;
+                    }
                     Some(FetchObstacle::Upstream(error)) => return Err(error),
                     Some(_) => return Err(CacheError::Here("the cache has no room for its manifests".into())),
                 }

@@ -19,9 +19,6 @@ use super::meter::{Allowance, PolicyMeter};
 use super::work_queue::{Claim, Outcome};
 use crate::Placement;
 
-/// Most referrers that are fetched with a cached image.
-const MAX_REFERRERS: usize = 32;
-
 /// The longest sleep of a download that waits: the policy may change meanwhile.
 const NAP: Duration = Duration::from_millis(200);
 
@@ -143,7 +140,7 @@ fn failed(error: &FetchError) -> Outcome {
 impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
     pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
-        let (policy, name, all) = (pace.meter.policy(), &claim.repository, BTreeSet::new());
+        let (policy, name) = (pace.meter.policy(), &claim.repository);
         let cache = self.cache.proxied(name).filter(|_| claim.pulled_for.is_none()).map(ProxiedRepository::prefetching);
         let progress = |part: &ImagePart| _ = self.sync.partial.lock().remove(&part.digest);
         let fetch = |digest, platforms| ImageFetch {
@@ -154,13 +151,8 @@ impl Placement {
             ..ImageFetch::of(name, digest, platforms)
         };
         pace.is_for_image.store(true, Ordering::Relaxed);
-        if let Some(cache) = &cache {
-            // No record names them, and the image does without those that the upstream fails to deliver.
-            for referrer in
-                self.cache.referrers(cache, &claim.digest).await.unwrap_or_default().iter().take(MAX_REFERRERS)
-            {
-                drop(self.content.complete_image(fetch(referrer.digest, &all)).await);
-            }
+        if cache.is_some() {
+            self.content.complete_attachments(fetch(claim.digest, &policy.platforms), false).await;
         } else if let Some(leader) = self.region_leader(claim).await {
             pace.leader.get_or_init(|| leader);
         }

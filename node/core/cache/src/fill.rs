@@ -1,0 +1,99 @@
+//! Fills a cache from a file or a bundle. Such images are not evicted until another takes their tags, or they are deleted.
+
+use protocol::manifest::{Descriptor, Manifest};
+use protocol::{Digest, Tag, Timestamp};
+use storage::meta::StoredManifest;
+use storage::store::StoreError;
+
+use crate::signatures::{subject_of, tags_about};
+use crate::{CacheError, ProxiedRepository, ProxyCache};
+
+impl ProxyCache {
+    /// Caches a manifest whose blobs are in the repository. Each tag has the time of its answer, and yields to a later
+    /// one. Returns the missing blobs instead, if there are any. [`ProxyCache::save`] makes it durable.
+    pub async fn fill(
+        &self,
+        proxied: &ProxiedRepository,
+        stored: &StoredManifest,
+        parsed: &Manifest,
+        tags: &[(Tag, Timestamp)],
+    ) -> Result<Vec<Digest>, CacheError> {
+        proxied.check_included()?;
+        let (inner, mut missing, StoredManifest { digest, media_type, bytes }) = (&self.0, Vec::new(), stored);
+        let _no_eviction = inner.evicting.lock().await;
+        for blob in parsed.required_blobs() {
+            let mut is_here = false;
+            for name in proxied.repositories() {
+                let row = inner.parts.store.meta().blob(name, &blob.digest).await.map_err(StoreError::from)?;
+                if row.is_some_and(|row| row.quarantined.is_none() && row.size == blob.size) {
+                    inner.record(|index, now| index.blob((proxied.scope, name), blob.digest, blob.size, now));
+                    is_here = true;
+                }
+            }
+            missing.extend((!is_here).then_some(blob.digest));
+        }
+        if !missing.is_empty() {
+            return Ok(missing);
+        }
+        inner.try_cache(proxied, digest, bytes, media_type).await?;
+        let mut replaced = Vec::new();
+        for (tag, at) in tags {
+            let last = inner.index().last_answer(proxied.whose(), tag);
+            if last.is_none_or(|last| last.at <= *at) {
+                replaced.extend(last.map(|last| last.digest));
+                inner.set_tag(proxied, tag, *digest, inner.parts.clock.now().min(*at)).await;
+            }
+        }
+        let subject = parsed.subject().map(|it| it.digest);
+        if let Some(subject) = subject {
+            let mut listed = inner.last_referrers(proxied, &subject).await.unwrap_or_default();
+            listed.retain(|it| it.digest != *digest);
+            let (artifact_type, annotations) = (parsed.artifact_type().cloned(), parsed.annotations().clone());
+            listed.push(Descriptor {
+                media_type: media_type.clone(),
+                digest: *digest,
+                size: bytes.len() as u64,
+                artifact_type,
+                annotations,
+            });
+            inner.remember_referrers(proxied, &subject, &listed).await;
+        }
+        inner.record(|index, _| {
+            // The file has all the signatures that this site will see.
+            for tag in tags_about(digest) {
+                if index.last_answer(proxied.whose(), &tag).is_none() {
+                    index.tag_deleted(proxied.whose(), &tag);
+                }
+            }
+            // An attachment stays as long as its image.
+            if subject.is_none() && tags.iter().all(|(tag, _)| subject_of(tag).is_none()) {
+                index.set_filled(&proxied.scope, *digest, &replaced);
+            }
+        });
+        inner.absent.lock().clear();
+        Ok(missing)
+    }
+
+    /// Writes the index, and gives new content its long leases.
+    pub async fn save(&self) -> Result<(), CacheError> {
+        if self.0.renew_leases().await {
+            Ok(())
+        } else {
+            Err(CacheError::Here("the cache's index can't be saved".into()))
+        }
+    }
+
+    /// The cached manifests of a repository, with their parts.
+    #[must_use]
+    pub fn manifests(&self, proxied: &ProxiedRepository) -> Vec<(Digest, Vec<Digest>)> {
+        self.0.index().manifests(proxied.whose())
+    }
+
+    /// The served tags of a cached manifest, with the times of their last answers.
+    #[must_use]
+    pub fn tags_of(&self, proxied: &ProxiedRepository, digest: &Digest) -> Vec<(Tag, Timestamp)> {
+        let mut tags = self.0.index().answers_for(proxied.whose(), digest);
+        tags.retain(|(tag, _)| !self.0.is_tag_deleted(proxied, tag));
+        tags
+    }
+}
