@@ -15,6 +15,7 @@ mod other_sites;
 mod prune;
 mod random;
 mod records;
+mod schedules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
