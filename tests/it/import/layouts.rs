@@ -37,28 +37,17 @@ fn a_layout_of_skopeo_comes_over_as_a_directory_and_as_an_archive() {
 #[test]
 fn what_docker_saves_comes_over() {
     let [engine, first, second] = dockerd::PROGRAMS;
-    tools::need(&[engine, first, second, PROGRAM]);
+    tools::need(&[engine, first, second]);
     let node = TestNode::plain();
     let registry = node.registry();
     let engine = Dockerd::start(&registry, None);
     let docker = engine.docker(&registry);
     docker.load(&images().archive, LOADED_NAME, "shop/boat:v1");
     let saved = docker.save("shop/boat:v1").display().to_string();
-    let mut from = vec!["oci-layout", &saved];
-    // An engine before version 25 writes no layout: the refusal says how to make one of it.
-    let (skopeo, refused) = (Client::new(PROGRAM), node.cli(&["import", "oci-layout", &saved, "--dry-run"]));
-    let directory = skopeo.file("layout").display().to_string();
-    if !refused.succeeded() {
-        let advice = refused.expect_failure();
-        assert!(advice.contains("try: skopeo copy docker-archive:FILE oci:DIRECTORY:TAG"), "{advice}");
-        skopeo.ok(&["copy", &format!("docker-archive:{saved}"), &format!("oci:{directory}:v1")]);
-        from = vec!["oci-layout", &directory, "--to", "shop/boat"];
-    }
-    let (exit, done) = import(&node, &from);
+    let (exit, done) = import(&node, &["oci-layout", &saved]);
     assert_eq!((exit, &done["failed"], &done["images"]), (Some(0), &0.into(), &1.into()), "{done}");
     let manifest = node.admin().get("/v2/shop/boat/manifests/v1").expect(200);
     assert_whole(&node.admin(), "shop/boat", "v1", &manifest.body);
-    // Compare the content: skopeo rewrites the config, but the layers stay the same.
     let config = manifest.json()["config"]["digest"].as_str().unwrap().to_owned();
     let config = node.admin().get(&format!("/v2/shop/boat/blobs/{config}")).expect(200).json();
     assert_eq!(config["rootfs"]["diff_ids"].to_string(), docker.layers("shop/boat:v1").trim());

@@ -2,6 +2,7 @@
 //! another Portolan. A mock server plays Harbor and a malicious registry.
 
 mod as_job;
+mod formats;
 mod harbor;
 mod hostile;
 mod layouts;

@@ -187,6 +187,9 @@ impl<'a> Copier<'a> {
     /// # Errors
     /// [`Failure`] if the import cannot continue.
     pub(super) async fn images(&self, copy: &RepositoryCopy<'_>, roots: Roots) -> Result<(), Failure> {
+        if let Err(trouble) = self.target.enter(copy.to).await {
+            return self.missed(copy.to.to_string(), trouble);
+        }
         let mut roots: Vec<(Digest, Vec<Tag>)> = roots.into_iter().collect();
         // An image without a time was pushed after the list was read.
         roots.sort_by_key(|(digest, _)| (!copy.pushed.contains_key(digest), copy.pushed.get(digest).copied()));
@@ -265,22 +268,32 @@ impl<'a> Copier<'a> {
             }
             // The node never has an image without its blobs, but an index may lack children.
             let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
-            let (mut found, mut absent) = (None, 0);
+            let (mut found, mut absent, mut has_grown) = (None, 0, false);
             if !whole || !tags.is_empty() {
                 found = self.source.manifest(copy.from, &digest).await?;
                 let Some((bytes, kind)) = &found else { return Ok(false) };
                 let parsed = Manifest::parse(bytes, Some(kind)).map_err(|error| Trouble::One(error.to_string()))?;
                 if !whole {
                     absent = self.parts(copy, &parsed, time, depth).await?;
+                    // A partial index holds on to a new platform only once it is published again.
+                    has_grown = parsed
+                        .children()
+                        .iter()
+                        .any(|it| copy.has(&it.digest) && copy.lacked.borrow().contains(&it.digest));
                 }
+            }
+            // A gap in a registry is more likely a loss than a choice.
+            let is_partial = absent > 0 && matches!(self.source, Source::Layout(_));
+            if is_partial {
+                self.print_line(&format!("{}@{digest}: the file lacks {absent} of its manifests", copy.to));
             }
             self.referrers(copy, &digest, depth).await?;
             if let Some((bytes, kind)) = &found
-                && (here.is_none() || !tags.is_empty())
+                && (here.is_none() || has_grown || !tags.is_empty())
                 && !self.dry_run
             {
                 wait_for(before).await;
-                let published = self.target.publish(copy.to, &digest, (bytes, kind), tags, time).await;
+                let published = self.target.publish(copy.to, &digest, (bytes, kind), tags, time, is_partial).await;
                 published.map_err(|trouble| incomplete(trouble, absent, copy.to))?;
             }
             if copy.manifests.borrow_mut().insert(digest) {
@@ -301,7 +314,8 @@ impl<'a> Copier<'a> {
     ) -> Result<usize, Trouble> {
         let mut absent = 0;
         for child in manifest.children() {
-            if !self.manifest(copy, (child.digest, time), &[], depth + 1, None).await? {
+            let is_hollow = matches!(self.source, Source::Layout(layout) if layout.is_hollow(&child.digest));
+            if is_hollow || !self.manifest(copy, (child.digest, time), &[], depth + 1, None).await? {
                 absent += 1;
             }
         }

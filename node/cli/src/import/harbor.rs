@@ -191,7 +191,7 @@ impl FromHarbor {
     ) -> (Tally, Result<(), Failure>) {
         let clock = &*session.host.clock;
         let registry = Registry { upstream, clock };
-        let target = Target { node, clock };
+        let target = Target::new(node, clock);
         let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, job, self.how.parts());
         let mut projects = takeover.projects.iter();
         let ended = copy

@@ -1,19 +1,20 @@
-//! An OCI image layout as an import source: a directory, or a tar of one (`skopeo copy … oci:`, `oci-archive:`, `docker
-//! save` since Docker 25). Holds the archive open and indexes the position of each file; it caches no content.
+//! A directory or an archive as an import source. Holds the archive open; it caches no content.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use bytes::Bytes;
 use protocol::manifest::MAX_BYTES;
 use protocol::media_type::OCI_INDEX;
-use protocol::{Descriptor, Digest, Manifest};
+use protocol::{Digest, Manifest, Tag};
 
+use super::archive::{self, Part};
 use super::source::Found;
 use super::tally::Trouble;
+use super::{formats, names};
 use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
 
@@ -21,15 +22,10 @@ use crate::failure::{Code, Failure};
 const INDEX: &str = "index.json";
 /// The index that `docker save` wrote before it used layouts.
 const OLD_INDEX: &str = "manifest.json";
-/// The name of an image in its layout (image-spec, "Pre-Defined Annotation Keys").
-const REF_NAME: &str = "org.opencontainers.image.ref.name";
-/// The annotation with an image's full name, used by containerd and Docker.
-const IMAGE_NAME: &str = "io.containerd.image.name";
-/// The maximum number of files in an archive.
-const MOST_FILES: usize = 1_000_000;
-/// The magic bytes of compressed archives.
-const PACKED: [(&[u8], &str); 3] =
-    [(&[0x1f, 0x8b], "gunzip"), (&[0x28, 0xb5, 0x2f, 0xfd], "unzstd"), (b"BZh", "bunzip2")];
+/// The folders that may hold a layout. The second is that of a Zarf package.
+const ROOTS: [&str; 2] = ["", "images/"];
+/// The magic bytes of compressions that need another program.
+const PACKED: [(&[u8], &str); 2] = [(b"\xfd7zX", "unxz"), (b"BZh", "bunzip2")];
 /// Bytes read at a time.
 const PIECE: u64 = 1024 * 1024;
 
@@ -38,19 +34,17 @@ const PIECE: u64 = 1024 * 1024;
 pub(super) struct Layout {
     shown: String,
     files: Files,
+    root: &'static str,
+    /// The files of blobs that are not under `blobs/`.
+    pub(super) paths: BTreeMap<Digest, String>,
+    /// The manifests that were made for images without one.
+    pub(super) made: BTreeMap<Digest, Vec<u8>>,
 }
 
 #[derive(Debug)]
 enum Files {
     Directory(PathBuf),
     Archive { file: File, parts: BTreeMap<String, Part> },
-}
-
-/// The position of a file in an archive.
-#[derive(Clone, Copy, Debug)]
-struct Part {
-    at: u64,
-    len: u64,
 }
 
 /// An image a layout lists.
@@ -60,6 +54,16 @@ pub(super) struct Listed {
     pub(super) digest: Digest,
     /// Its tag or full name.
     pub(super) name: Option<String>,
+    /// Its tag. That of an attachment may differ from the one in its name.
+    pub(super) tag: Option<Tag>,
+    /// Whether it is a signature or the like.
+    pub(super) is_attachment: bool,
+}
+
+impl Listed {
+    pub(super) fn image(digest: Digest, name: Option<String>) -> Self {
+        Self { digest, tag: name.as_deref().and_then(|name| names::parts(name).1), name, is_attachment: false }
+    }
 }
 
 impl Layout {
@@ -79,40 +83,84 @@ impl Layout {
             if let Some((_, program)) = PACKED.iter().find(|(magic, _)| start[..read].starts_with(magic)) {
                 return Err(Failure::new(Code::Usage, format!("{shown} is packed")).next(format!("{program} {shown}")));
             }
-            let parts = parts(&file).map_err(|error| {
+            let file = archive::unpacked(file, &start).map_err(|error| {
+                let folder = std::env::temp_dir();
+                Failure::new(Code::Unreadable, format!("{shown} can't be unpacked in {}: {error}", folder.display()))
+            })?;
+            let parts = archive::parts(&file).map_err(|error| {
                 let cause = format!("{shown} is not a readable tar file: {error}");
                 Failure::new(Code::Unreadable, cause)
                     .next("a directory or tar that `skopeo copy … oci:` or `docker save` wrote")
             })?;
             Files::Archive { file, parts }
         };
-        Ok(Self { shown, files })
+        Ok(Self { shown, files, root: "", paths: BTreeMap::new(), made: BTreeMap::new() })
     }
 
     /// Returns the listed images.
     ///
     /// # Errors
     /// [`Failure`] if there is no index.
-    pub(super) fn images(&self) -> Result<Vec<Listed>, Failure> {
-        let broken = |error: io::Error| unreadable(Path::new(&self.shown), &error);
-        let Some(index) = self.small(INDEX).map_err(broken)? else {
-            let failure =
-                Failure::new(Code::Usage, format!("{} is not an OCI image layout: it has no {INDEX}", self.shown));
-            let old = self.open_file(OLD_INDEX).map_err(broken)?.is_some();
-            let next = "skopeo copy docker-archive:FILE oci:DIRECTORY:TAG, and import the directory";
-            return Err(if old { failure.next(next) } else { failure });
+    pub(super) fn images(&mut self) -> Result<Vec<Listed>, Failure> {
+        let shown = self.shown.clone();
+        let broken = |list, error| Failure::new(Code::Unreadable, format!("{list} of {shown} can't be read: {error}"));
+        for root in ROOTS {
+            if let Some(index) = self.small(&format!("{root}{INDEX}")).map_err(|error| broken(INDEX, error))? {
+                self.root = root;
+                return formats::of_index(self, &index).map_err(|error| broken(INDEX, error));
+            }
+        }
+        if let Some(list) = self.small(OLD_INDEX).map_err(|error| broken(OLD_INDEX, error))? {
+            return formats::of_docker(self, &list).map_err(|error| broken(OLD_INDEX, error));
+        }
+        let is_registry = match &self.files {
+            Files::Directory(path) => ["docker/registry/v2", "registry/v2", "v2", ""]
+                .iter()
+                .any(|it| path.join(it).join("repositories").is_dir()),
+            Files::Archive { parts, .. } => parts.keys().any(|name| name.contains("/_manifests/")),
         };
-        let media_type = OCI_INDEX.parse().ok();
-        let index = Manifest::parse(&index, media_type.as_ref()).map_err(|error| {
-            Failure::new(Code::Unreadable, format!("{INDEX} of {} can't be read: {error}", self.shown))
-        })?;
-        Ok(index.children().iter().map(listed).collect())
+        Err(if is_registry {
+            Failure::new(Code::Usage, format!("{shown} is the data folder of a registry"))
+                .next("serve it with docker-registry, then portolan import registry http://HOST:PORT")
+        } else {
+            Failure::new(Code::Usage, format!("{shown} is not an OCI image layout: it has no {INDEX} or {OLD_INDEX}"))
+        })
+    }
+
+    /// A manifest, if it is there and sound.
+    pub(super) fn parsed(&self, digest: &Digest) -> Option<Manifest> {
+        let (bytes, kind) = self.manifest(digest).ok()??;
+        Manifest::parse(&bytes, Some(&kind)).ok()
+    }
+
+    /// The digests of all blobs, listed or not.
+    pub(super) fn digests(&self) -> io::Result<Vec<Digest>> {
+        let digest = |hex: &str| format!("sha256:{hex}").parse().ok();
+        Ok(match &self.files {
+            Files::Directory(path) => {
+                let files = std::fs::read_dir(path.join("blobs/sha256"))?.take(archive::MOST_FILES);
+                files.filter_map(|file| digest(file.ok()?.file_name().to_str()?)).collect()
+            }
+            Files::Archive { parts, .. } => {
+                parts.keys().filter_map(|name| digest(name.strip_prefix("blobs/sha256/")?)).collect()
+            }
+        })
+    }
+
+    /// Whether an image has a manifest but no config, as Docker saves a platform that it never pulled.
+    pub(super) fn is_hollow(&self, digest: &Digest) -> bool {
+        self.parsed(digest)
+            .is_some_and(|it| it.config().is_some_and(|config| matches!(self.blob(&config.digest), Ok(None))))
+    }
+
+    fn path(&self, digest: &Digest) -> String {
+        self.paths.get(digest).cloned().unwrap_or_else(|| format!("{}{}", self.root, path_of(digest)))
     }
 
     /// A manifest, when the layout has it.
     pub(super) fn manifest(&self, digest: &Digest) -> Result<Option<Found>, Trouble> {
-        let read = self.small(&path_of(digest)).map_err(|error| self.trouble(digest, &error))?;
-        let Some(bytes) = read else { return Ok(None) };
+        let read = self.small(&self.path(digest)).map_err(|error| self.trouble(digest, &error))?;
+        let Some(bytes) = read.or_else(|| self.made.get(digest).cloned()) else { return Ok(None) };
         let found = Digest::of(digest.algorithm(), &bytes);
         if found != *digest {
             return Err(Trouble::Damaged(format!("the file of {digest} has the digest {found}")));
@@ -132,14 +180,19 @@ impl Layout {
 
     /// A blob, when the layout has it.
     pub(super) fn blob(&self, digest: &Digest) -> Result<Option<Reading<'_>>, Trouble> {
-        self.open_file(&path_of(digest)).map_err(|error| self.trouble(digest, &error))
+        self.open_file(&self.path(digest)).map_err(|error| self.trouble(digest, &error))
     }
 
     fn trouble(&self, digest: &Digest, error: &io::Error) -> Trouble {
         Trouble::One(format!("{digest} in {}: {error}", self.shown))
     }
 
-    fn open_file(&self, name: &str) -> io::Result<Option<Reading<'_>>> {
+    /// A file by its name, which can't lead outside.
+    pub(super) fn open_file(&self, name: &str) -> io::Result<Option<Reading<'_>>> {
+        let name = name.trim_start_matches("./");
+        if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
+            return Ok(None);
+        }
         match &self.files {
             Files::Directory(directory) => match File::open(directory.join(name)) {
                 Ok(file) => {
@@ -159,7 +212,7 @@ impl Layout {
     }
 
     /// Reads a file that must fit into memory.
-    fn small(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn small(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let Some(mut reading) = self.open_file(name)? else { return Ok(None) };
         if reading.size > MAX_BYTES as u64 {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name} has more than {MAX_BYTES} bytes")));
@@ -174,38 +227,6 @@ impl Layout {
 
 fn path_of(digest: &Digest) -> String {
     format!("blobs/{}/{}", digest.algorithm().as_str(), digest.hex())
-}
-
-fn listed(descriptor: &Descriptor) -> Listed {
-    let name = [IMAGE_NAME, REF_NAME].iter().find_map(|key| descriptor.annotations.get(*key));
-    Listed { digest: descriptor.digest, name: name.cloned() }
-}
-
-/// Indexes the files of a layout in an archive.
-fn parts(file: &File) -> io::Result<BTreeMap<String, Part>> {
-    let len = file.metadata()?.len();
-    let invalid = |text: &str| io::Error::new(io::ErrorKind::InvalidData, text);
-    let mut parts = BTreeMap::new();
-    let mut archive = tar::Archive::new(file);
-    for (count, entry) in archive.entries_with_seek()?.enumerate() {
-        let entry = entry?;
-        if count == MOST_FILES {
-            return Err(invalid("it has more than a million files"));
-        }
-        if !entry.header().entry_type().is_file() {
-            continue;
-        }
-        let part = Part { at: entry.raw_file_position(), len: entry.size() };
-        if part.at.checked_add(part.len).is_none_or(|end| end > len) {
-            return Err(invalid("it ends too early"));
-        }
-        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let name = name.trim_start_matches("./");
-        if name.starts_with("blobs/") || [INDEX, OLD_INDEX].contains(&name) {
-            parts.insert(name.to_owned(), part);
-        }
-    }
-    Ok(parts)
 }
 
 /// A sequential reader of one file.
@@ -234,7 +255,7 @@ impl Reading<'_> {
         self.piece().map_err(|error| Trouble::One(format!("the layout can't be read: {error}")))
     }
 
-    fn piece(&mut self) -> io::Result<Option<Bytes>> {
+    pub(super) fn piece(&mut self) -> io::Result<Option<Bytes>> {
         let wanted = usize::try_from((self.end - self.at).min(PIECE)).unwrap_or(0);
         if wanted == 0 {
             return Ok(None);
@@ -263,7 +284,7 @@ mod tests {
 
     fn index(digest: &Digest) -> String {
         serde_json::json!({ "schemaVersion": 2, "manifests": [
-            { "mediaType": OCI_INDEX, "digest": digest, "size": IMAGE.len(), "annotations": { REF_NAME: "v1" } },
+            { "mediaType": OCI_INDEX, "digest": digest, "size": IMAGE.len(), "annotations": { formats::REF_NAME: "v1" } },
         ] })
         .to_string()
     }
@@ -290,9 +311,18 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, bytes).unwrap();
         }
-        for path in [dir.path("layout"), tar] {
-            let layout = Layout::open(&path).unwrap();
-            assert_eq!(layout.images().unwrap(), [Listed { digest, name: Some("v1".into()) }]);
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        gzip.write_all(&archive(&files)).unwrap();
+        let mut zstd = Vec::<u8>::with_capacity(10_000);
+        zstd_safe::compress(&mut zstd, &archive(&files), 1).unwrap();
+        for (name, bytes) in [("gzip", gzip.finish().unwrap()), ("zstd", zstd)] {
+            std::fs::write(dir.path(name), &bytes[..bytes.len() - 1]).unwrap();
+            assert!(Layout::open(&dir.path(name)).unwrap_err().cause.contains("can't be unpacked"));
+            std::fs::write(dir.path(name), bytes).unwrap();
+        }
+        for path in [dir.path("layout"), tar, dir.path("gzip"), dir.path("zstd")] {
+            let mut layout = Layout::open(&path).unwrap();
+            assert_eq!(layout.images().unwrap(), [Listed::image(digest, Some("v1".into()))]);
             let (bytes, media_type) = layout.manifest(&digest).unwrap().unwrap();
             assert_eq!((&bytes[..], media_type.as_str()), (IMAGE.as_bytes(), OCI_INDEX));
             assert_eq!(layout.blob(&digest).unwrap().unwrap().size(), IMAGE.len() as u64);
@@ -306,12 +336,11 @@ mod tests {
         let refused = |bytes: &[u8]| {
             let path = dir.path("file");
             File::create(&path).unwrap().write_all(bytes).unwrap();
-            Layout::open(&path).and_then(|layout| layout.images()).unwrap_err()
+            Layout::open(&path).and_then(|mut layout| layout.images()).unwrap_err()
         };
-        assert!(refused(&[0x1f, 0x8b, 8, 0]).next.unwrap().starts_with("gunzip "));
-        assert!(
-            refused(&archive(&[("manifest.json", b"[]")])).next.unwrap().starts_with("skopeo copy docker-archive:")
-        );
+        assert!(refused(b"BZh9").next.unwrap().starts_with("bunzip2 "));
+        assert!(refused(&archive(&[("manifest.json", br#"[{"Config":"../x"}]"#)])).cause.contains("../x is missing"));
+        assert!(refused(&archive(&[("repositories/a/_manifests/x", b"")])).next.unwrap().contains("import registry"));
         assert!(refused(&archive(&[("x", b"")])).cause.contains("no index.json"));
         let whole = archive(&[("blobs/sha256/ab", &[1; 5000])]);
         assert!(refused(&whole[..2000]).cause.contains("ends too early"));

@@ -4,8 +4,10 @@
 //! `docs/internals/why/import.md`.
 
 mod access;
+mod archive;
 mod copy;
 mod directory;
+mod formats;
 mod harbor;
 mod job;
 mod layout;
@@ -41,7 +43,7 @@ use target::Target;
 pub(super) enum Import {
     /// From a registry: Distribution, zot, Quay, or any other that speaks OCI's or Docker's API.
     Registry(registry::FromRegistry),
-    /// From an OCI image layout: a directory or a tar, as `skopeo copy` and `docker save` write them.
+    /// From a file: an OCI image layout, or what Docker, Podman, ctr, Jib, crane, cosign, Hauler or Zarf saved.
     OciLayout(FromLayout),
     /// From Harbor or another Portolan: projects, accounts, members, labels, robots, and all content.
     ///
@@ -70,12 +72,15 @@ impl How {
 /// An image layout, and where it goes.
 #[derive(Debug, Args)]
 pub(super) struct FromLayout {
-    /// The directory, or the tar.
+    /// The directory, or the tar: plain, gzip or zstd.
     #[arg(value_name = "PATH")]
     path: PathBuf,
     /// The target repository. Add a tag if the layout holds one unnamed image. Default: each image's own name.
     #[arg(long, value_name = "PROJECT/REPOSITORY[:TAG]")]
     to: Option<String>,
+    /// Put each image into the proxy cache of its registry. Needs a system administrator.
+    #[arg(long, conflicts_with = "to")]
+    cache: bool,
     #[command(flatten)]
     how: How,
 }
@@ -97,9 +102,13 @@ impl Import {
 
 impl FromLayout {
     fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
-        let layout = Layout::open(&self.path)?;
-        let places = names::places(&layout.images()?, self.to.as_deref())?;
-        let target = Target { node, clock: &*session.host.clock };
+        let mut layout = Layout::open(&self.path)?;
+        let mut listed = layout.images()?;
+        if self.cache {
+            names::into_caches(&mut listed, &target::caches(node)?)?;
+        }
+        let places = names::places(&listed, self.to.as_deref())?;
+        let target = Target::new(node, &*session.host.clock);
         let job = JobReporter::begin(
             node,
             &session.host.clock,

@@ -70,7 +70,7 @@ pub(super) type Roots = BTreeMap<Digest, Vec<Tag>>;
 pub(super) type PushTimes = BTreeMap<Digest, api_types::Time>;
 
 /// Splits an image name from a layout into repository and tag: `v1`, `app:v1`, `docker.io/library/app:v1`.
-fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
+pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     if !name.contains(['/', ':', '@']) {
         return (None, name.parse().ok());
     }
@@ -84,6 +84,23 @@ fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
         Some(_) | None => repository,
     };
     (repository.parse().ok(), tag)
+}
+
+/// Renames each image to its place in a proxy cache. `caches` has the project of each registry.
+///
+/// # Errors
+/// [`Code::NotFound`] if a registry has none.
+pub(super) fn into_caches(listed: &mut [Listed], caches: &BTreeMap<String, String>) -> Result<(), Failure> {
+    for name in listed.iter_mut().filter_map(|one| one.name.as_mut()).filter(|name| parts(name).0.is_some()) {
+        let model::ImageName { registry, repository, .. } = model::ImageName::split(name);
+        let project = caches.get(registry).ok_or_else(|| {
+            Failure::new(Code::NotFound, format!("no project is a proxy cache of {registry}, the registry of {name}"))
+                .next("portolan upstream create, then portolan project create NAME --upstream UPSTREAM")
+        })?;
+        // The host keeps a project with a dot in its name from being read as one.
+        *name = format!("localhost/{project}/{repository}");
+    }
+    Ok(())
 }
 
 /// Assigns a layout's images to repositories: all to `to`, or each by its own name.
@@ -101,29 +118,33 @@ pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<Rep
             (Some(name.parse::<RepositoryName>().map_err(|error| wrong(error.to_string()))?), tag)
         }
     };
+    let is_image = |one: &Listed| !one.is_attachment || listed.len() == 1;
+    let images = listed.iter().filter(|one| is_image(one)).count();
     if let Some(tag) = &only
-        && listed.len() != 1
+        && images != 1
     {
-        let cause = format!("the layout lists {} images, and they can't all be called {tag}", listed.len());
+        let cause = format!("the layout lists {images} images, and they can't all be called {tag}");
         return Err(usage(cause, "--to PROJECT/REPOSITORY, without a tag"));
     }
-    let named: Vec<_> =
-        listed.iter().map(|one| (one.digest, one.name.as_deref().map_or((None, None), parts))).collect();
+    let named: Vec<_> = listed.iter().map(|one| (one, one.name.as_deref().and_then(|name| parts(name).0))).collect();
     // Referrers are listed beside their image without a name.
-    let mut homes = named.iter().filter_map(|(_, (home, _))| home.as_ref());
+    let mut homes = named.iter().filter_map(|(_, home)| home.as_ref());
     let home = homes.next().filter(|first| homes.all(|other| other == *first));
     let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
-    for (digest, (own, tag)) in &named {
+    for (one @ Listed { digest, tag, .. }, own) in &named {
         let Some(place) = to.as_ref().or(own.as_ref()).or(home) else {
             return Err(usage(format!("the layout has no name for {digest}"), "--to PROJECT/REPOSITORY[:TAG]"));
         };
         let roots = places.entry(place.clone()).or_default().entry(*digest).or_default();
-        let Some(tag) = only.as_ref().or(tag.as_ref()) else { continue };
+        let Some(tag) = only.as_ref().filter(|_| is_image(one)).or(tag.as_ref()) else { continue };
         if *taken.entry((place.clone(), tag.clone())).or_insert(*digest) != *digest {
             let cause = format!("two images of the layout would be {place}:{tag}");
-            return Err(usage(cause, "no --to, so that each image keeps its own name"));
+            let next = if to.is_some() { "no --to, so that each image keeps its own name" } else { "a file for each" };
+            return Err(usage(cause, next));
         }
-        roots.push(tag.clone());
+        if !roots.contains(tag) {
+            roots.push(tag.clone());
+        }
     }
     Ok(places)
 }
@@ -135,7 +156,7 @@ mod tests {
     use super::*;
 
     fn image(number: u8, name: &str) -> Listed {
-        Listed { digest: Digest::sha256(&[number]), name: (!name.is_empty()).then(|| name.to_owned()) }
+        Listed::image(Digest::sha256(&[number]), (!name.is_empty()).then(|| name.to_owned()))
     }
 
     /// Formats the assignment as text.

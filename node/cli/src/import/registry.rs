@@ -43,7 +43,7 @@ impl FromRegistry {
         let upstream = self.access.upstream(&self.url, self.access.login()?.as_ref(), session, node)?;
         let clock = &*session.host.clock;
         let registry = Registry { upstream: &upstream, clock };
-        let target = Target { node, clock };
+        let target = Target::new(node, clock);
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, &job, self.how.parts());
         let ended = copy.run(async {

@@ -1,6 +1,8 @@
 //! The target node of an import. It uses the ordinary push API, so all push checks apply, with the importing user's
 //! rights.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::backoff::Backoff;
@@ -10,10 +12,12 @@ use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use protocol::io::Clock;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use serde_json::Value;
 
 use super::tally::Trouble;
 use crate::connection::{Answer, Connection};
 use crate::failure::{Code, Failure};
+use crate::transport::{self, API};
 
 /// The timeout for one request. It is long because a large blob reaches the disk before the response.
 const PATIENCE: Duration = Duration::from_secs(900);
@@ -30,6 +34,8 @@ pub(super) const AGAIN: &str = "the same command again: it resumes where this on
 pub(super) struct Target<'a> {
     pub(super) node: &'a Connection,
     pub(super) clock: &'a dyn Clock,
+    /// Whether the current repository belongs to a proxy cache.
+    is_cache: Cell<bool>,
 }
 
 /// The result of starting a blob upload.
@@ -48,7 +54,46 @@ pub(super) struct Upload {
     at: u64,
 }
 
-impl Target<'_> {
+/// The proxy cache of each registry: the project that a runtime's pull reaches first.
+pub(super) fn caches(node: &Connection) -> Result<BTreeMap<String, String>, Failure> {
+    let (projects, mut caches) = (node.list(&format!("{API}/projects"))?, BTreeMap::new());
+    for upstream in node.list(&format!("{API}/registries"))? {
+        let ranked = projects.iter().filter_map(|project| {
+            let at = project["registries"].as_array()?.iter().position(|name| *name == upstream["name"])?;
+            Some((
+                project["metadata"]["public"] != "true",
+                at,
+                project["project_id"].as_i64(),
+                project["name"].as_str()?,
+            ))
+        });
+        if let Some(((.., project), url)) = ranked.min().zip(upstream["url"].as_str()) {
+            caches.entry(model::namespace_of(url).to_owned()).or_insert_with(|| project.to_owned());
+        }
+    }
+    Ok(caches)
+}
+
+impl<'a> Target<'a> {
+    pub(super) const fn new(node: &'a Connection, clock: &'a dyn Clock) -> Self {
+        Self { node, clock, is_cache: Cell::new(false) }
+    }
+
+    /// Makes a repository the current one. A project that the caller can't read counts as an ordinary one.
+    pub(super) async fn enter(&self, repository: &RepositoryName) -> Result<(), Trouble> {
+        let by_name = HeaderMap::from_iter([flag("x-is-resource-name")]);
+        let answer =
+            self.ask(Method::GET, &transport::project(repository.project_str()), &by_name, &Bytes::new()).await?;
+        self.is_cache
+            .set(serde_json::from_slice::<Value>(answer.body()).is_ok_and(|it| it["registries"][0].is_string()));
+        Ok(())
+    }
+
+    fn request(&self, method: Method, path: &str) -> http::request::Builder {
+        let request = Request::builder().method(method).uri(path);
+        if self.is_cache.get() { request.header("portolan-fill", "cache") } else { request }
+    }
+
     /// Checks that the node accepts this process's credentials.
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         let answer = self.node.exchange(Request::get("/v2/"), Bytes::new(), PATIENCE).await?;
@@ -78,7 +123,7 @@ impl Target<'_> {
     ) -> Result<Response<Bytes>, Trouble> {
         let mut tries = 1;
         loop {
-            let mut request = Request::builder().method(method.clone()).uri(path);
+            let mut request = self.request(method.clone(), path);
             if let Some(own) = request.headers_mut() {
                 own.extend(headers.clone());
             }
@@ -101,6 +146,10 @@ impl Target<'_> {
     }
 
     async fn head(&self, path: &str) -> Result<Option<Response<Bytes>>, Trouble> {
+        // A cache would ask its upstream.
+        if self.is_cache.get() {
+            return Ok(None);
+        }
         let answer = self.ask(Method::HEAD, path, &HeaderMap::new(), &Bytes::new()).await?;
         // If the caller may not push, the push itself reports that.
         Ok((answer.status() == StatusCode::OK).then_some(answer))
@@ -127,7 +176,8 @@ impl Target<'_> {
 
     /// Mounts a blob from another repository of the node, or starts an upload.
     pub(super) async fn begin(&self, repository: &RepositoryName, digest: &Digest) -> Result<Begun, Trouble> {
-        let path = format!("/v2/{repository}/blobs/uploads/?mount={digest}");
+        let mount = if self.is_cache.get() { String::new() } else { format!("?mount={digest}") };
+        let path = format!("/v2/{repository}/blobs/uploads/{mount}");
         let answer = self.ask(Method::POST, &path, &HeaderMap::new(), &Bytes::new()).await?;
         match answer.status() {
             StatusCode::CREATED => Ok(Begun::Linked),
@@ -176,7 +226,7 @@ impl Target<'_> {
 
     /// Cancels an upload. If that fails too, the upload expires by itself.
     pub(super) async fn cancel(&self, upload: &Upload) {
-        let _ = self.node.exchange(Request::delete(&upload.location), Bytes::new(), PATIENCE).await;
+        let _ = self.node.exchange(self.request(Method::DELETE, &upload.location), Bytes::new(), PATIENCE).await;
     }
 
     /// Pushes a manifest under its digest and these tags.
@@ -187,9 +237,11 @@ impl Target<'_> {
         (bytes, media_type): (&Bytes, &MediaType),
         tags: &[Tag],
         time: Option<SourceTime>,
+        is_partial: bool,
     ) -> Result<(), Trouble> {
         let mut headers = HeaderMap::from_iter(time.and_then(SourceTime::header));
         headers.extend(media_type.as_str().parse().ok().map(|kind| (CONTENT_TYPE, kind)));
+        headers.extend(is_partial.then(|| flag("portolan-partial-index")));
         let mut rest = tags;
         loop {
             let (some, more) = rest.split_at(rest.len().min(TAGS));
@@ -205,6 +257,10 @@ impl Target<'_> {
             }
         }
     }
+}
+
+const fn flag(name: &'static str) -> (http::HeaderName, http::HeaderValue) {
+    (http::HeaderName::from_static(name), http::HeaderValue::from_static("true"))
 }
 
 fn octets() -> HeaderMap {

@@ -233,6 +233,7 @@ impl Content {
         let (mut found, mut manifests, mut blobs) = (ImageParts::default(), BTreeSet::new(), BTreeSet::new());
         let (mut own, mut accessories) = (vec![image], Vec::new());
         let (cache, mut matched) = (self.cache.proxied(name), None::<Vec<_>>);
+        let mut parents = BTreeMap::new();
         while let Some((digest, is_accessory)) =
             own.pop().map(|digest| (digest, false)).or_else(|| Some((accessories.pop()?, true)))
         {
@@ -245,7 +246,13 @@ impl Content {
             yield_now().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
             let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
-                if !is_accessory && self.awaits_record(name, &digest, digest != image).await? {
+                let mut is_in_index = false;
+                if let Some(index) = parents.get(&digest) {
+                    // The record of a partial index omits the children that it came without.
+                    let (_, named) = self.transfers.recorded_parts(name, index).await.map_err(InternalError::from)?;
+                    is_in_index = named.is_empty() || named.contains(&digest);
+                }
+                if !is_accessory && self.awaits_record(name, &digest, is_in_index).await? {
                     found.parts.push(ImagePart { digest, size: 0, is_manifest: true, is_accessory, is_here: false });
                 } else {
                     found.unpushed.push(digest);
@@ -268,6 +275,7 @@ impl Content {
             if found.parts.len() > MAX_PARTS {
                 return Err(ArtifactError::TooMany { what: "parts", most: MAX_PARTS });
             }
+            parents.extend(children.iter().map(|child| (*child, digest)));
             if is_accessory { &mut accessories } else { &mut own }.extend(children.into_iter().rev());
             if purpose == Purpose::Placement {
                 let attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS);

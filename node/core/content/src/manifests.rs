@@ -220,8 +220,33 @@ impl Content {
         }
     }
 
+    /// Marks a partial index: its record names only the children that exist, so that no site waits for the others. An
+    /// index is partial if `is_partial` or its earlier record says so, and it has at least one child.
+    pub async fn omit_absent_children(
+        &self,
+        publish: &mut PublishManifest,
+        is_partial: bool,
+    ) -> Result<(), InternalError> {
+        let (name, mut kept) = (&publish.repository, Vec::new());
+        let (_, recorded) = self.transfers.recorded_parts(name, &publish.digest).await?;
+        if (is_partial || !recorded.is_empty()) && publish.children.len() <= MAX_CHILDREN {
+            for child in &publish.children {
+                if recorded.contains(child) || self.lists(name, &Reference::Digest(*child)).await? {
+                    kept.push(*child);
+                }
+            }
+        }
+        if !kept.is_empty() {
+            publish.children = kept;
+        }
+        Ok(())
+    }
+
     /// Publishes at this site alone. The work continues if the client disconnects.
-    pub async fn publish_here(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+    pub async fn publish_here(&self, mut publish: PublishManifest) -> Result<(), ManifestError> {
+        if !publish.children.is_empty() {
+            Box::pin(self.omit_absent_children(&mut publish, false)).await?;
+        }
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
         match published.map_err(InternalError::from)?? {

@@ -64,6 +64,17 @@ impl Registry {
         push: ManifestPush,
         request: &Arc<str>,
     ) -> Result<PushedManifest, ManifestError> {
+        self.push_manifest_as(permit, push, false, request).await
+    }
+
+    /// Like [`Registry::push_manifest`]. `is_partial`: whether an index may lack some of its children.
+    pub async fn push_manifest_as(
+        &self,
+        permit: &Permit<PushRight>,
+        push: ManifestPush,
+        is_partial: bool,
+        request: &Arc<str>,
+    ) -> Result<PushedManifest, ManifestError> {
         self.projects.check_region(permit.repository())?;
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
@@ -92,6 +103,9 @@ impl Registry {
         if let Some(source) = push.source_time {
             let dated = Box::pin(self.content.time_of_copy((permit.repository(), &digest), &parsed, source));
             publish.source_pushed = Some(dated.await?);
+        }
+        if is_partial && !project.sparse {
+            Box::pin(self.content.omit_absent_children(&mut publish, true)).await?;
         }
         let publish = PublishManifest {
             project: permit.project(),

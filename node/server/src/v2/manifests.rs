@@ -212,7 +212,7 @@ async fn publish(
     push: registry::ManifestPush,
 ) -> Result<(Permit<PushRight>, PushedManifest), Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
-    let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
+    let pushed = call.registry().push_manifest_as(&permit, push, is_partial(call), &call.id).await?;
     Ok((permit, pushed))
 }
 
@@ -241,6 +241,11 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
 /// Returns the origin of the change, if another registry's replication rule sent it.
 fn origin(call: &RequestContext) -> Option<&str> {
     call.headers().get(client::REPLICATED_FROM)?.to_str().ok()
+}
+
+/// Whether the client says that an index comes without some of its children.
+fn is_partial(call: &RequestContext) -> bool {
+    call.headers().get("portolan-partial-index").is_some_and(|value| value == "true")
 }
 
 /// The age of the image, if a replication rule or an import sends it.
