@@ -50,6 +50,12 @@ pub struct ReplicationPolicy {
     pub update_time: Time,
     /// The site that runs it and has its executions.
     pub site: String,
+    /// The range of versions that a tag must be in. Empty: any tag.
+    pub versions: String,
+    /// The number of newest matching images of each repository; 0 for all.
+    pub newest: u32,
+    /// The platforms that are pulled of an index. Empty: all.
+    pub platforms: Vec<String>,
     /// Short field: the upstream it pushes to, or empty.
     pub to: String,
     /// Short field: the upstream it pulls from, or empty.
@@ -109,6 +115,12 @@ pub struct ReplicationPolicyReq {
     pub single_active_replication: Option<bool>,
     /// The site that runs it. Default: the site that saves the new rule.
     pub site: Option<String>,
+    /// The range of versions that a tag must be in. Empty: any tag. Absent: unchanged, also in a whole rule.
+    pub versions: Option<String>,
+    /// The number of newest matching images of each repository; 0 for all. Absent: unchanged, also in a whole rule.
+    pub newest: Option<u32>,
+    /// The platforms that are pulled of an index. Empty: all. Absent: unchanged, also in a whole rule.
+    pub platforms: Option<Vec<String>>,
     /// Short field: the name of the upstream it pushes to.
     pub to: Option<String>,
     /// Short field: the name of the upstream it pulls from.

@@ -7,6 +7,7 @@ mod hosted;
 mod imitation;
 pub(crate) mod line;
 mod rules;
+mod selection;
 mod transfers;
 mod vendors;
 

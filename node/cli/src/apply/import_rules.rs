@@ -11,12 +11,15 @@ use crate::failure::{Code, Failure};
 use crate::governed::Collection;
 use crate::transport::raw;
 
-const RULE_FIELDS: [&str; 11] = [
+const RULE_FIELDS: [&str; 14] = [
     "description",
     "dest_namespace",
     "dest_namespace_replace_count",
     "trigger",
     "filters",
+    "versions",
+    "newest",
+    "platforms",
     "replicate_deletion",
     "deletion",
     "override",

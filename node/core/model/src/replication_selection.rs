@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use protocol::Tag;
 use protocol::doublestar::Doublestar;
+use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
-use protocol::record::governed::{Label, ReplicationRule, RuleFilterKind};
+use protocol::record::governed::{Label, PlacementPolicy, ReplicationRule, RuleFilterKind};
+use protocol::{Tag, Timestamp};
 
 use crate::snapshot::ModelSnapshot;
 use crate::stored::StoredItem as _;
@@ -17,6 +18,8 @@ pub struct RuleSelection {
     /// Each with whether it excludes.
     tags: Vec<(Doublestar, bool)>,
     labels: Vec<(Vec<String>, bool)>,
+    /// The range of versions and the number of newest images, if the rule has either.
+    policy: Option<PlacementRule>,
     /// Whether charts and other artifacts are left out.
     pub only_images: bool,
     namespace: String,
@@ -42,6 +45,9 @@ impl RuleSelection {
                 RuleFilterKind::Resource => read.only_images |= first == "image",
             }
         }
+        if !rule.versions.is_empty() || rule.newest > 0 {
+            read.policy = Some(PlacementRule::parse(&as_policy(rule)).map_err(|why| why.to_string())?);
+        }
         Ok(read)
     }
 
@@ -52,7 +58,15 @@ impl RuleSelection {
 
     /// Whether the rule selects a tag.
     pub fn takes_tag(&self, tag: &Tag) -> bool {
-        !is_attachment(tag) && self.tags.iter().all(|(pattern, excludes)| pattern.matches(tag.as_str()) != *excludes)
+        !is_attachment(tag)
+            && self.tags.iter().all(|(pattern, excludes)| pattern.matches(tag.as_str()) != *excludes)
+            && self.policy.as_ref().is_none_or(|policy| policy.counts(tag.as_str()))
+    }
+
+    /// The positions of the newest among images that pass the other filters.
+    pub fn newest(&self, images: &[PlacedImage]) -> Vec<usize> {
+        let mismatches = self.policy.as_ref().map(|policy| policy.mismatches(images, Timestamp::default()));
+        (0..images.len()).filter(|at| mismatches.as_ref().is_none_or(|all| all[*at].is_none())).collect()
     }
 
     /// As in Harbor, a filter of labels matches an artifact that has all of them.
@@ -83,7 +97,7 @@ impl RuleSelection {
     /// Whether it takes every image of the repositories it selects.
     pub fn takes_whole_repositories(&self) -> bool {
         let is_any = |(pattern, excludes): &(Doublestar, bool)| !excludes && pattern.matches_any_tag();
-        self.labels.is_empty() && self.tags.iter().all(is_any)
+        self.policy.is_none() && self.labels.is_empty() && self.tags.iter().all(is_any)
     }
 
     /// The repositories, if a filter names them without wildcards.
@@ -110,6 +124,12 @@ impl RuleSelection {
         let kept = source.splitn(replaced.saturating_add(1), '/').last().unwrap_or(source);
         format!("{}/{kept}", self.namespace)
     }
+}
+
+/// A policy with the conditions that rules share with policies.
+pub fn as_policy(rule: &ReplicationRule) -> PlacementPolicy {
+    let (versions, platforms) = (rule.versions.clone(), rule.platforms.clone());
+    PlacementPolicy { name: "rule".into(), versions, newest: rule.newest, platforms, ..PlacementPolicy::default() }
 }
 
 /// Whether a tag only attaches something to a digest: cosign's tags, and the fallback tag of the referrers API. Their
@@ -145,6 +165,18 @@ pub fn rule_that_needs(snapshot: &ModelSnapshot, scope: Option<ScopeId>, label: 
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn versions_and_newest_narrow_the_deletes_that_are_copied() {
+        for (versions, newest, of_tag, of_manifests) in
+            [("", 0, true, true), ("1.x", 0, false, false), ("", 1, true, false)]
+        {
+            let rule = ReplicationRule { versions: versions.into(), newest, ..Default::default() };
+            let selection = RuleSelection::of(&rule).unwrap();
+            assert_eq!(selection.takes_tag(&"2.0".parse().unwrap()), of_tag);
+            assert_eq!(selection.takes_whole_repositories(), of_manifests);
+        }
+    }
 
     #[test]
     fn an_empty_label_does_not_switch_its_filter_off() {

@@ -61,6 +61,7 @@ pub use bundle::reader::BundleCheck;
 pub use holders::{Lack, Parts, TIMEOUT};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
+pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
 pub use rollout::{RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};

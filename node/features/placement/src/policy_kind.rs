@@ -1,6 +1,6 @@
 //! Replication policies of a project, or of the whole mesh. `registry::placement` computes what follows from them.
 
-mod checks;
+pub(crate) mod checks;
 mod fields;
 
 use std::collections::BTreeSet;

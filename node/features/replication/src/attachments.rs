@@ -28,6 +28,7 @@ impl Attempt<'_> {
                 Box::pin(self.copy_cosign_tag(subject, suffix, depth + 1)).await?;
             }
             let children = Box::pin(self.children_of(subject)).await?;
+            Box::pin(self.widen(subject, &children, depth)).await?;
             let mut work = Vec::new();
             for digest in children.into_iter().chain(referrers) {
                 work.push(self.copy_attachments(digest, depth + 1));

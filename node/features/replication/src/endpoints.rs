@@ -157,13 +157,8 @@ impl Attempt<'_> {
         if !run.rule.pulls {
             return Ok(run.replication.content.first_pushed(&of.here, digest).await?.map(SourceTime::Pushed));
         }
-        let asks = run.upstream.kind == "harbor" && !run.order.dry_run;
-        let pushed = if asks { self.client.harbor_first_pushed(&of.there, digest).await } else { Ok(None) };
-        match pushed {
-            Ok(Some(at)) => Ok(Some(SourceTime::Pushed(at))),
-            Err(error) if error.is_passing() => Err(error.into()),
-            Ok(None) | Err(_) => Ok(Some(SourceTime::Copied(run.job.created()))),
-        }
+        let pushed = if run.order.dry_run { None } else { self.pushed_there(digest).await? };
+        Ok(Some(pushed.map_or_else(|| SourceTime::Copied(run.job.created()), SourceTime::Pushed)))
     }
 
     /// The tags of the other registry, or of this one. `None`: it has no such repository.
@@ -291,10 +286,10 @@ impl Attempt<'_> {
     /// Returns a manifest's children, from local data if possible, because some registries count every manifest that is
     /// read.
     pub(super) async fn children_of(&self, digest: Digest) -> Result<Vec<Digest>, TransferError> {
-        if self.digest_here(&Reference::Digest(digest)).await?.is_some() {
+        if !self.of.run.rule.pulls && self.digest_here(&Reference::Digest(digest)).await?.is_some() {
             return Ok(self.of.run.replication.content.parts_named(&self.of.here, &digest).await?.1);
         }
-        Ok(parsed(&self.source_manifest(digest).await?)?.children().iter().map(|child| child.digest).collect())
+        self.selected_children(&self.source_manifest(digest).await?)
     }
 
     async fn referrers_here(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
@@ -360,7 +355,8 @@ impl Attempt<'_> {
             let (media_type, body) = (Some(manifest.media_type.clone()), manifest.bytes.clone());
             let push =
                 ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body, source_time };
-            if of.run.replication.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
+            let (registry, is_partial) = (&of.run.replication.registry, !of.run.rule.platforms.is_empty());
+            if registry.push_manifest_as(&of.permit(&of.here), push, is_partial, &of.request()).await?.is_held {
                 of.record(&format!("{reference}: the tag is held until the image passes the project's gates"));
             }
             return Ok(true);

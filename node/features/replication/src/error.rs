@@ -30,6 +30,9 @@ pub(crate) enum TransferError {
     /// The destination is where this change was first made.
     #[error("this change came from there")]
     CameFromThere,
+    /// An index that is left out.
+    #[error("the index has none of the rule's platforms")]
+    NoPlatform,
 }
 
 impl TransferError {
@@ -41,7 +44,9 @@ impl TransferError {
         match self {
             Self::Upstream(error) => error.is_passing(),
             Self::Passing(_) => true,
-            Self::Declined(..) | Self::Lasting(_) | Self::Incomplete(_) | Self::CameFromThere => false,
+            Self::Declined(..) | Self::Lasting(_) | Self::Incomplete(_) | Self::CameFromThere | Self::NoPlatform => {
+                false
+            }
         }
     }
 

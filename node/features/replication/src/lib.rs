@@ -14,6 +14,7 @@ mod events;
 mod executions;
 mod job;
 mod ledger;
+mod newest;
 mod plan;
 mod rule_kind;
 mod rule_request;
@@ -24,6 +25,7 @@ mod triggers;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::transfer::Transfers;
 use audit::AuditTrail;
 use base::workers::TaskScope;
 use cache::ProxyCache;
@@ -50,6 +52,7 @@ pub struct Replication {
     store: Arc<Store>,
     model: Arc<Model>,
     site: Arc<Site>,
+    transfers: Transfers,
     cache: ProxyCache,
     audit: Arc<AuditTrail>,
     jobs: Arc<Jobs>,
@@ -70,6 +73,7 @@ impl Replication {
             store: Arc::clone(&node.store),
             model: Arc::clone(&node.model),
             site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
             cache: node.cache.clone(),
             audit: Arc::clone(&node.audit),
             jobs: Arc::clone(&node.jobs),

@@ -5,7 +5,7 @@ use api_types::replication::{ReplicationPolicy, ReplicationPolicyReq, Replicatio
 use auth::policy::Resource;
 use client::RemoteName;
 use jobs::JobTiming;
-use model::replication_selection::{RuleSelection, excluding_labels};
+use model::replication_selection::{RuleSelection, as_policy, excluding_labels};
 use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{Label, ReplicationRule, RuleFilterKind, RuleTrigger};
@@ -34,6 +34,10 @@ const FIELDS: &[FieldSpec] = &[
     .flag("repository"),
     FieldSpec::new("tags", Text("PATTERN"), "Tags, such as v* or {1.?,latest}. Default: all").flag("tag"),
     FieldSpec::new("except_tags", Text("PATTERN"), "Tags to leave out").flag("except-tag"),
+    FieldSpec::new("versions", Text("RANGE"), "Only tags that are semantic versions in this range, such as '>=1.2 <2'"),
+    FieldSpec::new("newest", Count, "Only this number of the newest matching images of each repository; 0 for all"),
+    FieldSpec::new("platforms", Set("OS/ARCH"), "Platforms to pull of an index, such as linux/arm64. Default: all")
+        .flag("platform"),
     FieldSpec::new("labels", Set("LABEL"), "Only artifacts with all of these labels; \"\" for any").flag("label"),
     FieldSpec::new("except_labels", Set("LABEL"), "Leave out artifacts with all of these labels").flag("except-label"),
     FieldSpec::new(
@@ -127,7 +131,11 @@ impl GovernedResource for ReplicationRuleKind {
         merge(change, rule)?;
         TextRules::name("a rule's name", 256).check(&rule.name)?;
         TextRules::text("a rule's description", 1024).check(&rule.description)?;
+        placement::check_policy(&as_policy(rule))?;
         RuleSelection::of(rule).map_err(invalid)?;
+        if !rule.pulls && !rule.platforms.is_empty() {
+            return Err(invalid("only a pull rule can select platforms: other registries refuse an incomplete index"));
+        }
         if !rule.namespace.is_empty() {
             let wrong = |why| invalid(format!("dest_namespace must be a project or a path such as team/mirror: {why}"));
             rule.namespace.parse::<RemoteName>().map_err(wrong)?;
@@ -216,6 +224,9 @@ impl GovernedResource for ReplicationRuleKind {
             creation_time: api_types::time(rule.created),
             update_time: api_types::time(rule.updated),
             site: rule.site.clone(),
+            versions: rule.versions.clone(),
+            newest: rule.newest,
+            platforms: rule.platforms.iter().cloned().collect(),
             repositories: short_filter(rule, RuleFilterKind::Name, false).concat(),
             tags: short_filter(rule, RuleFilterKind::Tag, false).concat(),
             except_tags: short_filter(rule, RuleFilterKind::Tag, true).concat(),

@@ -55,9 +55,11 @@ pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(
             (None, Some(id)) => (id, false),
             (Some(_), Some(_)) | (None, None) => return Err(one_side()),
         };
-        let ReplicationRule { id, name, site, created, updated, .. } = std::mem::take(rule);
+        // Fields that Harbor's clients do not know stay.
+        let ReplicationRule { id, name, site, created, updated, versions, newest, platforms, .. } =
+            std::mem::take(rule);
         let kept = ReplicationRule { id, name, site, created, updated, ..ReplicationRule::default() };
-        *rule = ReplicationRule { upstream, pulls, disabled: true, replaced: -1, ..kept };
+        *rule = ReplicationRule { upstream, pulls, disabled: true, replaced: -1, versions, newest, platforms, ..kept };
     } else if rule.id == 0 {
         (rule.overrides, rule.replaced) = (true, 1);
     }
@@ -74,6 +76,9 @@ pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(
     assign(&mut rule.speed, &body.speed);
     assign(&mut rule.in_chunks, &body.copy_by_chunk);
     assign(&mut rule.single_active, &body.single_active_replication);
+    assign(&mut rule.versions, &body.versions);
+    assign(&mut rule.newest, &body.newest);
+    assign(&mut rule.platforms, &body.platforms.clone().map(|all| filled(all).into_iter().collect()));
     assign(&mut rule.site, &body.site);
     if rule.site.is_empty() {
         rule.site.clone_from(&change.here);

@@ -183,8 +183,9 @@ impl<'a> Run<'a> {
         let now = self.replication.runnable_rule(self.rule.id, self.order.dry_run);
         let (rule, upstream) = now.map_err(TransferError::lasting)?;
         let was = &self.rule;
-        let is_same = (rule.upstream, rule.pulls, &rule.filters, &rule.namespace, rule.replaced, &upstream.url)
-            == (was.upstream, was.pulls, &was.filters, &was.namespace, was.replaced, &self.upstream.url);
+        let is_same = (rule.upstream, rule.pulls, &rule.namespace, rule.replaced, &upstream.url)
+            == (was.upstream, was.pulls, &was.namespace, was.replaced, &self.upstream.url)
+            && rule.selects_like(was);
         if !is_same || (was.overrides && !rule.overrides) || (was.deletes && !rule.deletes) {
             return Err(TransferError::lasting("the rule or its upstream was changed during this execution"));
         }

@@ -46,6 +46,8 @@ pub(super) struct Transfer<'a> {
     pub(super) counted: Mutex<BTreeSet<Digest>>,
     /// The project of `here`, once it is known.
     pub(super) project: OnceLock<protocol::record::ScopeId>,
+    /// The tags of the newest images, if the rule counts them.
+    newest: OnceLock<BTreeSet<Tag>>,
     failures: Mutex<Vec<String>>,
     saved: Mutex<Duration>,
 }
@@ -96,6 +98,7 @@ impl<'a> Transfer<'a> {
             listed_there: tokio::sync::OnceCell::new(),
             project: OnceLock::new(),
             labels: OnceLock::new(),
+            newest: OnceLock::new(),
             counted: Mutex::default(),
             failures: Mutex::default(),
             run,
@@ -145,12 +148,20 @@ impl<'a> Transfer<'a> {
             let task = self.task.lock();
             (task.changes.clone(), task.source.clone(), task.only_deletes)
         };
+        if self.run.rule.newest > 0 && self.newest.get().is_none() {
+            let tags = Box::pin(attempt.newest_tags()).await?;
+            self.newest.get_or_init(|| tags);
+        }
         let changes = match changes {
             Some(changes) => changes,
             None => {
                 let change =
                     |tag: Tag| Change { repository: repository.clone(), reference: tag.to_string(), origin: None };
-                attempt.oldest_first(attempt.source_tags().await?).await?.into_iter().map(change).collect()
+                let tags = match self.newest.get() {
+                    Some(tags) => tags.clone(),
+                    None => attempt.source_tags().await?,
+                };
+                attempt.oldest_first(tags).await?.into_iter().map(change).collect()
             }
         };
         if !changes.is_empty() && !only_deletes && !self.run.order.dry_run {
@@ -167,6 +178,10 @@ impl<'a> Transfer<'a> {
                 Ok(()) => break self.run.goes_on().await,
                 Err(TransferError::CameFromThere) => {
                     self.record(&format!("{name}: skipped, because this change came from there"));
+                    break Ok(());
+                }
+                Err(why @ TransferError::NoPlatform) => {
+                    self.record(&format!("{name}: left out, because {why}"));
                     break Ok(());
                 }
                 Err(error) => error,
@@ -217,7 +232,8 @@ impl<'a> Transfer<'a> {
             self.record(&format!("{tag}: the source has no such tag"));
             return Ok(());
         };
-        if !is_selected || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
+        let is_too_old = self.newest.get().is_some_and(|newest| !newest.contains(&tag));
+        if !is_selected || is_too_old || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
             return Ok(());
         }
         if self.run.selection.only_images && !Box::pin(attempt.is_image_at_source(digest)).await? {
@@ -347,8 +363,13 @@ impl Attempt<'_> {
         self.count(depth)?;
         let manifest = Box::pin(self.source_manifest(digest)).await?;
         let (parts, mut work) = (parsed(&manifest)?, Vec::<Work<'_, Result<(), TransferError>>>::new());
-        for child in parts.children() {
-            work.push(self.copy_child(child.digest, from, depth + 1));
+        let children = self.selected_children(&manifest)?;
+        if children.is_empty() && !parts.children().is_empty() {
+            let nested = || TransferError::Lasting(format!("its part {digest} has none of the rule's platforms"));
+            return Err(if depth == 0 { TransferError::NoPlatform } else { nested() });
+        }
+        for child in children {
+            work.push(self.copy_child(child, from, depth + 1));
         }
         for blob in parts.required_blobs() {
             work.push(Box::pin(async move { Box::pin(self.copy_blob(blob)).await }));
@@ -356,6 +377,31 @@ impl Attempt<'_> {
         side_by_side(BLOBS_AT_ONCE, work).await?;
         let is_listed = Box::pin(self.put_manifest(&manifest, reference, from)).await?;
         Ok((!is_listed).then_some(manifest))
+    }
+
+    /// The children of a manifest for the rule's platforms.
+    pub(super) fn selected_children(&self, manifest: &StoredManifest) -> Result<Vec<Digest>, TransferError> {
+        let all: Vec<_> = parsed(manifest)?.children().iter().map(|child| child.digest).collect();
+        let platforms = Some(&self.of.run.rule.platforms).filter(|named| !named.is_empty() && !all.is_empty());
+        Ok(platforms.and_then(|named| cache::select_children(&manifest.bytes, named)).map_or(all, |it| it.placed))
+    }
+
+    /// Pulls an index again if it came with fewer platforms, so that its record names the new ones too.
+    pub(super) async fn widen(&self, index: Digest, children: &[Digest], depth: usize) -> Result<(), TransferError> {
+        let run = self.of.run;
+        if children.is_empty() || !run.rule.pulls || run.order.dry_run {
+            return Ok(());
+        }
+        let (_, recorded) = run.replication.transfers.recorded_parts(&self.of.here, &index).await?;
+        for child in children {
+            let is_omitted = !recorded.is_empty() && !recorded.contains(child);
+            if is_omitted || self.digest_here(&Reference::Digest(*child)).await?.is_none() {
+                let time = run.replication.content.first_pushed(&self.of.here, &index).await?.map(SourceTime::Pushed);
+                let from = Provenance { origin: "", time };
+                return self.copy_manifest(index, &Reference::Digest(index), from, depth).await.map(drop);
+            }
+        }
+        Ok(())
     }
 
     fn copy_child<'s>(

@@ -142,7 +142,7 @@ fn broken_rule(policy: &PlacementPolicy) -> Option<String> {
 }
 
 /// Checks a policy by itself.
-pub(super) fn check_policy(policy: &PlacementPolicy) -> Result<(), ModelError> {
+pub fn check_policy(policy: &PlacementPolicy) -> Result<(), ModelError> {
     check_short_name("a policy's name", &policy.name)?;
     TextRules::text("a description", 1024).check(&policy.description)?;
     for (what, text) in

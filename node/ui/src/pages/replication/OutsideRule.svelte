@@ -73,7 +73,7 @@
     {#snippet children(rule)}
       <Card>
         <dl class="facts">
-          {#each [[t.direction, t.way(rule.to, rule.from)], [t.repositories, rule.repositories || t.all], [t.tags, rule.tags || t.all], [t.namespace, rule.dest_namespace || common.none], [t.when, rule.when], [t.runsAt, rule.site]] as [name, value] (name)}
+          {#each [[t.direction, t.way(rule.to, rule.from)], [t.repositories, rule.repositories || t.all], [t.tags, rule.tags || t.all], [t.versions, rule.versions || t.all], [t.newest, rule.newest || t.all], [t.platforms, rule.platforms?.join(', ') || t.all], [t.namespace, rule.dest_namespace || common.none], [t.when, rule.when], [t.runsAt, rule.site]] as [name, value] (name)}
             <dt>{name}</dt>
             <dd>{value}</dd>
           {/each}

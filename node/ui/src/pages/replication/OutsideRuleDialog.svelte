@@ -20,6 +20,9 @@
     upstream: old?.to || old?.from || '',
     repositories: old?.repositories ?? '',
     tags: old?.tags ?? '',
+    versions: old?.versions ?? '',
+    newest: old?.newest || null,
+    platforms: old?.platforms?.join(' ') ?? '',
     dest_namespace: old?.dest_namespace ?? '',
     flatten: old?.flatten ?? '1',
     when: old?.when ?? 'manual',
@@ -31,10 +34,12 @@
   const form = $state({ ...initial });
   const upstreams = resource(() => allPages((query) => api.GET('/registries', { params: { query } })));
 
-  const request = ({ direction, upstream, speed, ...rest }: typeof initial) => ({
+  const request = ({ direction, upstream, speed, newest, platforms, ...rest }: typeof initial) => ({
     ...rest,
     [direction]: upstream,
     speed: speed ?? 0,
+    newest: newest ?? 0,
+    platforms: direction === 'from' ? platforms.split(/[\s,]+/).filter(Boolean) : [],
   });
 
   async function save() {
@@ -58,6 +63,9 @@
   </Load>
   <Field label={t.repositories} hint={t.repositoriesHint} bind:value={form.repositories} />
   <Field label={t.tags} hint={t.tagsHint} bind:value={form.tags} />
+  <Field label={t.versions} hint={t.versionsHint} bind:value={form.versions} />
+  <Field label={t.newest} type="number" min={0} bind:value={form.newest} />
+  {#if form.direction === 'from'}<Field label={t.platforms} hint={t.platformsHint} bind:value={form.platforms} />{/if}
   <Field label={t.namespace} hint={t.namespaceHint} bind:value={form.dest_namespace} />
   {#if form.dest_namespace}<Field label={t.flatten} hint={t.flattenHint} bind:value={form.flatten} />{/if}
   <Field label={t.when} hint={t.whenHint} suggestions={['manual', 'event']} bind:value={form.when} />
