@@ -85,6 +85,14 @@ pub(super) fn read(sources: &[Source]) -> Result<Desired, Failure> {
     if merger.errors.is_empty() { Ok(merger.desired) } else { Err(rejected(Code::Usage, merger.errors)) }
 }
 
+/// Refuses a file without content, whose items would count as omitted.
+pub(super) fn refuse_empty(sources: &[Source]) -> Result<(), Failure> {
+    let is_blank =
+        |line: &str| matches!(line.split('#').next().map(str::trim), Some("" | "---" | "..." | "null" | "~"));
+    let Some((name, _)) = sources.iter().find(|(_, text)| text.lines().all(is_blank)) else { return Ok(()) };
+    Err(Failure::new(Code::Usage, format!("{name} is empty. Nothing was changed")).next("fill that file, or delete it"))
+}
+
 /// The likely cause of a syntax error, where the parser's message hides it.
 fn hint(text: &str, error: &str) -> String {
     match text.lines().position(|line| line.contains('\u{a0}')) {

@@ -99,3 +99,13 @@ proptest! {
         prop_assert_eq!(export::document(&desired.things), document);
     }
 }
+
+#[test]
+fn an_empty_file_among_others_is_named() {
+    for (text, is_empty) in
+        [("", true), ("# export\n---\n", true), ("null\n", true), ("{}", false), ("groups: []", false)]
+    {
+        let outcome = refuse_empty(&[("a.yaml".into(), "users: []".into()), ("b.yaml".into(), text.into())]);
+        assert_eq!(outcome.is_err_and(|failure| failure.cause.starts_with("b.yaml")), is_empty, "{text}");
+    }
+}

@@ -143,6 +143,9 @@ impl Apply {
         if desired.things.is_empty() && (self.strict || (self.exit_code && desired.covers.is_empty())) {
             return Err(Failure::new(Code::Usage, "the file is empty. Nothing was changed"));
         }
+        if sources.len() > 1 && (self.deletes() || self.exit_code) {
+            file::refuse_empty(sources)?;
+        }
         if self.strict {
             desired.make_whole();
         }

@@ -50,7 +50,7 @@ fn has_ended(status: &Value) -> bool {
     matches!(text(&status["phase"]), "Succeeded" | "Failed") || items(&status["conditions"]).iter().any(ends)
 }
 
-fn add_pod(pod: &Value, found: &mut Inventory) {
+pub(super) fn add_pod(pod: &Value, found: &mut Inventory) {
     for (containers, statuses) in CONTAINERS {
         for container in items(&pod["spec"][containers]).iter().filter(|one| one["imagePullPolicy"] != "Never") {
             let status = items(&pod["status"][statuses]).iter().find(|status| status["name"] == container["name"]);

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod engine;
+mod file;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -60,7 +61,7 @@ const REPORTED: [Field<ReportedImage>; 2] =
 pub(super) struct Keep {
     /// Name of the set.
     name: Option<String>,
-    /// File with names of images, or - for stdin. A # starts a comment.
+    /// A list of images, a Kubernetes file or a Compose file, or - for stdin. A # starts a comment.
     #[arg(long, value_name = "FILE", group = "source")]
     from: Option<PathBuf>,
     /// An image, as pods name it. Repeatable.
@@ -129,16 +130,12 @@ impl Inventory {
         }
     }
 
-    /// Refuses an empty file, which is what a failed command leaves in a pipe.
     fn add_file(&mut self, path: &Path) -> Result<(), Failure> {
-        let text = file_or_stdin(path, MAX_FILE)?;
-        let lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next());
-        let mut names = lines.flat_map(str::split_whitespace).peekable();
-        if names.peek().is_none() {
-            let cause = format!("{} names no image, so the set stays as it is", path.display());
-            return Err(Failure::new(Code::Usage, cause).next("--delete to delete the set"));
-        }
-        names.for_each(|name| self.add(name, &[]));
+        let found = file::read(&file_or_stdin(path, MAX_FILE)?).map_err(|why| {
+            let cause = format!("{} {why}, so the set stays as it is", path.display());
+            Failure::new(Code::Usage, cause).next("another file, or --delete to delete the set")
+        })?;
+        self.images.extend(found.images);
         Ok(())
     }
 }
