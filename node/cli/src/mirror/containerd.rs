@@ -1,12 +1,15 @@
 //! containerd's `hosts.toml` of one registry: the node comes first, and what was set up before goes on working.
 
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api_types::system::{LOGIN_HEADER, NODE_URL_HEADER};
+use toml::de::{DeTable, DeValue};
 
 use super::backups::{Written, standing_without_ours};
 use super::registries::{Mirrored, Source};
-use super::{CONTAINERD_HOSTS, Node, OURS, wrong};
+use super::{CONTAINERD_HOSTS, MAX_SETTINGS, Node, OURS, without_fallback, wrong};
 use crate::connection::unreadable;
 use crate::failure::Failure;
 
@@ -51,11 +54,72 @@ pub(super) fn falls_back(text: &str) -> bool {
     !(text.starts_with(OURS) && text.contains("\n[host]\n"))
 }
 
-/// The file without our changes, or else a new one for `server`.
+/// The file without our changes, or else a new one for `server` with the defaults that it hides.
 fn original(path: &Path, server: &str, ca: Option<&Written>) -> Result<String, Failure> {
     let before = standing_without_ours(path).map_err(|error| unreadable(path, &error))?;
-    let certificates = || certificates_in(path.parent().unwrap_or(path), ca.map(|ca| &*ca.path));
-    Ok(before.unwrap_or_else(|| format!("{OURS}\nserver = {server:?}\n{}", certificates())))
+    if let Some(before) = before {
+        return Ok(before);
+    }
+    let own =
+        format!("server = {server:?}\n{}", certificates_in(path.parent().unwrap_or(path), ca.map(|ca| &*ca.path)));
+    let Some((text, set)) = default_for(path).and_then(|default| moved(&default)) else {
+        return Ok(format!("{OURS}\n{own}"));
+    };
+    let is_unset = |line: &&str| line.split_once(' ').is_some_and(|(key, _)| !set.contains_key(key));
+    let own: String = own.split_inclusive('\n').filter(is_unset).collect();
+    // The first line differs from that of a file without a fallback.
+    Ok(format!("# Includes the settings of ../_default/hosts.toml.\n{OURS}\n{own}{text}"))
+}
+
+/// The file of `_default`, which applies to a registry without a directory of its own.
+fn default_for(path: &Path) -> Option<PathBuf> {
+    let folder = path.parent()?;
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let is_new = entries.all(|entry| entry.file_name().to_string_lossy().starts_with("hosts.toml"));
+    Some(folder.with_file_name("_default").join("hosts.toml")).filter(|default| is_new && default.exists())
+}
+
+/// The text of the defaults for another directory, and their settings. Text keeps the order of hosts.
+fn moved(default: &Path) -> Option<(String, toml::Table)> {
+    // A copy is readable for everyone, and a header may hold a password.
+    let is_public = std::fs::metadata(default).ok()?.permissions().mode() & 0o004 != 0;
+    let mut text =
+        base::config::text::read(default, MAX_SETTINGS).ok().filter(|it| is_public || !it.contains("header"))?;
+    let (settings, mut paths) = (text.parse().ok()?, Vec::new());
+    relative_paths(&DeValue::Table(DeTable::parse(&text).ok()?.into_inner()), 0..0, false, &mut paths);
+    paths.sort_by_key(|(span, _)| span.start);
+    for (span, path) in paths.into_iter().rev() {
+        text.replace_range(span, &toml::Value::from(format!("../_default/{path}")).to_string());
+    }
+    Some((text, settings))
+}
+
+/// The relative paths of certificates, each with its place in the text.
+fn relative_paths(value: &DeValue<'_>, span: Range<usize>, is_path: bool, found: &mut Vec<(Range<usize>, String)>) {
+    let path = value.as_str().filter(|path| is_path && !path.is_empty() && !path.starts_with('/'));
+    found.extend(path.map(|path| (span, path.to_owned())));
+    for item in value.as_array().into_iter().flatten() {
+        relative_paths(item.get_ref(), item.span(), is_path, found);
+    }
+    for (key, item) in value.as_table().into_iter().flatten().filter(|(key, _)| key.get_ref() != "header") {
+        relative_paths(item.get_ref(), item.span(), matches!(&**key.get_ref(), "ca" | "client"), found);
+    }
+}
+
+/// A note for each registry whose earlier mirrors are not carried over.
+pub(super) fn left_out(root: &Path, all: &[Mirrored]) -> Vec<String> {
+    let note = |one: &Mirrored| {
+        let (registry, own) = (&one.registry, path(root, &one.registry));
+        let has_own = standing_without_ours(&own).ok()?.is_some();
+        let file = if has_own { own } else { default_for(&own)? };
+        if !one.falls_back {
+            return Some(without_fallback(registry, file.display()));
+        }
+        let why = "it is unreadable or has private headers";
+        (!has_own && moved(&file).is_none())
+            .then(|| format!("{} no longer applies to {registry}: {why}", file.display()))
+    };
+    all.iter().filter_map(note).collect()
 }
 
 /// Refuses a text that containerd would ignore.

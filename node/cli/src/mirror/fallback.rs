@@ -10,7 +10,7 @@ pub(crate) fn runtimes_that_fall_back(root: &Path, registries: &[String]) -> Vec
     let says = |path: &Path, words: &str| written(path).is_some_and(|text| text.contains(words));
     let falls_back = |runtime: &str, registry: &str| match runtime {
         "containerd" => written(&containerd::path(root, registry)).is_some_and(|text| containerd::falls_back(&text)),
-        "podman" => says(&root.join(REGISTRIES), &format!("location = {registry:?}\n\n[[registry.mirror]]")),
+        "podman" => says(&root.join(REGISTRIES), &format!(" = {registry:?}\n\n[[registry.mirror]]")),
         "k3s" => says(&root.join(K3S), registry),
         _ => registry == "docker.io" && says(&root.join(DAEMON), "registry-mirrors"),
     };

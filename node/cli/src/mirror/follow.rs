@@ -147,6 +147,7 @@ impl Setup {
             };
             lines.push(format!("{}: mirrored {state}", one.registry));
         }
+        lines.extend(containerd::left_out(&self.at.root, &all));
         let files = containerd::files(&self.at.root, &nodes, &all);
         let mut failures: Vec<_> = files.into_iter().filter_map(|file| file.and_then(write).err()).collect();
         let hosts = all.iter().map(|one| one.registry.as_str()).chain(nodes.iter().map(Node::host));

@@ -4,19 +4,43 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Node;
+use super::registries::Mirrored;
+use super::{Node, without_fallback};
 
 const MIRRORS: &str = "mirrors";
 
 /// Adds the nodes as mirrors of these registries and as registries of their own. The error is a message for the user.
-pub(super) fn with_nodes(text: &str, nodes: &[Node], registries: &[&str]) -> Result<String, String> {
+pub(super) fn with_nodes(
+    text: &str,
+    nodes: &[Node],
+    mirrored: &[Mirrored],
+    notes: &mut Vec<String>,
+) -> Result<String, String> {
     let before = Value::Object(read(text)?);
     let urls: Vec<Value> = nodes.iter().map(|node| json!(node.url)).collect();
     let has_nodes = |endpoints: &Vec<Value>| urls.iter().all(|url| endpoints.contains(url));
     let (mut text, endpoints) = (text.to_owned(), json!(urls));
-    for &registry in registries {
+    // A registry's own entry hides the entry "*".
+    let wildcard = &before[MIRRORS]["*"];
+    let rewrites = wildcard["rewrite"].as_object().is_some_and(|rules| !rules.is_empty());
+    let earlier =
+        Vec::from_iter(wildcard["endpoint"].as_array().into_iter().flatten().filter(|url| !urls.contains(url)));
+    let mut with_earlier = |first: &[Value], registry: &str, falls_back: bool| -> Value {
+        if earlier.is_empty() || (falls_back && !rewrites) {
+            return first.iter().chain(earlier.iter().copied()).cloned().collect();
+        }
+        notes.push(if rewrites {
+            format!("the mirror \"*\" is no longer asked for {registry}: its rewrite would apply to the node too")
+        } else {
+            without_fallback(registry, "the entry \"*\"")
+        });
+        json!(first)
+    };
+    for Mirrored { registry, falls_back, .. } in mirrored {
         match before[MIRRORS].get(registry) {
-            None => text = with_value(&text, &[MIRRORS, registry, "endpoint"], &endpoints)?,
+            None => {
+                text = with_value(&text, &[MIRRORS, registry, "endpoint"], &with_earlier(&urls, registry, *falls_back))?
+            }
             Some(mirror) if mirror["endpoint"].as_array().is_some_and(has_nodes) => {}
             Some(_) => {
                 return Err(format!("the file already has a mirror of {registry}: add {endpoints} to it by hand"));
@@ -27,7 +51,7 @@ pub(super) fn with_nodes(text: &str, nodes: &[Node], registries: &[&str]) -> Res
         let host = node.host();
         // k3s speaks plain HTTP only to what an endpoint names.
         if node.is_plain() && before[MIRRORS].get(host).is_none() {
-            text = with_value(&text, &[MIRRORS, host, "endpoint"], &json!([node.url]))?;
+            text = with_value(&text, &[MIRRORS, host, "endpoint"], &with_earlier(&[json!(node.url)], host, true))?;
         }
         if let Some(ca) = &node.ca {
             text = with_value(&text, &["configs", host, "tls", "ca_file"], &json!(ca.path.display().to_string()))?;
@@ -65,7 +89,7 @@ fn says_something(line: &str) -> bool {
     !matches!(line.trim_start().chars().next(), None | Some('#'))
 }
 
-fn read(text: &str) -> Result<Map<String, Value>, String> {
+pub(super) fn read(text: &str) -> Result<Map<String, Value>, String> {
     if !text.lines().any(says_something) {
         return Ok(Map::new());
     }
@@ -111,6 +135,11 @@ mod tests {
     use super::*;
 
     const NODE: &str = "http://127.0.0.1:5000";
+
+    fn with_nodes(text: &str, nodes: &[Node], registries: &[&str]) -> Result<String, String> {
+        let mirrored: Vec<_> = registries.iter().map(|name| Mirrored::named(name).unwrap()).collect();
+        super::with_nodes(text, nodes, &mirrored, &mut Vec::new())
+    }
 
     fn with_mirrors(text: &str, url: &str, registries: &[&str]) -> Result<String, String> {
         with_nodes(text, &[Node { url: url.into(), ca: None, is_direct: false }], registries)

@@ -7,6 +7,7 @@ mod containerd;
 mod fallback;
 mod follow;
 mod k3s;
+mod podman;
 mod print;
 mod registries;
 #[cfg(test)]
@@ -43,6 +44,12 @@ pub const MIRROR_ADDRESS: &str = "address.mirror";
 const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
+
+/// The signature settings of podman for the nodes' names.
+const SIGNATURES: &str = "etc/containers/registries.d/50-portolan.yaml";
+
+/// The largest file whose settings are carried over.
+const MAX_SETTINGS: u64 = 1 << 20;
 
 /// Directories with one directory for each host.
 const CONTAINERD_HOSTS: &str = "etc/containerd/certs.d";
@@ -216,7 +223,9 @@ impl Setup {
                 .terminal
                 .warn("start k3s with --disable-default-registry-endpoint, or it pulls what this node refuses");
         }
-        let files = self.at.files(&nodes, &mirrored)?;
+        let mut notes = Vec::new();
+        let files = self.at.files(&nodes, &mirrored, &mut notes)?;
+        notes.iter().for_each(|note| session.terminal.warn(&crate::plain::line(note)));
         let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
         files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
         session.done_in_lines(&listed(&paths, self.at.runtime), &json!({ "written": paths }))
@@ -324,6 +333,11 @@ fn certificates(path: &Path) -> Result<Written, Failure> {
     Ok(Written { path: std::path::absolute(path).map_err(|error| unreadable(path, &error))?, text })
 }
 
+/// The note about earlier mirrors that would lead around the node.
+fn without_fallback(registry: &str, place: impl std::fmt::Display) -> String {
+    format!("{registry} has no fallback, so its mirrors in {place} are no longer asked: --fallback keeps them")
+}
+
 fn wrong(path: &Path, cause: &str) -> Failure {
     Failure::new(Code::Conflict, format!("{} can't be changed: {cause}", path.display()))
 }
@@ -357,9 +371,11 @@ fn reached(url: &str) -> String {
 }
 
 impl Where {
-    fn files(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Result<Vec<Written>, Failure> {
+    /// The files to write. `notes` gets the earlier settings that they do not carry over.
+    fn files(&self, nodes: &[Node], mirrored: &[Mirrored], notes: &mut Vec<String>) -> Result<Vec<Written>, Failure> {
         Ok(match self.runtime {
             Runtime::Containerd => {
+                notes.extend(containerd::left_out(&self.root, mirrored));
                 containerd::files(&self.root, nodes, mirrored).into_iter().collect::<Result<_, _>>()?
             }
             Runtime::Podman | Runtime::Crio => {
@@ -369,9 +385,10 @@ impl Where {
                     let hosts = if has(DOCKER_HOSTS) && !has(PODMAN_HOSTS) { DOCKER_HOSTS } else { PODMAN_HOSTS };
                     self.ca_copy(hosts, PODMAN_CA, node)
                 });
-                authorities.chain([self.registries(nodes, mirrored)]).collect()
+                let signatures = podman::signatures(&self.root, nodes, mirrored, notes)?;
+                authorities.chain(signatures).chain([podman::registries(&self.root, nodes, mirrored, notes)?]).collect()
             }
-            Runtime::K3s => vec![self.k3s(nodes, mirrored)?],
+            Runtime::K3s => vec![self.k3s(nodes, mirrored, notes)?],
             Runtime::Docker => {
                 let authorities = nodes.iter().filter_map(|node| self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node));
                 authorities.chain([self.docker(nodes)?]).collect()
@@ -396,31 +413,12 @@ impl Where {
     }
 
     /// k3s has one file for all registries.
-    fn k3s(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Result<Written, Failure> {
+    fn k3s(&self, nodes: &[Node], mirrored: &[Mirrored], notes: &mut Vec<String>) -> Result<Written, Failure> {
         let path = self.root.join(K3S);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
         let text = text.unwrap_or_else(|| format!("{OURS}\n"));
-        let registries: Vec<&str> = mirrored.iter().map(|one| one.registry.as_str()).collect();
-        let text = k3s::with_nodes(&text, nodes, &registries).map_err(|cause| wrong(&path, &cause))?;
+        let text = k3s::with_nodes(&text, nodes, mirrored, notes).map_err(|cause| wrong(&path, &cause))?;
         Ok(Written { path, text })
-    }
-
-    /// podman asks a registry's mirrors, and then its `location`.
-    fn registries(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Written {
-        let mut text = format!("{OURS}\n");
-        for one in mirrored {
-            let place = |node: &Node| format!("location = {:?}\ninsecure = {}\n", one.location(node), node.is_plain());
-            let (head, mirrors) = match nodes.split_last().filter(|_| !one.falls_back) {
-                Some((last, others)) => (format!("prefix = {:?}\n{}", one.registry, place(last)), others),
-                None => (format!("location = {:?}\n", one.registry), nodes),
-            };
-            text += &format!("\n[[registry]]\n{head}");
-            text.extend(mirrors.iter().map(|node| format!("\n[[registry.mirror]]\n{}", place(node))));
-        }
-        for node in nodes.iter().filter(|node| node.is_plain()) {
-            text += &format!("\n[[registry]]\nlocation = {:?}\ninsecure = true\n", node.host());
-        }
-        Written { path: self.root.join(REGISTRIES), text }
     }
 
     /// Reverts what `setup` wrote, and returns the affected files.
@@ -434,7 +432,7 @@ impl Where {
             Runtime::Docker => [vec![self.root.join(DAEMON)], self.of_each_host(DOCKER_HOSTS, DOCKER_CA)?].concat(),
             Runtime::K3s => vec![self.root.join(K3S)],
             Runtime::Podman | Runtime::Crio => [
-                vec![self.root.join(REGISTRIES)],
+                vec![self.root.join(REGISTRIES), self.root.join(SIGNATURES)],
                 self.of_each_host(PODMAN_HOSTS, PODMAN_CA)?,
                 self.of_each_host(DOCKER_HOSTS, PODMAN_CA)?,
             ]

@@ -140,7 +140,7 @@ fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
     ] {
         let at = at(runtime, &dir);
         for _ in 0..2 {
-            let files = at.files(&node(), &[hub(), quay.clone()]).unwrap();
+            let files = at.files(&node(), &[hub(), quay.clone()], &mut Vec::new()).unwrap();
             files.iter().for_each(|file| put(file).unwrap());
         }
         let text = fs::read_to_string(dir.path(path)).unwrap();
@@ -158,7 +158,7 @@ fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
 fn containerd_is_told_whom_to_believe_also_for_the_nodes_own_images() {
     let dir = Scratch::new();
     let node = secure_node();
-    let files = at(Runtime::Containerd, &dir).files(&node, &[hub()]).unwrap();
+    let files = at(Runtime::Containerd, &dir).files(&node, &[hub()], &mut Vec::new()).unwrap();
     let places: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
     let of = |name: &str| dir.path(&format!("etc/containerd/certs.d/{name}/hosts.toml"));
     assert_eq!(places, [of("docker.io"), of("reg.example:5000")]);
@@ -180,7 +180,7 @@ fn every_runtime_gets_the_ca_and_remove_takes_it_back() {
         };
         let dir = Scratch::new();
         let at = at(*runtime, &dir);
-        let files = at.files(&secure_node(), &[hub()]).unwrap();
+        let files = at.files(&secure_node(), &[hub()], &mut Vec::new()).unwrap();
         files.iter().for_each(|file| put(file).unwrap());
         understands(*runtime, &files.last().unwrap().text).unwrap();
         assert!(fs::read_to_string(dir.path(path)).unwrap().contains(says), "{runtime:?}");
@@ -194,7 +194,7 @@ fn the_ca_for_podman_does_not_hide_the_certificates_of_docker() {
     let dir = Scratch::new();
     fs::create_dir_all(dir.path("etc/docker/certs.d/reg.example:5000")).unwrap();
     let podman = at(Runtime::Podman, &dir);
-    podman.files(&secure_node(), &[]).unwrap().iter().for_each(|file| put(file).unwrap());
+    podman.files(&secure_node(), &[], &mut Vec::new()).unwrap().iter().for_each(|file| put(file).unwrap());
     assert!(!dir.path(PODMAN_HOSTS).exists());
     assert!(at(Runtime::Docker, &dir).remove().unwrap().is_empty());
     assert!(podman.remove().unwrap().contains(&dir.path("etc/docker/certs.d/reg.example:5000/portolan-podman.crt")));
@@ -221,7 +221,7 @@ fn who_could_not_read_a_file_before_can_not_read_what_is_made_of_it() {
     fs::write(&path, before).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
     let at = at(Runtime::K3s, &dir);
-    at.files(&node(), &[hub()]).unwrap().iter().for_each(|file| put(file).unwrap());
+    at.files(&node(), &[hub()], &mut Vec::new()).unwrap().iter().for_each(|file| put(file).unwrap());
     let text = fs::read_to_string(&path).unwrap();
     assert!(text.starts_with(before) && understands(Runtime::K3s, &text).is_ok(), "{text}");
     for entry in fs::read_dir(path.parent().unwrap()).unwrap() {
@@ -255,7 +255,7 @@ fn what_the_daemon_was_told_before_stays_and_comes_back() {
 fn a_file_that_somebody_changed_is_left_alone() {
     let dir = Scratch::new();
     let at = at(Runtime::Podman, &dir);
-    let file = at.registries(&secure_node(), &[hub()]);
+    let file = podman::registries(dir.root(), &secure_node(), &[hub()], &mut Vec::new()).unwrap();
     put(&file).unwrap();
     fs::write(&file.path, "# mine now\n").unwrap();
     assert!(at.remove().is_err());
@@ -275,4 +275,54 @@ fn a_node_cannot_choose_where_files_are_written() {
         assert_eq!(read("quay", url).unwrap_err().code, Code::Unexpected, "{url}");
     }
     assert_eq!(read("a\"\nb", "https://quay.io").unwrap_err().code, Code::Unexpected);
+}
+
+#[test]
+fn earlier_settings_follow_the_node_or_are_named() {
+    use Runtime::{Containerd, K3s, Podman};
+
+    let (default, conf) = ("etc/containerd/certs.d/_default/hosts.toml", "etc/containers/registries.conf");
+    let (late, vendor) = ("etc/containers/registries.conf.d/99.conf", "etc/containers/registries.d/vendor.yaml");
+    let hosts = "[host]\n[host.'https://z']\nca = ['z.crt']\n[host.'https://a']\nca = '/a.crt'\n";
+    let entry = "[[registry]]\nlocation = 'docker.io'\nmirror-by-digest-only = true\nmirror = [{location = 'old'}]";
+    let wildcard = "mirrors:\n  '*':\n    endpoint: [https://old]\n";
+    let signed = "docker:\n  docker.io/team: {use-sigstore-attachments: true}\n";
+    // The words of the first file, in their order, and a part of the note.
+    for (runtime, path, before, falls_back, words, note) in [
+        (Containerd, default, hosts, true, "registry-1 :5000 //z ../_default/z.crt //a '/a.crt", ""),
+        (Containerd, default, "server = 'https://old'", true, "//old :5000", ""),
+        (Containerd, default, hosts, false, "", "no fallback"),
+        (Containerd, default, "[", true, ":5000", "unreadable"),
+        (K3s, K3S, wildcard, true, "docker.io :5000 //old :5000", ""),
+        (K3s, K3S, wildcard, false, "", "no fallback"),
+        (K3s, K3S, &format!("{wildcard}    rewrite: {{a: b}}\n"), true, "", "rewrite"),
+        (Podman, conf, entry, true, ":5000/hub old digest-only", ""),
+        (Podman, conf, "[[registry]]\nprefix = '*.io'\nlocation = 'old'", true, "old docker.io :5000/hub", ""),
+        (Podman, conf, "[registries.block]\nregistries = ['docker.io']", true, "blocked :5000/hub", ""),
+        (Podman, conf, entry, false, "", "no fallback"),
+        (Podman, conf, "[[registry]]\nlocation = 'docker.io/team'", true, "", "precedence"),
+        (Podman, late, entry, true, "", "precedence"),
+        (Podman, vendor, signed, false, ":5000/hub/team attachments true", ""),
+        (Podman, vendor, &format!("{signed}  127.0.0.1:5000/hub/team: {{}}\n"), true, "[[registry]]", "already"),
+        (Podman, vendor, "docker: {docker.io: {lookaside: 'https://old'}}", true, "", "lookaside"),
+    ] {
+        let dir = Scratch::new();
+        let (at, path, mirrored) = (at(runtime, &dir), dir.path(path), [Mirrored { falls_back, ..hub() }]);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, before).unwrap();
+        let mut notes = Vec::new();
+        let files = at.files(&node(), &mirrored, &mut notes).unwrap();
+        files.iter().for_each(|file| put(file).unwrap());
+        let text = files[0].text.as_str();
+        assert!(words.split(' ').try_fold(text, |rest, word| Some(rest.split_once(word)?.1)).is_some(), "{text}");
+        assert!(notes.concat().contains(note) && notes.is_empty() == note.is_empty(), "{before}: {notes:?}");
+        assert_eq!(
+            runtimes_that_fall_back(dir.root(), &["docker.io".into()]).is_empty(),
+            !falls_back && runtime != K3s
+        );
+        assert_eq!(at.files(&node(), &mirrored, &mut notes).unwrap(), files);
+        at.remove().unwrap();
+        assert!(files.iter().all(|file| file.path == path || !file.path.exists()));
+        assert_eq!(fs::read_to_string(&path).unwrap(), before);
+    }
 }
