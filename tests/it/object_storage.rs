@@ -173,9 +173,9 @@ fn a_site_joins_a_mesh_and_serves_from_its_bucket(store: &ObjectStore) {
 
 #[test]
 fn parts_go_to_the_bucket_before_the_last_byte_and_count_only_with_the_right_digest() {
-    let store = ObjectStore::start(&tests::engines::space());
+    let store = ObjectStore::start(&engines::space());
     let (node, layer) = (TestNode::with(store.setup("site")), vec![7; 17 << 20]);
-    let wrong = format!("/v2/library/app/blobs/uploads/?digest={}", tests::image::digest_of(b"other"));
+    let wrong = format!("/v2/library/app/blobs/uploads/?digest={}", digest_of(b"other"));
     node.admin().send("POST", &wrong, &[], &layer).expect(400);
     assert!(store.proxy.requests().iter().any(|request| request.contains("partNumber=1")));
     assert_eq!(store.objects("site/blobs/sha256"), [""; 0]);

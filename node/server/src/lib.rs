@@ -4,6 +4,9 @@
 //! authentication, routing, the handler, metrics and the log line. A handler reaches the registry only with a permit,
 //! so a route without authorisation does not compile.
 
+// The future of a pull nests those of the cache and its client.
+#![recursion_limit = "256"]
+
 mod acme;
 pub mod body;
 pub mod budget;

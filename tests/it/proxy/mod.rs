@@ -1,6 +1,7 @@
 //! Proxy cache projects, against real upstreams: Debian's `docker-registry`, and another Portolan.
 
 mod cold;
+mod fleet;
 mod origins;
 mod outages;
 mod pulls;

@@ -86,7 +86,9 @@ impl<'a> Registry<'a> {
             } => Trouble::Damaged(cause),
             UpstreamError::Hostile { .. } | UpstreamError::Denied { .. } => Trouble::One(cause),
             UpstreamError::Terms(_) => end(Code::Usage, "portolan import --help".into()),
-            UpstreamError::Credentials { .. } => end(Code::Unreadable, "--login NAME --secret-file FILE".into()),
+            UpstreamError::Credentials { .. } | UpstreamError::LoginRejected { .. } => {
+                end(Code::Unreadable, "--login NAME --secret-file FILE".into())
+            }
             UpstreamError::Tls { host, source } if speaks_no_tls(source) => {
                 let failure = Failure::new(Code::Tls, format!("{host} speaks no TLS"));
                 Trouble::All(failure.next("the same command with http://HOST:PORT"))

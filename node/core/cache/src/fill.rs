@@ -1,6 +1,7 @@
 //! Fills a cache from a file or a bundle. Such images are not evicted until another takes their tags, or they are deleted.
 
-use protocol::manifest::{Descriptor, Manifest};
+use protocol::descriptor::Descriptor;
+use protocol::manifest::Manifest;
 use protocol::{Digest, Tag, Timestamp};
 use storage::meta::StoredManifest;
 use storage::store::StoreError;

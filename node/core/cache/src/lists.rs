@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bytes::Bytes;
-use protocol::manifest::{Descriptor, MAX_BYTES, ManifestKind};
+use protocol::descriptor::Descriptor;
+use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::media_type::OCI_INDEX;
 use protocol::{Digest, Reference, Tag};
 use serde_json::json;

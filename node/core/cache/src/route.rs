@@ -42,7 +42,7 @@ impl ProxyCache {
     }
 
     /// The sites that a pull asks before the upstreams, by name; `None` if it asks the upstreams first.
-    pub async fn detour(&self, proxied: &ProxiedRepository) -> Option<Vec<String>> {
+    pub(super) async fn detour(&self, proxied: &ProxiedRepository) -> Option<Vec<String>> {
         let sites = self.0.fetchers(proxied).await;
         let names = Vec::from_iter(sites.iter().map(|it| self.0.parts.fetch.site().name_of(it)));
         (self.0.is_relieved(proxied) || self.0.prefers_sites(proxied) && !names.is_empty()).then_some(names)

@@ -36,6 +36,8 @@ pub struct Plan {
     pub asks_first: bool,
     /// A description of the result, if the image is complete or not cached at all.
     pub then: &'static str,
+    /// The sites that are asked in place of the upstreams; `None` if the upstreams come first.
+    pub detour: Option<Vec<String>>,
 }
 
 impl ProxyCache {
@@ -143,7 +145,13 @@ impl ProxyCache {
             freshness::Plan::Nothing => "the image is not cached, and this project serves only prefetched images",
         };
         let asks_first = freshness::plan(proxied.settings.freshness, known) == freshness::Plan::Ask;
-        Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), asks_first, then })
+        Ok(Plan {
+            known: last.map(|last| (last.digest, known.age)),
+            is_here: here.is_some(),
+            asks_first,
+            then,
+            detour: Box::pin(self.detour(proxied)).await,
+        })
     }
 }
 

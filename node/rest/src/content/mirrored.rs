@@ -95,6 +95,14 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
             Box::pin(services.placement.why_from_sites(&image, turn)).await?
         }
     };
+    match why.plan.as_ref().and_then(|plan| plan.detour.as_deref()) {
+        None => {}
+        Some([]) => then.push_str("; only other sites fetch from the upstream, and none of them is online"),
+        Some(sites) if req.logged_in().is_ok() => {
+            then.push_str(&format!("; the upstream is reached through {}", sites.join(", ")))
+        }
+        Some(_) => then.push_str("; the upstream is reached through another site"),
+    }
     local.notes.iter().for_each(|note| then.push_str(&format!("; {note}")));
     if !local.platforms.is_empty() {
         then.push_str(&format!("; platforms that are complete here: {}", local.platforms));

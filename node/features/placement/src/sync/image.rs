@@ -1,6 +1,5 @@
 //! Fetches the missing parts of one image, within its policy's rate limit. State: [`ImagePace`], for one attempt.
 
-use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

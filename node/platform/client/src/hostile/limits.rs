@@ -28,7 +28,7 @@ async fn who_does_not_begin_to_answer_is_given_up() {
                 go.add_permits(1);
             }
         };
-        soon(async { tokio::join!(pulled(&upstream, &latest), later) }).await.0
+        Box::pin(soon(async { tokio::join!(pulled(&upstream, &latest), later) })).await.0
     };
     let late = stalled(Guards::default()).await;
     assert!(matches!(late, Err(UpstreamError::Late { stage: Stage::Answer, .. })), "{late:?}");

@@ -24,6 +24,7 @@ actions!(
     clean_up,
     cut_history,
     cached_pull,
+    failing_upstream,
     full_disk,
     silent_leaf,
     crash,
@@ -196,6 +197,25 @@ fn cached_pull(fleet: &mut Fleet) {
         pull_as(&fleet.node(at).web(), "cache/open/base", &tag, "amd64").ok()
     });
     assert_eq!(answer.header("Docker-Content-Digest"), pushed.digest);
+}
+
+/// Only the hub reaches an upstream, which then fails. One shop has the image by then, and another may not.
+fn failing_upstream(fleet: &mut Fleet) {
+    let (tag, [first, second]) = (fleet.name("v"), [fleet.pick(SHOPS), fleet.pick(SHOPS)]);
+    let failure = [404, 503, 401, SILENCE][fleet.pick(0..4)];
+    let pushed = image(fleet.hub(), "open/base", &tag, &[&tag]);
+    let pull = |at| {
+        let answer = pull_as(&fleet.node(at).web(), "walled/open/base", &tag, "amd64");
+        answer.map(|it| it.header("Docker-Content-Digest").to_owned())
+    };
+    assert_eq!(wait::until("a pull through the hub", SOON, || pull(first).ok()), pushed.digest);
+    fleet.failure.store(failure, Ordering::SeqCst);
+    assert_eq!(wait::until("the hub's copy", SOON, || pull(second).ok()), pushed.digest);
+    assert_eq!(pull(first).as_ref(), Ok(&pushed.digest), "after {failure}");
+    fleet.sites[first].host.link().cut();
+    assert_eq!(pull(first), Ok(pushed.digest), "cut off after {failure}");
+    fleet.sites[first].host.link().heal();
+    fleet.failure.store(0, Ordering::SeqCst);
 }
 
 /// Another program fills a leaf's disk. The hub's copy of one of its two spare images has rotted.

@@ -7,11 +7,16 @@ mod actions;
 mod oracle;
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use protocol::rng::SeededRandom;
 use tests::net::{Host, Network, Shape};
 use tests::scanning;
+use tests::server::{Request, Server};
 
 use super::together::{ATTESTATION, SIGNATURE, attach};
 use super::*;
@@ -27,6 +32,7 @@ const LEAVES: Range<usize> = 3..5;
 const PLACED: usize = 2;
 const RETAINED: usize = 3;
 const KEEP_FREE_MIB: u64 = 160;
+const SILENCE: u16 = 1;
 
 /// The node ends before its disk and its network.
 struct Site {
@@ -66,6 +72,30 @@ struct Fleet {
     in_use: BTreeMap<usize, String>,
     /// The name and secret of a robot whose pulls keep no image.
     probe: [String; 2],
+    /// The status with which the gateway fails, [`SILENCE`], or 0.
+    failure: Arc<AtomicU16>,
+    gateway: Option<Server>,
+}
+
+/// A reverse proxy of a host's registry, on that host's loopback.
+fn gateway(host: &Host, failure: Arc<AtomicU16>) -> Server {
+    let space = host.space().clone();
+    Server::on(space.inside(|| TcpListener::bind("127.0.0.1:5080")).unwrap(), move |mut client| {
+        let request = Request::read(&client)?;
+        match failure.load(Ordering::SeqCst) {
+            0 => {}
+            SILENCE => return Request::read(&client).map(drop),
+            status => return request.respond(&client, status, "", b"<html>"),
+        }
+        let mut registry = space.inside(|| TcpStream::connect("127.0.0.1:5000"))?;
+        write!(registry, "{} {} HTTP/1.1\r\nconnection: close\r\n", request.method, request.target)?;
+        for name in ["host", "accept", "authorization", "range"].into_iter().filter(|it| !request.header(it).is_empty())
+        {
+            write!(registry, "{name}: {}\r\n", request.header(name))?;
+        }
+        registry.write_all(b"\r\n")?;
+        io::copy(&mut registry, &mut client).map(drop)
+    })
 }
 
 impl Fleet {
@@ -82,13 +112,18 @@ impl Fleet {
             deleted,
             in_use,
             probe,
+            failure: Arc::default(),
+            gateway: None,
         };
         let hub = fleet.new_site(0);
         let url = format!("http://{}:5000", hub.host.address());
         let upstream =
             json!({ "name": "hub", "type": "docker-registry", "url": url, "private_address": true, "public": true });
         hub.node.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
+        let gateway = fleet.gateway.insert(gateway(&hub.host, Arc::clone(&fleet.failure))).url();
         for command in [
+            &format!("upstream create walled --url {gateway} --public --private-address"),
+            "project create walled --public --upstream walled",
             "user login-at admin tier=shop",
             "project create scanned --public",
             "gate create scanned --project scanned --severity critical --mode enforce --wait 0",

@@ -365,7 +365,7 @@ async fn second_instance_deletes_only_if_the_first_stays_silent() {
         if is_alive {
             check(&first, Probe).await.unwrap();
         }
-        second.test_disk.clock.advance(HOUR);
+        second.disk.clock.step(HOUR);
         assert_eq!([check(&second, Batch).await.is_ok(), check(&first, Batch).await.is_ok()], [!is_alive, is_alive]);
     }
 }
