@@ -81,7 +81,20 @@ impl Recover {
         let sides = requests.comparison().map_err(|error| unreadable(&data, &error))?;
         let sides = sides.map_err(|cause| Failure::new(Code::Refused, cause).next("portolan status"))?;
         let text = sides.as_ref().map_or_else(|| "the database has all writes of this node\n".into(), text);
+        let bucket_objection = || -> Result<_, Failure> {
+            let status = node.get::<serde_json::Value>("/api/v2.0/mesh/node/status")?;
+            Ok(status["bucket"]["failure"].as_str().filter(|cause| cause.contains("newer metadata")).map(str::to_owned))
+        };
         let Some(keep) = self.keep else {
+            if sides.is_none()
+                && let Some(cause) = bucket_objection()?
+            {
+                session.terminal.answer(
+                    &format!("{text}{}\n", line(&cause)),
+                    &json!({ "node": null, "database": null, "bucket": cause }),
+                )?;
+                return Ok(Exit::Degraded);
+            }
             let [own, database] = [0, 1].map(|side| sides.as_ref().map(|sides| &sides[side]));
             let next =
                 if sides.is_some() { "to choose: portolan recover --keep node, or --keep database\n" } else { "" };
@@ -104,11 +117,10 @@ impl Recover {
         }
         // A leader compares itself with the bucket within seconds.
         node.pause(&*session.host.clock, 16 * PAUSE);
-        let is_refused = || {
-            let status = node.get::<serde_json::Value>("/api/v2.0/mesh/node/status").unwrap_or_default();
-            status["bucket"]["failure"].as_str().is_some_and(|cause| cause.contains("newer metadata"))
-        };
-        wait(session, &node, "the bucket; if another node leads, run this there", || !is_refused())?;
+
+        wait(session, &node, "the bucket; if another node leads, run this there", || {
+            matches!(bucket_objection(), Ok(None))
+        })?;
         session.done(
             &format!("kept the state of the {side}; portolan status names other nodes that need a choice"),
             &json!({ "kept": side }),

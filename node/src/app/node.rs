@@ -305,5 +305,7 @@ async fn open_cache(
         note: StateFile::at(Arc::clone(&env.fs), &config.storage.data, "caches"),
     };
     let opened = scope.run_blocking("read what the caches hold", move || ProxyCache::open(parts)).await;
-    opened.map_err(|lost| invalid(lost.to_string()))
+    let cache = opened.map_err(|lost| invalid(lost.to_string()))?;
+    cache.restore_fills().await?;
+    Ok(cache)
 }

@@ -115,7 +115,7 @@ fn a_partial_index_is_partial_at_every_site_until_the_rest_comes() {
 
 #[test]
 fn a_file_fills_the_cache_of_its_registry() {
-    let (node, far, app) = (TestNode::plain(), TestNode::plain(), image("{}"));
+    let (mut node, far, app) = (TestNode::plain(), TestNode::plain(), image("{}"));
     let url = far.registry().address();
     let name = format!("{}/shop/app:1", url.rsplit('/').next().unwrap());
     let path = archive(&node, &layout("", &[(&app, json!({ NAME: name }))], &[b"{}"]));
@@ -126,5 +126,12 @@ fn a_file_fills_the_cache_of_its_registry() {
     node.cli(&["project", "create", "hub", "--upstream", "far"]).expect_success();
     drop(far);
     fill().expect_success();
+    node.cli(&["project", "create", "open", "--public", "--upstream", "far"]).expect_success();
+    assert!(fill().expect_failure().contains("several projects"));
+    let unasked = archive(&node, &layout("", &[(&app, json!({ NAME: "x.example/open/shop/app:1" }))], &[b"{}"]));
+    node.cli(&["import", "oci-layout", &unasked]).expect_failure();
+    node.kill9();
+    std::fs::remove_file(node.data().join("caches")).unwrap();
+    node.restart();
     assert_whole(&node.admin(), "hub/shop/app", "1", &app);
 }

@@ -1,6 +1,6 @@
 //! The images of a file and their names, by the conventions of the programs that write such files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use protocol::digest::{Algorithm, Hasher};
@@ -20,8 +20,8 @@ const IMAGE_NAME: &str = "io.containerd.image.name";
 /// An image's full name, from Zarf. Builders mean the base image by it, and add [`BASE_DIGEST`].
 const BASE_NAME: &str = "org.opencontainers.image.base.name";
 const BASE_DIGEST: &str = "org.opencontainers.image.base.digest";
-/// The ends of the annotation `kind` of cosign and Hauler, each with the suffix of its tag.
-const KINDS: [(&str, &str); 3] = [("/sigs", "sig"), ("/atts", "att"), ("/sboms", "sbom")];
+/// The second segments of the annotation `kind` of cosign and Hauler, each with the suffix of its tag.
+const KINDS: [(&str, &str); 3] = [("sigs", "sig"), ("atts", "att"), ("sboms", "sbom")];
 /// The maximum number of images in Docker's format.
 const MOST_SAVED: usize = 10_000;
 
@@ -36,11 +36,15 @@ pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>>
     let (mut listed, mut attachments, mut images) = (Vec::new(), Vec::new(), BTreeMap::new());
     for entry in index.children() {
         let (digest, name) = (entry.digest, name_of(entry));
-        let kind = entry.annotations.get("kind").and_then(|kind| KINDS.iter().find(|(end, _)| kind.ends_with(end)));
+        let kind = entry
+            .annotations
+            .get("kind")
+            .and_then(|kind| KINDS.iter().find(|(end, _)| kind.split('/').nth(1) == Some(end)));
         let tag = entry.annotations.get(REF_NAME).and_then(|name| name.rsplit(':').next());
         let tag = tag.filter(|tag| attachment_subject(tag).is_some());
         if kind.is_some() || tag.is_some() || layout.parsed(&digest).is_some_and(|it| it.subject().is_some()) {
-            attachments.push((digest, name, kind, tag));
+            let subject = entry.annotations.get("hauler.dev/subject-digest").and_then(|it| it.parse::<Digest>().ok());
+            attachments.push((digest, name, kind.map(|(_, suffix)| (suffix, subject)), tag));
         } else {
             images.entry(name).and_modify(|only| *only = None).or_insert(Some(digest));
             listed.push(Listed::image(digest, name.cloned()));
@@ -56,12 +60,20 @@ pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>>
     for (digest, name, kind, tag) in attachments {
         let tag = match (tag, kind, images.get(&name)) {
             (Some(tag), ..) => tag.parse().ok(),
-            (None, Some((_, suffix)), Some(Some(image))) => format!("sha256-{}.{suffix}", image.hex()).parse().ok(),
+            (None, Some((suffix, Some(image))), _) | (None, Some((suffix, None)), Some(&Some(image))) => {
+                format!("sha256-{}.{suffix}", image.hex()).parse().ok()
+            }
             (None, Some(_), _) => return Err(io::Error::other(format!("{digest} is attached to no single image"))),
             (None, None, Some(_)) => None,
             (None, None, None) => name.and_then(|name| super::names::parts(name).1),
         };
-        listed.push(Listed { digest, name: name.cloned(), tag, is_attachment: true });
+        let name = name.cloned().or_else(|| {
+            let subject = layout.parsed(&digest)?.subject()?.digest;
+            let contains =
+                |index| layout.parsed(index).is_some_and(|it| it.children().iter().any(|it| it.digest == subject));
+            listed.iter().find(|it| it.digest == subject || contains(&it.digest))?.name.clone()
+        });
+        listed.push(Listed { digest, name, tag, is_attachment: true });
     }
     Ok(listed)
 }
@@ -99,6 +111,19 @@ pub(super) fn of_docker(layout: &mut Layout, list: &[u8]) -> io::Result<Vec<List
         listed.extend(names.into_iter().map(|name| Listed::image(digest, Some(name))));
     }
     Ok(listed)
+}
+
+/// The images that only `manifest.json` has. Docker leaves those that were saved by digest out of its index.
+pub(super) fn unindexed(layout: &mut Layout, list: &[u8], indexed: &[Listed]) -> io::Result<Vec<Listed>> {
+    let mut manifests = Vec::from_iter(indexed.iter().filter_map(|it| layout.parsed(&it.digest)));
+    let children = manifests.iter().flat_map(Manifest::children).filter_map(|it| layout.parsed(&it.digest));
+    manifests.extend(Vec::from_iter(children));
+    let blobs = BTreeSet::from_iter(
+        manifests.iter().flat_map(Manifest::blobs).map(|it| format!("blobs/sha256/{}", it.digest.hex())),
+    );
+    let mut saved = serde_json::from_slice::<Vec<Value>>(list).unwrap_or_default();
+    saved.retain(|it| it["RepoTags"][0].is_null() && it["Config"].as_str().is_some_and(|it| !blobs.contains(it)));
+    of_docker(layout, &serde_json::to_vec(&saved)?)
 }
 
 /// The descriptor of a layer. A digest that the archive states is preferred, so that the node notices damage.

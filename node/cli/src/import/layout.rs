@@ -107,7 +107,11 @@ impl Layout {
         for root in ROOTS {
             if let Some(index) = self.small(&format!("{root}{INDEX}")).map_err(|error| broken(INDEX, error))? {
                 self.root = root;
-                return formats::of_index(self, &index).map_err(|error| broken(INDEX, error));
+                let mut listed = formats::of_index(self, &index).map_err(|error| broken(INDEX, error))?;
+                if let Ok(Some(list)) = self.small(OLD_INDEX) {
+                    listed.extend(formats::unindexed(self, &list, &listed).map_err(|error| broken(OLD_INDEX, error))?);
+                }
+                return Ok(listed);
             }
         }
         if let Some(list) = self.small(OLD_INDEX).map_err(|error| broken(OLD_INDEX, error))? {

@@ -108,7 +108,8 @@ impl FromLayout {
             names::into_caches(&mut listed, &target::caches(node)?)?;
         }
         let places = names::places(&listed, self.to.as_deref())?;
-        let target = Target::new(node, &*session.host.clock);
+        let mut target = Target::new(node, &*session.host.clock);
+        target.may_fill = self.cache || self.to.is_some();
         let job = JobReporter::begin(
             node,
             &session.host.clock,

@@ -1,6 +1,6 @@
 //! Selection of the content to import, and its names at the target. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use auth::policy::rights::matches;
 use clap::Args;
@@ -76,6 +76,8 @@ pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     }
     let name = name.split('@').next().unwrap_or_default();
     let (repository, tag) = match name.rsplit_once(':') {
+        // crane writes this for an image without a tag.
+        Some((repository, "i-was-a-digest")) => (repository, None),
         Some((repository, tag)) if !tag.contains('/') => (repository, tag.parse().ok()),
         Some(_) | None => (name, None),
     };
@@ -86,14 +88,19 @@ pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     (repository.parse().ok(), tag)
 }
 
-/// Renames each image to its place in a proxy cache. `caches` has the project of each registry.
+/// Renames each image to its place in a proxy cache. `caches` has the projects of each registry.
 ///
 /// # Errors
 /// [`Code::NotFound`] if a registry has none.
-pub(super) fn into_caches(listed: &mut [Listed], caches: &BTreeMap<String, String>) -> Result<(), Failure> {
+pub(super) fn into_caches(listed: &mut [Listed], caches: &BTreeMap<String, BTreeSet<String>>) -> Result<(), Failure> {
     for name in listed.iter_mut().filter_map(|one| one.name.as_mut()).filter(|name| parts(name).0.is_some()) {
         let model::ImageName { registry, repository, .. } = model::ImageName::split(name);
-        let project = caches.get(registry).ok_or_else(|| {
+        // A private image must not land in the public one.
+        if caches.get(registry).is_some_and(|all| all.len() > 1) {
+            let failure = Failure::new(Code::Usage, format!("several projects are proxy caches of {registry}"));
+            return Err(failure.next(format!("--to PROJECT/{repository}")));
+        }
+        let project = caches.get(registry).and_then(BTreeSet::first).ok_or_else(|| {
             Failure::new(Code::NotFound, format!("no project is a proxy cache of {registry}, the registry of {name}"))
                 .next("portolan upstream create, then portolan project create NAME --upstream UPSTREAM")
         })?;

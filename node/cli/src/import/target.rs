@@ -2,7 +2,7 @@
 //! rights.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::backoff::Backoff;
@@ -34,6 +34,8 @@ pub(super) const AGAIN: &str = "the same command again: it resumes where this on
 pub(super) struct Target<'a> {
     pub(super) node: &'a Connection,
     pub(super) clock: &'a dyn Clock,
+    /// Whether the user has asked to fill caches. A name in a file must not decide that.
+    pub(super) may_fill: bool,
     /// Whether the current repository belongs to a proxy cache.
     is_cache: Cell<bool>,
 }
@@ -54,33 +56,28 @@ pub(super) struct Upload {
     at: u64,
 }
 
-/// The proxy cache of each registry: the project that a runtime's pull reaches first.
-pub(super) fn caches(node: &Connection) -> Result<BTreeMap<String, String>, Failure> {
-    let (projects, mut caches) = (node.list(&format!("{API}/projects"))?, BTreeMap::new());
+/// The proxy caches of each registry.
+pub(super) fn caches(node: &Connection) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+    let (projects, mut caches) = (node.list(&format!("{API}/projects"))?, BTreeMap::<_, BTreeSet<_>>::new());
     for upstream in node.list(&format!("{API}/registries"))? {
-        let ranked = projects.iter().filter_map(|project| {
-            let at = project["registries"].as_array()?.iter().position(|name| *name == upstream["name"])?;
-            Some((
-                project["metadata"]["public"] != "true",
-                at,
-                project["project_id"].as_i64(),
-                project["name"].as_str()?,
-            ))
-        });
-        if let Some(((.., project), url)) = ranked.min().zip(upstream["url"].as_str()) {
-            caches.entry(model::namespace_of(url).to_owned()).or_insert_with(|| project.to_owned());
-        }
+        let users =
+            projects.iter().filter(|it| it["registries"].as_array().is_some_and(|all| all.contains(&upstream["name"])));
+        let registry = model::namespace_of(upstream["url"].as_str().unwrap_or_default()).to_owned();
+        caches.entry(registry).or_default().extend(users.filter_map(|it| it["name"].as_str().map(str::to_owned)));
     }
     Ok(caches)
 }
 
 impl<'a> Target<'a> {
     pub(super) const fn new(node: &'a Connection, clock: &'a dyn Clock) -> Self {
-        Self { node, clock, is_cache: Cell::new(false) }
+        Self { node, clock, may_fill: false, is_cache: Cell::new(false) }
     }
 
     /// Makes a repository the current one. A project that the caller can't read counts as an ordinary one.
     pub(super) async fn enter(&self, repository: &RepositoryName) -> Result<(), Trouble> {
+        if !self.may_fill {
+            return Ok(());
+        }
         let by_name = HeaderMap::from_iter([flag("x-is-resource-name")]);
         let answer =
             self.ask(Method::GET, &transport::project(repository.project_str()), &by_name, &Bytes::new()).await?;

@@ -33,7 +33,12 @@ fn is_name(text: &str) -> bool {
 fn list(text: &str) -> Result<Inventory, usize> {
     let mut found = Inventory::default();
     for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
-        for word in line.split('#').take(1).flat_map(str::split_whitespace) {
+        let words = Vec::from_iter(line.split('#').take(1).flat_map(str::split_whitespace));
+        // An error's text consists of valid names.
+        if words == ["null"] || words.len() > 2 && !words.iter().any(|word| word.contains(['/', ':', '@'])) {
+            return Err(index + 1);
+        }
+        for word in words {
             let name = word.trim_matches(['"', '\'']);
             if !is_name(name) {
                 return Err(index + 1);
@@ -48,6 +53,7 @@ fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
     let neither = |why| format!("is no list of images (see line {line}) and no Kubernetes or Compose file ({why})");
     let mut options = Options::default();
     options.non_finite_float_policy = NonFiniteFloatPolicy::PassThrough;
+    options.duplicate_keys = serde_saphyr::DuplicateKeyPolicy::LastWins;
     if let Some(budget) = &mut options.budget {
         (budget.max_documents, budget.max_nodes, budget.max_events) = (MAX_DOCUMENTS, MAX_NODES, 2 * MAX_NODES);
     }
@@ -131,6 +137,8 @@ mod tests {
         for (text, why) in [
             ("# secret", "names no image"),
             ("a:1\nKEY=secret.x/y", "line 2"),
+            ("404 page not found", "line 1"),
+            ("null", "names no image"),
             ("a: [secret", "YAML"),
             (&format!("{POD}\n---\nError: secret"), "document 2"),
             (&POD.replace("a:1", "a secret"), "invalid name"),

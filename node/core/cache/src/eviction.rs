@@ -63,15 +63,18 @@ impl ProxyCache {
 }
 
 impl Inner {
-    /// Writes the index to its file. Returns whether that succeeded.
+    /// Writes the index to its file, and its filled part to the metadata. Returns whether that succeeded.
     pub(super) async fn write(self: &Arc<Self>) -> bool {
-        let this = Arc::clone(self);
+        let (this, mut saved, meta) = (Arc::clone(self), self.saved_fills.lock().await, self.parts.store.meta());
         let written = self.parts.scope.run_blocking("write what the caches hold", move || {
             let text = this.index().to_bytes();
-            this.parts.note.write(&text)
+            this.parts.note.write(&text).map(|()| this.index().filled_part().to_bytes())
         });
         match written.await {
-            Ok(Ok(())) => true,
+            Ok(Ok(filled)) if filled == *saved || meta.is_follower() => true,
+            Ok(Ok(filled)) => {
+                meta.put_setting(crate::fill::SETTING, filled.clone()).await.map(|()| *saved = filled).is_ok()
+            }
             Ok(Err(error)) => {
                 tracing::warn!(%error, "the cache index can't be saved");
                 false

@@ -9,7 +9,21 @@ use storage::store::StoreError;
 use crate::signatures::{subject_of, tags_about};
 use crate::{CacheError, ProxiedRepository, ProxyCache};
 
+/// The filled part of the index. Unlike the index's file, the metadata has snapshots, and reaches a site's other nodes.
+pub(super) const SETTING: &str = "cache.filled";
+
 impl ProxyCache {
+    /// Adds the filled images that the index's file lacks. Call it before the first use.
+    pub async fn restore_fills(&self) -> Result<(), StoreError> {
+        let parts = &self.0.parts;
+        if let Some(saved) = parts.store.meta().setting(SETTING).await? {
+            let merged = std::mem::take(&mut *self.0.index()).merged_bytes(parts.decode_index(&saved));
+            *self.0.index() = parts.decode_index(&merged);
+            *self.0.saved_fills.lock().await = saved;
+        }
+        Ok(())
+    }
+
     /// Caches a manifest whose blobs are in the repository. Each tag has the time of its answer, and yields to a later
     /// one. Returns the missing blobs instead, if there are any. [`ProxyCache::save`] makes it durable.
     pub async fn fill(
@@ -40,9 +54,10 @@ impl ProxyCache {
         let mut replaced = Vec::new();
         for (tag, at) in tags {
             let last = inner.index().last_answer(proxied.whose(), tag);
-            if last.is_none_or(|last| last.at <= *at) {
+            if last.is_none_or(|last| last.at < *at || last.at == *at && last.digest != *digest) {
                 replaced.extend(last.map(|last| last.digest));
                 inner.set_tag(proxied, tag, *digest, inner.parts.clock.now().min(*at)).await;
+                inner.index().last_answer(proxied.whose(), tag).ok_or(crate::index::Crowded)?;
             }
         }
         let subject = parsed.subject().map(|it| it.digest);

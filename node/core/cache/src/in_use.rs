@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-use protocol::RepositoryName;
 use protocol::record::ScopeId;
-use protocol::{Digest, Tag};
+use protocol::{Digest, RepositoryName, Tag};
 
 use crate::Inner;
 use crate::{CacheError, ProxiedRepository, ProxyCache};

@@ -345,7 +345,15 @@ impl CacheIndex {
     pub(super) fn tags(&self, (project, repository): Whose<'_>, after: &str, limit: usize) -> Vec<Tag> {
         let from = after.parse().ok().map(|tag| (repository.clone(), tag)).or_else(|| first_tag(repository));
         let (Some(rack), Some(from)) = (self.0.get(&project), from) else { return Vec::new() };
-        let tags = rack.tags.range(from..).map_while(|((of, tag), _)| (of == repository).then_some(tag));
+        let names = rack.tags.range(from..).map(|(name, _)| name).take_while(|(of, _)| of == repository);
+        // A list of referrers has a tag that the upstream may lack.
+        let is_list = |tag: &Tag| crate::signatures::is_list_tag(tag);
+        let tags = names
+            .filter(|name| {
+                !is_list(&name.1)
+                    && (rack.histories.get(name) != Some(&TagHistory::Deleted) || rack.keeps(rack.tags[*name]))
+            })
+            .map(|(_, tag)| tag);
         tags.skip_while(|tag| tag.as_str() <= after).take(limit).cloned().collect()
     }
 

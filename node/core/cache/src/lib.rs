@@ -232,6 +232,8 @@ struct Inner {
     awaits_in_use: AtomicBool,
     /// Held during an eviction.
     evicting: tokio::sync::Mutex<()>,
+    /// The filled part of the index as the metadata has it. Held while the index is written.
+    saved_fills: tokio::sync::Mutex<Vec<u8>>,
     /// Whether images came into use during this pass of eviction, which may have chosen them already.
     has_new_pins: AtomicBool,
     /// Counts changes of the index.
@@ -385,6 +387,7 @@ impl ProxyCache {
             index: Mutex::new(index),
             awaits_in_use: AtomicBool::default(),
             evicting: tokio::sync::Mutex::default(),
+            saved_fills: tokio::sync::Mutex::new(CacheIndex::default().to_bytes()),
             has_new_pins: AtomicBool::default(),
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),
@@ -546,8 +549,13 @@ impl Inner {
     }
 
     fn record_absent(&self, proxied: &ProxiedRepository, reference: &Reference, why: &CacheError) {
-        if let (Reference::Tag(tag), CacheError::Absent(_)) = (reference, why) {
-            self.record(|index, _| index.tag_deleted(proxied.whose(), tag));
+        if let Reference::Tag(tag) = reference {
+            let is_known = self.index().last_answer(proxied.whose(), tag).is_some();
+            // Artifactory refuses a signature that it lacks.
+            let is_refused = matches!(why, CacheError::Upstream(UpstreamError::Denied { status: 403, .. }));
+            if (matches!(why, CacheError::Absent(_)) || is_refused && !is_known) && !signatures::is_list_tag(tag) {
+                self.record(|index, _| index.tag_deleted(proxied.whose(), tag));
+            }
         }
         let is_lasting = match why {
             CacheError::Absent(_) => true,

@@ -90,13 +90,14 @@ impl ProxyCache {
             artifact_type,
             annotations,
         };
-        Ok(self.referrer_descriptors(proxied, subject).await?.into_iter().map(referrer).collect())
+        Ok(self.referrer_descriptors(proxied, subject, true).await?.into_iter().map(referrer).collect())
     }
 
     pub(super) async fn referrer_descriptors(
         &self,
         proxied: &ProxiedRepository,
         subject: &Digest,
+        may_be_stale: bool,
     ) -> Result<Vec<Descriptor>, CacheError> {
         proxied.check_included()?;
         let inner = &self.0;
@@ -110,7 +111,7 @@ impl ProxyCache {
         let fetch = || Arc::clone(inner).fetch_referrers(proxied.clone(), *subject);
         let request =
             Box::pin(inner.lists.referrers.ask(&inner.parts.scope, proxied.key(&Reference::Digest(*subject)), fetch));
-        match inner.last_referrers(proxied, subject).await {
+        match inner.last_referrers(proxied, subject).await.filter(|_| may_be_stale) {
             Some(last) => {
                 Ok(inner.briefly(proxied, request).await.and_then(|answer| answer.ok()?.ok()).unwrap_or(last))
             }
@@ -173,9 +174,9 @@ impl Inner {
         let listed =
             self.route(&proxied, Box::pin(self.upstream_tags(&proxied, after.as_ref(), limit)), Box::pin(sites)).await;
         match &listed {
-            Ok((tags, false)) if after.is_none() => self.record(|index, _| index.set_list(proxied.whose(), tags)),
-            Err(CacheError::Absent(_)) => self.record(|index, _| index.set_list(proxied.whose(), &[])),
-            Ok(_) | Err(_) => {}
+            Ok((tags, more)) => self.record(|index, _| index.set_list(proxied.whose(), &key.2, tags, *more)),
+            Err(CacheError::Absent(_)) => self.record(|index, _| index.set_list(proxied.whose(), "", &[], false)),
+            Err(_) => {}
         }
         let ((tags, more), now, mut held) = (listed?, self.parts.clock.monotonic(), self.lists.held.lock());
         let window = Arc::new(TagWindow { key, tags, more, until: now + HELD_FOR });
@@ -236,7 +237,8 @@ impl Inner {
             outcome
         };
         let sites = async {
-            match self.ask_sites(&proxied, Query::Referrers(subject)).await? {
+            let has_some = self.last_referrers(&proxied, &subject).await.is_some_and(|it| !it.is_empty());
+            match self.ask_sites(&proxied, Query::Referrers(subject, has_some)).await? {
                 Ok(Reply::Referrers(index)) => {
                     Some(Ok(self.parse(index.into(), ManifestKind::Index.media_type()).await?.children().to_vec()))
                 }

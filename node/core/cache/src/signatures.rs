@@ -1,16 +1,26 @@
 //! The signatures and other attachments of cached manifests, in both forms: cosign's tags, and referrers.
 
+use std::time::Duration;
+
+use client::UpstreamError;
 use protocol::selection::SUFFIXES;
 use protocol::{Digest, Tag};
 
+use crate::CacheError;
 use crate::{ProxiedRepository, ProxyCache};
 
 /// The most referrers of one manifest that are fetched with it.
 const MAX_REFERRERS: usize = 32;
+/// The time after its arrival in which an image may still get its signature.
+const SIGNED_WITHIN: Duration = Duration::from_secs(3600);
 
 /// The tag under which a manifest's referrers are listed, by the specification.
 pub(crate) fn list_tag(subject: &Digest) -> Option<Tag> {
     format!("{}-{:.64}", subject.algorithm(), subject.hex()).parse().ok()
+}
+
+pub(crate) fn is_list_tag(tag: &Tag) -> bool {
+    subject_of(tag).is_some() && !tag.as_str().contains('.')
 }
 
 /// That tag, and then cosign's.
@@ -44,11 +54,17 @@ impl ProxyCache {
 
     /// The manifests that are attached to a manifest. Asks the upstream if `refreshes`, or if it has never answered.
     pub async fn attachments(&self, proxied: &ProxiedRepository, subject: &Digest, refreshes: bool) -> Vec<Digest> {
+        let age = self.0.index().cached_at(&proxied.scope, subject).map(|at| self.0.parts.clock.now().since(at));
+        let may_be_signed_since = age.is_some_and(|age| (crate::ABSENT..SIGNED_WITHIN).contains(&age));
+        let refreshes = refreshes || may_be_signed_since && self.known_attachments(proxied, subject).await.is_empty();
+        let is_silence = |error| {
+            matches!(error, CacheError::Upstream(UpstreamError::Unreachable { .. } | UpstreamError::Late { .. }))
+        };
         let asks = proxied.settings.referrers
             && !proxied.only_prefetched
             && (refreshes || !self.knows_attachments(proxied, subject));
-        // After one failure the others would wait as long.
-        if asks && Box::pin(self.referrers(proxied, subject)).await.is_ok() {
+        // After one silence the others would wait as long.
+        if asks && !Box::pin(self.referrers(proxied, subject)).await.is_err_and(is_silence) {
             let is_known = self.knows_attachments(proxied, subject);
             for tag in tags_about(subject).skip(1) {
                 let request = Box::pin(self.revalidate(proxied, &tag));

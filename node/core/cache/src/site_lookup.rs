@@ -42,7 +42,8 @@ pub(super) enum Query {
     /// With the digest that the caller has.
     Tag(Tag, Option<Digest>),
     Manifest(Digest),
-    Referrers(Digest),
+    /// With whether the caller has some. It then gets only a current list.
+    Referrers(Digest, bool),
     /// The tags after one, and their number.
     Tags(Option<Tag>, usize),
 }
@@ -73,6 +74,7 @@ impl ProxyCache {
 
     async fn serve(self, peer: NodeKey, Lookup { scope, repository, query }: Lookup) -> io::Result<Reply> {
         let proxied = self.proxied(&repository).filter(|it| it.scope == scope && it.check_included().is_ok());
+        let proxied = proxied.filter(|_| !self.0.parts.fetch.site().is_catching_up());
         let Some(proxied) = proxied.filter(|_| self.0.parts.fetch.may_serve(&peer, &scope, &repository)) else {
             return Ok(Reply::Unavailable);
         };
@@ -93,18 +95,23 @@ impl ProxyCache {
                 (Reference::Digest(digest), None)
             }
             Query::Tag(tag, known) if fetches => (Reference::Tag(tag), known),
-            Query::Referrers(subject) if fetches => {
-                return Ok(Reply::Referrers(index_of(&self.referrer_descriptors(proxied, &subject).await?)));
+            Query::Referrers(subject, has_some) if fetches => {
+                return Ok(Reply::Referrers(index_of(&self.referrer_descriptors(proxied, &subject, !has_some).await?)));
             }
             Query::Tags(after, limit) if fetches => {
                 let page = Page { after: after.map(|tag| tag.to_string()), limit: limit.clamp(1, MAX_TAGS) };
                 return Ok(self.tags(proxied, &page).await?.map_or(Reply::Absent, |it| Reply::Tags(it.items, it.more)));
             }
-            Query::Manifest(_) | Query::Tag(..) | Query::Referrers(_) | Query::Tags(..) => {
+            Query::Manifest(_) | Query::Tag(..) | Query::Referrers(..) | Query::Tags(..) => {
                 return Ok(Reply::Unavailable);
             }
         };
-        let served = self.manifest(proxied, &reference, false).await?;
+        let is_confirmed = || matches!(inner.known_absent(&proxied.key(&reference)), Some(CacheError::Absent(_)));
+        let served = match self.manifest(proxied, &reference, false).await {
+            // A remembered absence may be older than the caller's copy.
+            Err(CacheError::Absent(_)) if known.is_some() && !is_confirmed() => return Ok(Reply::Unavailable),
+            served => served?,
+        };
         let CachedManifest::Here(manifest) = served.found else { return Ok(Reply::Unavailable) };
         let last = if let Reference::Tag(tag) = &reference { inner.last(proxied, tag).await? } else { None };
         Ok(Reply::Manifest {
@@ -158,10 +165,10 @@ impl Inner {
             Reference::Digest(digest) => {
                 let manifest = match self.ask_sites(proxied, Query::Manifest(*digest)).await {
                     Some(Ok(Reply::Manifest { bytes, .. })) => self.accept(proxied, bytes, Some(*digest)).await,
-                    refusal => match (self.manifest_from_holder(proxied, *digest).await, refusal) {
-                        (None, Some(Err(why))) => return Some(Err(why)),
-                        (found, _) => found,
-                    },
+                    Some(Err(why)) => return Some(Err(why)),
+                    // Otherwise a shop could plant its own manifests here.
+                    _ if proxied.is_for_site && self.index().named(proxied.whose(), digest).is_none() => None,
+                    Some(Ok(_)) | None => self.manifest_from_holder(proxied, *digest).await,
                 };
                 return Some(Ok(Brought { digest: *digest, manifest: Some(manifest?), is_stale: false }));
             }
@@ -175,11 +182,10 @@ impl Inner {
             }
         };
         // An answer from before this site's own must not move the tag back, or undo its deletion.
-        if is_stale
-            && (last.is_some_and(|last| at < last.at) && known.is_some()
-                || self.index().is_tag_deleted(proxied.whose(), tag))
+        let is_deleted = self.index().is_tag_deleted(proxied.whose(), tag);
+        if last.is_some_and(|last| if is_deleted { is_stale || at <= last.at } else { known.is_some() && at < last.at })
         {
-            return Some(Ok(Brought { digest: known?, manifest: None, is_stale }));
+            return Some(Ok(Brought { digest: known?, manifest: None, is_stale: is_stale || is_deleted }));
         }
         let manifest = if bytes.is_empty() { None } else { Some(self.accept(proxied, bytes, None).await?) };
         let digest = manifest.as_ref().map(|it| it.digest).or(known)?;

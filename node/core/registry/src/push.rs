@@ -16,8 +16,7 @@ use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryNa
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::error::InternalError;
-use storage::meta::Operation;
-use storage::meta::{AuditContext, MetaError, PublishManifest, StoredProject};
+use storage::meta::{AuditContext, MetaError, Operation, PublishManifest, StoredProject};
 
 use crate::Registry;
 

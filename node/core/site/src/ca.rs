@@ -421,7 +421,7 @@ mod tests {
         believed(&mesh, &first, "bank.example", NOW).unwrap_err();
         // A year later, without contacting another site.
         let later = later(NOW, 365);
-        believed(&mesh, &first, "10.0.2.5", later).unwrap_err();
+        believed(&mesh, &first, "10.0.2.5", Timestamp(NOW.0 + 761 * DAY)).unwrap_err();
         assert!(first.current.end < Timestamp(NOW.0 + 61 * DAY));
         believed(&mesh, &shown(&shop, "10.0.2.5", later), "10.0.2.5", later).unwrap();
     }

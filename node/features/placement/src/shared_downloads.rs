@@ -74,6 +74,9 @@ impl Placement {
         if !is_able {
             return Err(BlobArrival::Declined);
         } else if let Some(proxied) = self.cache.proxied(repository) {
+            if image.is_some_and(|it| self.gates.is_denied(&it)) {
+                return Err(BlobArrival::Declined);
+            }
             let proxied = proxied.uncounted().for_site();
             // The manifest gives the size, and lets a pull at this site join the download.
             if let Some(image) = image.filter(|_| self.cache.size(&proxied, &request.digest).is_none()) {

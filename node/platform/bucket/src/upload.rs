@@ -12,8 +12,7 @@ use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 use protocol::io::File;
-use tokio::sync::SemaphorePermit;
-use tokio::sync::oneshot;
+use tokio::sync::{SemaphorePermit, oneshot};
 
 use crate::health::Access;
 use crate::{Bucket, BucketError};

@@ -54,7 +54,7 @@ impl Inner {
         }
         self.check_login(false).await?;
         let outcome = self.once(tenant, ask).await;
-        if matches!(outcome, Err(UpstreamError::Denied { status: 400 | 401, .. })) {
+        if matches!(outcome, Err(UpstreamError::Denied { .. })) {
             self.check_login(true).await?;
         }
         outcome
@@ -62,7 +62,10 @@ impl Inner {
 
     /// Ends a 404. Fails unless it is the registry's word: it has the registry's header or error, or the registry is there.
     pub(super) async fn confirm_absence(&self, answer: Answer) -> Result<(), UpstreamError> {
-        if !self.terms.checks_refusals || answer.head.headers.contains_key("docker-distribution-api-version") {
+        let headers = &answer.head.headers;
+        // Some gateways add the header to their own pages.
+        let is_page = headers.get("content-type").is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        if !self.terms.checks_refusals || !is_page && headers.contains_key("docker-distribution-api-version") {
             answer.leave().await;
             return Ok(());
         }
@@ -70,7 +73,8 @@ impl Inner {
         if body.is_ok_and(|body| body["errors"][0]["code"].is_string()) {
             return Ok(());
         }
-        self.probe().await.inspect_err(|error| *self.last_error.lock() = Some(error.clone()))
+        let failing = |_| UpstreamError::Failing { host: self.terms.origin.host().into(), status: 404 };
+        Box::pin(self.ping()).await.map_err(failing).inspect_err(|error| *self.last_error.lock() = Some(error.clone()))
     }
 
     /// Fails while the login is known to be rejected. `is_doubted`: a request with it has just been refused.
@@ -85,7 +89,14 @@ impl Inner {
         let login = self.tokens.keyring.login(&self.terms.origin, true).await?;
         if !is_current || login != rejected {
             let is_rejected = login.is_some()
-                && matches!(Box::pin(self.ping()).await, Err(UpstreamError::Denied { status: 401, .. }));
+                && match Box::pin(self.ping()).await {
+                    Err(UpstreamError::Denied { status: 401, .. }) => true,
+                    // GHCR's token service says 403. From a registry, that may only close its base endpoint.
+                    Err(UpstreamError::Denied { .. }) => {
+                        Box::pin(self.tokens.authorization(&self.pool, "", None)).await.is_err()
+                    }
+                    _ => false,
+                };
             *last = Some(LoginCheck {
                 rejected: login.filter(|_| is_rejected),
                 until: now + if is_rejected { REJECTED_FOR } else { ACCEPTED_FOR },

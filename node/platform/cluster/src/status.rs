@@ -194,7 +194,8 @@ impl Node {
             )
             .await?;
         let nodes = read_nodes(connection).await?;
-        if nodes.iter().any(|node| node.silent > LEASE) {
+        // In an old dump all nodes look long gone, and a refill must wait for them.
+        if !is_ahead && applied <= log.head.seq.cast_signed() && nodes.iter().any(|node| node.silent > LEASE) {
             connection.query(SHORT, FORGET, &[(&LEASE.as_secs_f64(), Type::FLOAT8)]).await?;
         }
         let names = SERVER_SETTINGS.map(|setting| setting.name).to_vec();

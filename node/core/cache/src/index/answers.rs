@@ -19,7 +19,7 @@ const MAX_LISTED: usize = 50_000;
 pub(super) struct Answers {
     /// The time at which an upstream last confirmed each tag.
     pub(super) confirmed: BTreeMap<(RepositoryName, Tag), Timestamp>,
-    /// The last complete tag list of cached repositories.
+    /// The last tag list of cached repositories.
     pub(super) lists: BTreeMap<RepositoryName, Vec<Tag>>,
     /// The manifests that came from a file. The site may have no other way to get them.
     pub(super) filled: BTreeSet<Digest>,
@@ -27,7 +27,7 @@ pub(super) struct Answers {
 
 impl Rack {
     /// Whether a manifest, or an index that names it, is in use or came from a file.
-    fn keeps(&self, digest: Digest) -> bool {
+    pub(super) fn keeps(&self, digest: Digest) -> bool {
         let mut images = self.named_by.of(digest).map(|(index, _)| *index).chain([digest]);
         images.any(|it| self.in_use.contains(&it) || self.answers.filled.contains(&it))
     }
@@ -79,11 +79,15 @@ impl CacheIndex {
             .collect()
     }
 
-    pub(crate) fn set_list(&mut self, (project, repository): Whose<'_>, tags: &[Tag]) {
+    /// Replaces the part of a tag list that follows `after`: up to the last of `page` if there are `more`.
+    pub(crate) fn set_list(&mut self, (project, repository): Whose<'_>, after: &str, page: &[Tag], more: bool) {
         let lists = &mut self.0.entry(project).or_default().answers.lists;
-        lists.remove(repository);
+        let mut tags = lists.remove(repository).unwrap_or_default();
+        tags.retain(|tag| tag.as_str() <= after || more && page.last().is_none_or(|last| tag > last));
+        tags.extend_from_slice(page);
+        tags.sort();
         if !tags.is_empty() && lists.values().map(Vec::len).sum::<usize>() + tags.len() <= MAX_LISTED {
-            lists.insert(repository.clone(), tags.to_vec());
+            lists.insert(repository.clone(), tags);
         }
     }
 
@@ -99,6 +103,55 @@ impl CacheIndex {
             rack.answers.filled.remove(covered);
         }
         rack.answers.filled.insert(digest);
+    }
+
+    /// The part of the index that came from files, without the figures that pulls change.
+    pub(crate) fn filled_part(&self) -> Self {
+        let part = |rack: &Rack| {
+            let (digests, mut part) =
+                (rack.with_signatures(rack.answers.filled.iter().copied().collect()), Rack::default());
+            for (digest, item) in digests.iter().filter_map(|it| rack.items.get_key_value(it)) {
+                part.items
+                    .insert(*digest, super::Item { used: item.since, uses: 1, kept: Timestamp(0), ..item.clone() });
+                part.tags.extend(rack.tagged.of(*digest).map(|(name, ())| (name.clone(), *digest)));
+            }
+            let unsigned =
+                rack.histories.iter().filter(|(name, _)| subject_of(&name.1).is_some_and(|it| digests.contains(&it)));
+            part.histories.extend(unsigned.map(|(name, history)| (name.clone(), history.clone())));
+            part.answers.filled.clone_from(&rack.answers.filled);
+            part
+        };
+        Self(
+            self.0
+                .iter()
+                .filter(|(_, rack)| !rack.answers.filled.is_empty())
+                .map(|(project, rack)| (*project, part(rack)))
+                .collect(),
+        )
+    }
+
+    /// Encodes the index with all that it lacks of a [`CacheIndex::filled_part`].
+    pub(crate) fn merged_bytes(mut self, filled: Self) -> Vec<u8> {
+        for (project, mut part) in filled.0 {
+            let rack = self.0.entry(project).or_default();
+            part.tags.retain(|name, digest| !rack.tags.contains_key(name) || !rack.items.contains_key(digest));
+            part.histories.retain(|name, _| !rack.tags.contains_key(name));
+            part.items.retain(|digest, _| !rack.items.contains_key(digest));
+            for (name, digest) in part.tags {
+                rack.histories.remove(&name);
+                rack.answers.confirmed.extend(part.items.get(&digest).map(|item| (name.clone(), item.since)));
+                rack.tags.insert(name, digest);
+            }
+            rack.histories.extend(part.histories);
+            rack.items.extend(part.items);
+            rack.answers.filled.extend(part.answers.filled);
+        }
+        self.to_bytes()
+    }
+
+    /// The time at which a digest was cached.
+    pub(crate) fn cached_at(&self, project: &ScopeId, digest: &Digest) -> Option<Timestamp> {
+        Some(self.0.get(project)?.items.get(digest)?.since)
     }
 
     /// The manifests of a repository, with their parts.

@@ -137,7 +137,19 @@ impl Site {
             }
             // Its own layers would count as absent until they are adopted.
             let is_adopting = picture.sites.iter().any(|site| site.link.is_some() && roster.holds_all(&site.key));
-            if is_adopting && self.store.recovery().await.is_ok_and(|it| it.is_some_and(|it| it.is_pending)) {
+            // Nor may a project be served with the rights of a snapshot, while some site knows better.
+            let agreed = Vec::from_iter(picture.sites.iter().filter(|site| site.agreed.is_some()).map(|site| site.key));
+            let lacks_project = model.read(|snapshot| {
+                snapshot.projects().any(|project| {
+                    let holds = |site: &protocol::NodeKey| {
+                        *site != roster.me() && roster.would_hold(site, Some(&project.scope), &project.name)
+                    };
+                    !agreed.iter().any(holds) && roster.keys().iter().any(holds)
+                })
+            });
+            if (is_adopting || lacks_project)
+                && self.store.recovery().await.is_ok_and(|it| it.is_some_and(|it| it.is_pending))
+            {
                 continue;
             }
             let has_verifiers = model.lacking(&At(&roster, roster.me())).await.is_ok_and(|it| it.is_empty());

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::workers::TaskScope;
-use base::workers::report;
+use base::workers::{TaskScope, report};
 use protocol::Timestamp;
 use protocol::cut::{CUTS_PER_WINDOW, CutAges, WINDOW};
 use protocol::identity::NodeKey;

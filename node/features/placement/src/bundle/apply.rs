@@ -9,11 +9,9 @@ use protocol::cut::is_cut;
 use protocol::record::{ScopeId, StoredRecord, Timeliness};
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
-use storage::meta::StoredManifest;
-use storage::meta::{AuditContext, PublishManifest};
+use storage::meta::{AuditContext, PublishManifest, StoredManifest};
 
-use super::format::CachedPart;
-use super::format::MAX_RECORD_FILE;
+use super::format::{CachedPart, MAX_RECORD_FILE};
 use super::import::{Received, open_records};
 use super::inventory::{Inventory, mark};
 use super::ledger::Ledger;

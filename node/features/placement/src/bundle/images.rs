@@ -17,8 +17,7 @@ use transfer::FetchError;
 
 use super::BundleError;
 use super::export::Order;
-use super::format::CachedPart;
-use super::format::{MAX_PARTS, ManifestPart};
+use super::format::{CachedPart, MAX_PARTS, ManifestPart};
 use super::inventory::manifest_mark;
 use crate::Placement;
 

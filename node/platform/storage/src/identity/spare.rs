@@ -32,7 +32,8 @@ impl IdentityFiles {
             CA => self.ca().is_ok(),
             _ => !text.contains('\0'),
         };
-        let is_cut = || spare.is_some_and(|spare| spare.starts_with(&text));
+        // People remove lines of the seeds.
+        let is_cut = || !(file == SEEDS && text.ends_with('\n')) && spare.is_some_and(|spare| spare.starts_with(&text));
         (spare == Some(&text) || !is_cut() && is_readable()).then_some(text)
     }
 

@@ -50,7 +50,14 @@ impl Store {
         for batch in unknown.chunks(PAGE) {
             adopted += meta.adopt_objects(batch.to_vec()).await?;
         }
-        Box::pin(objects.check_owner(if replaces_owner { Occasion::Rebuild } else { Occasion::Healing })).await?;
+        let occasion = if replaces_owner { Occasion::Rebuild } else { Occasion::Healing };
+        // A damaged copy of a running site must not take its bucket.
+        while let Err(error) = Box::pin(objects.check_owner(occasion)).await {
+            if !matches!(objects.succession.lock().standing, super::succession::Standing::Claiming(_)) {
+                return Err(error);
+            }
+            objects.clock.sleep(super::PROBE_AGAIN).await;
+        }
         Ok(adopted)
     }
 

@@ -38,7 +38,7 @@ pub(super) enum Standing {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Succession {
-    /// The instances that this process has belonged to, the current one last. None during a rebuild.
+    /// The instances that this process has belonged to, the current one last. None during an operator's rebuild.
     instances: Vec<Instance>,
     pub(super) standing: Standing,
 }

@@ -15,8 +15,7 @@ use crate::meta::MetaError;
 use crate::meta::redb::backend::OnDisk;
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::shared::begin_write;
-use crate::meta::redb::{CopiedTables, MetadataCopy};
-use crate::meta::redb::{FileState, Progress};
+use crate::meta::redb::{CopiedTables, FileState, MetadataCopy, Progress};
 use crate::meta::rows::{self, Totals};
 
 /// Bytes of rows in one transaction: bounds the memory.
