@@ -152,6 +152,10 @@ fn lost_and_changed_entries_are_noticed() {
     standby.crash();
     push_tag(&site, "tag-refilled");
     site.database.fail_over(standby);
+    let write = format!("/v2/{REPOSITORY}/blobs/uploads/?digest={}", tests::image::digest_of(b"x"));
+    wait::until("a write", PATIENCE, || {
+        (site.nodes[site.leader()].admin().send("POST", &write, &[], b"x").status == 201).then_some(())
+    });
     push_tag(&site, "tag-after");
     assert!(site.nodes.iter().all(|node| has_tag(node, "tag-refilled") && has_tag(node, "tag-after")));
 

@@ -243,11 +243,31 @@ fn a_site_of_the_version_before_holds_cuts_back_until_it_is_upgraded() {
     agree(&hub, &older);
     assert_eq!(wait::within(WINDOWS, || history(&hub)["last_cut"].as_u64()), None);
     assert_eq!(history(&hub)["older_sites"], json!(["older"]));
+    put(&hub, "library/app:deleted", "deleted");
+    agree(&hub, &older);
     older.stop();
+    let (data, program) = (older.data(), older.setup_mut().program.clone());
+    let saved = data.with_file_name("saved");
+    tests::process::output("cp", &["-a", data.to_str().unwrap(), saved.to_str().unwrap()]);
+    hub.cli(&["artifact", "delete", "library/app:deleted", "--yes"]).expect_success();
     (older.setup_mut().program, older.setup_mut().environment) = (None, Vec::new());
     set_window(older.setup_mut(), "1s");
     older.restart();
     until_erased(&older, 360);
     agree(&hub, &older);
     assert_eq!(tags(&older, APP), ["kept"]);
+
+    // It goes back, stores the cuts unread, and is upgraded again.
+    older.stop();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(saved, data).unwrap();
+    let current = older.setup_mut().environment.split_off(0);
+    older.setup_mut().program = program;
+    older.restart();
+    wait::until("a reconciliation", SOON, || older.cli(&["mesh", "status"]).stdout().contains("in sync").then_some(()));
+    older.stop();
+    (older.setup_mut().program, older.setup_mut().environment) = (None, current);
+    older.restart();
+    until_erased(&older, 360);
+    wait::until("the delete", SOON, || (tags(&older, APP) == ["kept"]).then_some(()));
 }

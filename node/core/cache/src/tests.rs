@@ -122,7 +122,7 @@ async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
 async fn what_was_verified_is_served_without_reading_it_and_no_longer_than_the_repository_has_it() {
     let hub = Hub::new("local-first", |asked| match asked.number {
         0 => index(MANIFEST),
-        _ => answer(404, &[], "{}"),
+        _ => answer(404, &[], r#"{"errors":[{"code":"MANIFEST_UNKNOWN"}]}"#),
     })
     .await;
     hub.pull().await.unwrap();
@@ -138,13 +138,13 @@ async fn what_was_verified_is_served_without_reading_it_and_no_longer_than_the_r
 
 #[tokio::test]
 async fn an_upstream_that_is_away_is_not_asked_at_every_pull() {
-    let hub = Hub::new("ttl=60s", |asked| match asked.number {
+    let hub = Hub::new("ttl=10m", |asked| match asked.number {
         0 => index(MANIFEST),
         _ => answer(429, &[("retry-after", "900")], ""),
     })
     .await;
     hub.pull().await.unwrap();
-    hub.evil.clock.advance(Duration::from_secs(120));
+    hub.evil.clock.advance(Duration::from_secs(601));
     for questions in 2..=3 {
         for _ in 0..20 {
             assert_eq!(digest_of(&hub.pull().await.unwrap()), known(), "it is served meanwhile");

@@ -47,6 +47,7 @@ async fn every_worker_works_again_after_a_panic() {
     node.register();
     let workers = std::mem::take(&mut node.registrations.lock().workers);
     let count = workers.len() as u64;
+    let names = Vec::from_iter(workers.iter().map(|worker| worker.name));
     for worker in workers {
         node.handles.supervisor.start(panicking_once(worker, Arc::clone(&restarts)), &node.workers, &env.clock);
     }
@@ -61,7 +62,13 @@ async fn every_worker_works_again_after_a_panic() {
         status().await.workers.iter().filter(|it| it.last_success.is_some()).count() > 20
     })
     .await;
-    assert!(status().await.workers.iter().all(|worker| worker.panics == 1 && !worker.failing));
+    assert!(
+        status()
+            .await
+            .workers
+            .iter()
+            .all(|worker| (worker.panics == 1 || !names.contains(&&*worker.name)) && !worker.failing)
+    );
     assert_eq!(node.workers.panics(), count);
 
     node.registrations.lock().worker("hopeless", &(), async |()| panic!("for good"));

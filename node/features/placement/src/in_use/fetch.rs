@@ -133,8 +133,8 @@ impl Placement {
             ..ImageFetch::of(&target.repository, image, &target.platforms)
         };
         // Signatures come before the layers, so that a whole image has them.
-        let known = self.content.complete_image(fetch().manifests()).await.map_err(|error| summary(&error))?;
-        known.obstacle.map_or(Ok(()), |obstacle| Err(obstacle.summary()))?;
+        self.content.complete_image(fetch().manifests()).await.map_err(|error| summary(&error))?;
+
         self.content.complete_attachments(fetch().small_parts(), false).await;
         let attempt = self.content.complete_image(fetch()).await.map_err(|error| summary(&error))?;
         attempt.obstacle.map_or(Ok(()), |obstacle| Err(obstacle.summary()))

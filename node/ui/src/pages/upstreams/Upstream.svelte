@@ -71,6 +71,8 @@
           <dd>{upstream.credential?.access_key || t.anonymous}</dd>
           <dt>{t.mirrorFact}</dt>
           <dd>{upstream.public ? common.yes : common.no}</dd>
+          <dt>{t.fetchedBy}</dt>
+          <dd>{upstream.fetched_by?.join(', ') || t.everySite}</dd>
           <dt>{t.limits}</dt>
           <dd>
             {t.limitsText(

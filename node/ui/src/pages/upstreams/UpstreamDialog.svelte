@@ -26,6 +26,7 @@
     requests_per_minute: old?.requests_per_minute ?? 0,
     bytes_per_second: old?.bytes_per_second ?? 0,
     realms: old?.realms?.join(' ') ?? '',
+    fetched_by: old?.fetched_by?.join(' ') ?? '',
   };
   const form = $state({ ...initial });
   const login = $state({ name: old?.credential?.access_key ?? '', secret: '' });
@@ -49,14 +50,17 @@
     for (const limit of ['max_connections', 'requests_per_minute', 'bytes_per_second'] as const) form[limit] ??= 0;
     // Only what changed is sent: the node drops a stored login when the address or the trust changes.
     const isChanged = ([key, value]: [string, unknown]) => value !== initial[key as keyof typeof initial];
-    const { realms, ...changed }: Partial<typeof form> = Object.fromEntries(Object.entries(form).filter(isChanged));
-    const change = { ...changed, realms: realms === undefined ? undefined : wordsOf(realms) };
+    const { realms, fetched_by, ...changed }: Partial<typeof form> = Object.fromEntries(
+      Object.entries(form).filter(isChanged),
+    );
+    const list = (text?: string) => (text === undefined ? undefined : wordsOf(text));
+    const change = { ...changed, realms: list(realms), fetched_by: list(fetched_by) };
     const isNewLogin = !!login.secret || login.name !== (old?.credential?.access_key ?? '');
     let id = old ? String(old.id) : created;
     if (id === undefined) {
       const { response } = await api.POST('/registries', { body: { ...change, type } });
       id = created = response.headers.get('Location')!.split('/').pop()!;
-    } else if (Object.keys(changed).length || realms !== undefined) {
+    } else if (Object.values(change).some((value) => value !== undefined)) {
       await api.PUT('/registries/{id}', { params: { path: { id } }, body: change });
     }
     // A site that is no authority takes a login only in a request of its own.
@@ -113,6 +117,7 @@
       <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" bind:value={form.requests_per_minute} />
       <Field label={t.perSecond} hint={t.zeroHint} type="number" min="0" bind:value={form.bytes_per_second} />
       <Field label={t.realms} bind:value={form.realms} />
+      <Field label={t.fetchedBy} hint={t.fetchedByHint} bind:value={form.fetched_by} />
       <Field label={t.certificates} rows={3} bind:value={form.ca_certificate} />
       <Check label={t.insecure} bind:checked={form.insecure} />
       <Check label={t.privateAddress} bind:checked={form.private_address} />

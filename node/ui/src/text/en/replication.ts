@@ -235,7 +235,7 @@ export default {
     none: 'No policy selects an image here.',
     cells: {
       held: 'Stored',
-      refused: 'Refused',
+      refused: 'Denied',
       extra: 'Stored, not required',
       partly: 'Partly stored',
       missing: 'Missing',

@@ -242,10 +242,10 @@ impl Writing<'_> {
     /// Rebuilds the state derived from records above the first level, since another version may have known other
     /// fields.
     fn read_fields_again(&mut self) -> Result<(), Failure> {
-        let grown = self.tables.above_first_level()?;
-        // A version before 0.4 holds a cut as an ordinary record of an unknown kind.
-        for (id, _) in grown.iter().filter(|(_, topic)| topic.kind == RecordKind::CUT) {
-            let held = self.tables.library().promised_id(id)?;
+        let mut grown = self.tables.above_first_level()?;
+        // A version before 0.4 holds a cut as an ordinary record, and does not act on it.
+        for (id, _) in grown.extract_if(.., |(_, topic)| topic.kind == RecordKind::CUT) {
+            let held = self.tables.library().promised_id(&id)?;
             if held.value.is_some() {
                 self.keep_cut(&held)?;
             }

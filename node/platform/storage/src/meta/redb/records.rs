@@ -334,7 +334,10 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     pub(super) fn above_first_level(&self) -> Result<Vec<(RecordId, Topic)>, Failure> {
         let page = self.records.page(&[], None, usize::MAX, |_, row| {
             let Ok(StoredRecord { record, value }) = read_stored(row) else { return Ok(None) };
-            let topic = Topic::of(&record).filter(|topic| topic.kind.level_of(value.as_deref()) > FormatLevel::FIRST);
+            // Cuts too, which have no place in the view.
+            let topic =
+                record.body().map(|body| Topic { scope: record.scope(), kind: body.kind, key: body.key.clone() });
+            let topic = topic.filter(|topic| topic.kind.level_of(value.as_deref()) > FormatLevel::FIRST);
             Ok(topic.map(|topic| (record.id(), topic)))
         })?;
         Ok(page.items)
