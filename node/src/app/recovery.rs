@@ -119,7 +119,7 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
         return Err(MetaError::Damaged("this site has left its mesh, so only its snapshot is left".into()).into());
     }
     if is_unattended {
-        store.set_instance(&super::data_directory::instance(data));
+        store.set_instance(&data_directory::instance(data));
     }
     let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
     if is_unattended || store.recovery().await?.is_some_and(|it| it.is_pending) {

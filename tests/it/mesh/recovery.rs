@@ -96,6 +96,8 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
 fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    // No shop has the password of the administrator.
+    hub.cli(&["snapshot"]).expect_success();
     let (image, ca) =
         (push_layers(&hub, "library/app:1", &["1"], 100_000), hub.cli(&["mesh", "ca"]).stdout().to_owned());
     in_step(&hub, &shop);

@@ -65,5 +65,5 @@ fn an_index_keeps_its_digest_and_gains_platforms_with_its_rule() {
         assert_eq!(named(&here, "shop/app", "v1"), has[1].then(|| digest_of(&index)));
         assert_eq!(children.each_ref().map(|child| named(&here, "shop/app", &child.digest).is_some()), has);
     }
-    push::manifest(&here, "shop/other", "v1", &index).expect(400);
+    push::manifest(&here, "shop/other", "v1", &index).expect(404);
 }

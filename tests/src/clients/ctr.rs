@@ -18,7 +18,13 @@ pub struct Ctr {
 impl Ctr {
     /// Sets ctr up for the containerd at `socket`, with a `hosts.toml` for the registry as an operator would write it.
     pub fn new(socket: &Path, registry: &Registry) -> Self {
-        let client = Client::new(PROGRAM).leading(&["-a", &socket.display().to_string(), "-n", "portolan"]);
+        // Only the hosts file is to name the CA.
+        let client = Client::new(PROGRAM).trusting(&Registry { root: None, ..registry.clone() }).leading(&[
+            "-a",
+            &socket.display().to_string(),
+            "-n",
+            "portolan",
+        ]);
         let folder = client.file("hosts").join(&registry.host);
         fs::create_dir_all(&folder).expect("the hosts directory");
         let address = registry.address();

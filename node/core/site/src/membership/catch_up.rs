@@ -141,7 +141,7 @@ impl Site {
             let agreed = Vec::from_iter(picture.sites.iter().filter(|site| site.agreed.is_some()).map(|site| site.key));
             let lacks_project = model.read(|snapshot| {
                 snapshot.projects().any(|project| {
-                    let holds = |site: &protocol::NodeKey| {
+                    let holds = |site: &protocol::identity::NodeKey| {
                         *site != roster.me() && roster.would_hold(site, Some(&project.scope), &project.name)
                     };
                     !agreed.iter().any(holds) && roster.keys().iter().any(holds)
