@@ -124,7 +124,7 @@ async fn a_failed_upload_is_aborted_and_only_a_write_ends_the_failure() {
     let answers = [(200, begun), (200, ""), (200, ""), (400, ""), (204, ""), (200, "0123456789"), (200, "")];
     let ((bucket, server), len) = (open("s3://b", S3, &answers).unwrap(), upload::PART + 1);
     bucket.put_file("x", file_with(&vec![0; len as usize]), len).await.unwrap_err();
-    base::os::until::until(|| server.requests.lock().len() == 5).await;
+    base::os::until::until("the abort", || server.requests.lock().len() == 5).await;
     assert_eq!(server.requests.lock()[4].method(), "DELETE");
     assert_eq!(bucket.0.budget.available_permits(), upload::BUDGET as usize);
     bucket.get("x", 10).await.unwrap();
