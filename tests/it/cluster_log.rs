@@ -175,7 +175,7 @@ fn lost_and_changed_entries_are_noticed() {
     site.nodes[follower].stop();
     push_tag(&site, "tag-last");
     site.database.sql(
-        "update portolan_log set body = (select body from portolan_log where seq = 1) \
+        "update portolan_log set body = (select body from portolan_log order by seq limit 1) \
          where seq = (select seq from portolan_site)",
     );
     site.nodes[follower].restart();

@@ -99,7 +99,7 @@ impl Node {
         node.worker(
             "manifests of other sites",
             &(transfers.clone(), config.mesh.manifests),
-            async |(transfers, kept)| transfers.follow(kept).await,
+            async |(transfers, kept)| transfers.site().after_adoption(Box::pin(transfers.follow(kept))).await,
         );
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
         node.worker("first reconciliation", &(Arc::clone(site), Arc::clone(model)), async |(site, model)| {

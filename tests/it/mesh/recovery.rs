@@ -59,7 +59,11 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
     let (mut shop, mut images) =
         (TestNode::with(setup(Some(invite(&hub, "shop", &["--label", "tier=shop"])))), Vec::new());
     until_administered(&shop);
+    run(&hub, "policy create placed --project library --repository placed --to shop");
     for (name, damage) in DAMAGES {
+        let rollout = format!("rollout library/placed:{name} --wait --timeout 120s");
+        push_layers(&hub, &format!("library/placed:{name}"), &[&rollout], 100_000);
+        run(&hub, &rollout);
         images.push(push_layers(&shop, &format!("{APP}:{name}"), &[name], 100_000));
         in_step(&hub, &shop);
         shop.kill9();
@@ -67,6 +71,8 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
         shop.restart();
         assert_eq!(tags(&shop, APP).len(), images.len(), "{name}");
         images.iter().for_each(|image| pull(&shop, APP, image));
+        run(&hub, &rollout);
+        assert_eq!(sync::metric(&shop, "replication_fetched_bytes_total"), 0, "{name}");
         run(&shop, "snapshot");
     }
 

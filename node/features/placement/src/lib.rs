@@ -151,12 +151,16 @@ impl Placement {
         self.transfers.register(&mut node.protocols);
         node.periodic("recipes", Duration::from_secs(60), &self.transfers, Transfers::expire_deltas);
         node.protocols.downloads = Some(Arc::<Self>::clone(self));
-        node.worker("replication policies", self, async |this| this.follow_placement().await);
+        node.worker("replication policies", self, async |this| {
+            this.site.after_adoption(Box::pin(this.follow_placement())).await
+        });
         node.worker("tags of proxy caches", self, async |this| this.follow_cached_tags().await);
         node.worker("reports of sites", self, async |this| this.collect_site_reports().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
-        node.worker("pulled images", self, async |this| this.complete_pulled_images().await);
+        node.worker("pulled images", self, async |this| {
+            this.site.after_adoption(Box::pin(this.complete_pulled_images())).await
+        });
         node.periodic("room on the disk", prune::room::PERIOD, self, async |this| {
             base::workers::report("no room can be made on the disk", Box::pin(this.make_room()).await);
         });

@@ -78,6 +78,14 @@ impl Site {
         }
     }
 
+    /// Starts a worker that fetches content, once a healed site has adopted the files that it still has.
+    pub async fn after_adoption<T>(&self, work: impl Future<Output = T>) -> T {
+        while self.is_catching_up() && self.store.is_recovering().await {
+            self.clock.sleep(CHECK.max).await;
+        }
+        work.await
+    }
+
     /// Whether the site has joined a mesh and has not received its records yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {

@@ -104,7 +104,9 @@ impl Placement {
         self.cache.await_images_in_use();
         self.register_usage(&mut node.protocols);
         node.worker("images in use", self, async |this| this.follow_sets().await);
-        node.worker("downloads of images in use", self, async |this| this.fetch_images_in_use().await);
+        node.worker("downloads of images in use", self, async |this| {
+            this.site.after_adoption(Box::pin(this.fetch_images_in_use())).await
+        });
         node.worker("figures of images in use", self, async |this| this.send_figures().await);
     }
 

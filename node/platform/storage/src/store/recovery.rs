@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use base::workers::{TaskScope, yield_now};
+use futures::{StreamExt, stream};
 use protocol::manifest::{MAX_BYTES, Manifest};
 use protocol::record::RecordKind;
 use protocol::record::value::{BlobClaim, Value};
@@ -18,6 +19,8 @@ pub(crate) const SETTING: &str = "store.recovery";
 /// The time for which a recovery is reported, and files without a row stay: they may be pushes that no other site got.
 const GRACE: Duration = Duration::from_secs(30 * 86_400);
 const PAGE: usize = 256;
+/// The manifests that are adopted at once, so that they share commits.
+const AT_ONCE: usize = 64;
 
 /// The last loss of the metadata.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -57,8 +60,12 @@ impl Store {
                 for location in [ManifestLocation::Remote, ManifestLocation::Stored] {
                     let mut page = meta.manifests_in(name, location, None, PAGE).await?.items;
                     while let Some(&last) = page.last() {
-                        for digest in page {
-                            match Box::pin(self.adopt_files_of(name, digest, location, scope)).await {
+                        let adopt = |digest| async move {
+                            (digest, Box::pin(self.adopt_files_of(name, digest, location, scope)).await)
+                        };
+                        let mut outcomes = stream::iter(page).map(adopt).buffer_unordered(AT_ONCE);
+                        while let Some((digest, outcome)) = outcomes.next().await {
+                            match outcome {
                                 Err(error @ StoreError::Blobs(_)) => {
                                     tracing::warn!(%digest, %error, "the files of a manifest can't be adopted")
                                 }

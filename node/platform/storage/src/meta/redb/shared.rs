@@ -178,7 +178,7 @@ impl Shared {
         self.health.fail(format!("the metadata engine failed: {failure}"));
         match Open::frozen(Arc::clone(&self.file), self.cache) {
             Ok(frozen) => *open = frozen,
-            Err(error) => tracing::error!(%error, "metadata can't be read until the node is restarted"),
+            Err(error) => tracing::error!(%error, "metadata can't be read until the store is reopened"),
         }
         false
     }
