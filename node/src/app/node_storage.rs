@@ -10,6 +10,8 @@ use super::*;
 const LAST_SNAPSHOT: Duration = Duration::from_secs(20);
 
 const STATE_PERIOD: Duration = Duration::from_secs(5);
+/// The shortest time between two early snapshots.
+const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
 
 /// Writes the files that the next start reads before the metadata. Blocks on the disk.
 fn save_state(time: &TimeFile, files: &IdentityFiles, store: &Store, is_last: bool) {
@@ -85,6 +87,18 @@ impl NodeStorage {
         local.periodic("trusted time and spare files", STATE_PERIOD, &parts, async |(scope, time, files, store)| {
             let _ = scope.run_blocking("state files", move || save_state(&time, &files, &store, false)).await;
         });
+        if cluster.is_none() && !config.storage.snapshot_every.0.is_zero() {
+            let parts = (Arc::clone(&store), snapshots.clone(), Arc::clone(&env.clock));
+            local.worker("early snapshots", &parts, async |(store, snapshots, clock)| {
+                loop {
+                    store.early_snapshot.notified().await;
+                    clock.sleep(Duration::from_secs(1)).await;
+                    // The scheduled one reports a failure.
+                    drop(snapshots.take_if_needed(clock.now()).await);
+                    clock.sleep(SNAPSHOT_PAUSE).await;
+                }
+            });
+        }
         if let Some(cluster) = &cluster {
             local.periodic(
                 "database's instance",

@@ -172,7 +172,7 @@ async fn start_from_newest(
     fs.open(&data.join(HEALING), Access::Create).and_then(|_| fs.sync_dir(data)).map_err(unusable)?;
 
     let mut done = String::from(if snapshot.is_some() {
-        "the metadata comes from the newest snapshot"
+        "the metadata comes from the newest snapshot: later blocks, deletes and changes of accounts return only from other sites"
     } else {
         "there is no snapshot, so projects, tags and accounts return only from other sites"
     });

@@ -118,3 +118,19 @@ fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     assert!(hub.cli(&["status"]).stdout().contains("lost its metadata"));
     push_layers(&hub, "library/app:2", &["2"], 100_000);
 }
+
+#[test]
+fn set_of_images_in_use_gets_a_snapshot_at_once() {
+    let mut node = TestNode::plain();
+    push_layers(&node, "library/app:1", &["1"], 100);
+    run(&node, "snapshot");
+    let newest = || fs::read_dir(node.data().join("snapshots")).unwrap().map(|it| it.unwrap().file_name()).max();
+    let before = newest();
+    run(&node, &format!("keep tills --image {}", node.registry().reference("library/app:1")));
+    wait::until("a snapshot", SOON, || (newest() != before).then_some(()));
+    node.stop();
+    fs::remove_file(node.data().join("meta.redb")).unwrap();
+    node.cli(&["rebuild-index", "--yes"]).expect_success();
+    node.restart();
+    node.admin().get("/api/v2.0/mesh/node/image-sets/tills").expect(200);
+}

@@ -27,6 +27,12 @@ impl Edge {
     fn fetching(upstream: &Upstream) -> Self {
         let hub = Self::with(setup(None), &upstream.url(), Some(LOGIN), &[]);
         let name = run(&hub.node, "mesh status")["site"].take();
+        assert!(
+            hub.node
+                .cli(&["upstream", "edit", "there", "--fetched-by", "typo"])
+                .expect_failure()
+                .contains("names no site")
+        );
         hub.cli(&["upstream", "edit", "there", "--fetched-by", name.as_str().unwrap()]);
         hub
     }

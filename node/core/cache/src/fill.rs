@@ -35,6 +35,8 @@ impl ProxyCache {
     ) -> Result<Vec<Digest>, CacheError> {
         proxied.check_included()?;
         let (inner, mut missing, StoredManifest { digest, media_type, bytes }) = (&self.0, Vec::new(), stored);
+        let now = inner.parts.clock.now();
+        let is_current = |at| now.since(at).as_secs() == 0;
         let _no_eviction = inner.evicting.lock().await;
         for blob in parsed.required_blobs() {
             let mut is_here = false;
@@ -58,6 +60,10 @@ impl ProxyCache {
                 replaced.extend(last.map(|last| last.digest));
                 inner.set_tag(proxied, tag, *digest, inner.parts.clock.now().min(*at)).await;
                 inner.index().last_answer(proxied.whose(), tag).ok_or(crate::index::Crowded)?;
+                // Version 0.4 finds a tag only by its record. A record can't have a bundle's earlier time.
+                if is_current(*at) {
+                    inner.observe(proxied, tag, *digest).await;
+                }
             }
         }
         let subject = parsed.subject().map(|it| it.digest);
@@ -92,6 +98,7 @@ impl ProxyCache {
 
     /// Writes the index, and gives new content its long leases.
     pub async fn save(&self) -> Result<(), CacheError> {
+        self.0.parts.store.early_snapshot.notify_one();
         if self.0.renew_leases().await {
             Ok(())
         } else {

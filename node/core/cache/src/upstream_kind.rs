@@ -127,7 +127,14 @@ impl GovernedResource for UpstreamKind {
     }
 
     // Its address and its login decide who gets the images of a push rule, and whose images a pull rule stores.
-    fn check(context: &ItemContext<'_>, old: Option<&Upstream>, _: &Upstream) -> Result<(), ModelError> {
+    fn check(context: &ItemContext<'_>, old: Option<&Upstream>, new: &Upstream) -> Result<(), ModelError> {
+        let (roster, sites) = (context.site.records().present(), &new.fetched_by);
+        if !sites.is_empty()
+            && old.is_none_or(|old| old.fetched_by != *sites)
+            && !roster.keys().iter().any(|it| roster.is_one_of(it, sites))
+        {
+            return Err(ModelError::Invalid("fetched_by names no site: `portolan mesh sites` lists them".into()));
+        }
         let is_used =
             |old: &Upstream| ReplicationRule::all(context.snapshot, None).iter().any(|it| it.upstream == old.id);
         if !context.reaches_all && old.is_some_and(is_used) {
@@ -250,7 +257,10 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelEr
         bytes_per_second,
         fetched_by,
     } = ours;
-    assign(&mut upstream.fetched_by, &fetched_by.as_ref().map(|sites| sites.iter().cloned().collect()));
+    assign(
+        &mut upstream.fetched_by,
+        &fetched_by.as_ref().map(|sites| sites.iter().filter(|it| !it.is_empty()).cloned().collect()),
+    );
     if let Some(other) = credential.kind.as_deref().filter(|kind| !matches!(*kind, "" | "basic" | "secret")) {
         return Err(invalid(format!("the type of credentials must be basic, not {}", other.escape_default())));
     }

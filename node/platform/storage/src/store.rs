@@ -97,6 +97,8 @@ pub enum GcMode {
 /// Everything a node keeps.
 #[derive(Debug)]
 pub struct Store {
+    /// Notified after a change that no other site could give back, which should not wait for the hourly snapshot.
+    pub early_snapshot: tokio::sync::Notify,
     engines: Backends,
     locks: DigestLocks,
     leases: Leases,
@@ -152,6 +154,7 @@ impl Store {
             spared: Mutex::new(SparedBlobs::Nothing),
             damaged: Default::default(),
             objects: None,
+            early_snapshot: Default::default(),
         }
     }
 

@@ -152,6 +152,10 @@ impl Placement {
         }
         self.in_use.fetches.lock().replace(sets.values().flat_map(|set| &set.to_fetch));
         self.in_use.fetch.notify_one();
+        let kept = |sets: &Sets| Vec::from_iter(sets.values().map(|set| set.stored.kept.clone()));
+        if self.in_use.sets.lock().as_ref().is_some_and(|before| kept(before) != kept(&sets)) {
+            self.store.early_snapshot.notify_one();
+        }
         let before = self.in_use_figures();
         *self.in_use.sets.lock() = Some(sets);
         if before != self.in_use_figures() {
