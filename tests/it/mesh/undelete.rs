@@ -83,7 +83,7 @@ fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
     assert!(serves(&first, "library/app:ours", &ours));
     assert_eq!(held_after_gc(&first), 0);
     delete(&first, "library/app", &ours);
-    assert_eq!(held_after_gc(&first), 0, "what was deleted here gives its space back");
+    until("the space of what was deleted here", || held_after_gc(&first) == 0);
 }
 
 #[test]

@@ -90,7 +90,12 @@ impl JobKind for GcJob {
             job.progress(examined.fetch_add(1, Ordering::Relaxed) + 1, None, "candidates");
             job.should_stop()
         };
-        let report = lifecycle.store.collect_garbage(haste, before_each).await?;
+        let is_recovering = lifecycle.store.is_recovering().await;
+        let mut report = lifecycle.store.collect_garbage(haste, before_each).await?;
+        if is_recovering {
+            job.log("nothing is collected until this site's records have returned from the others");
+            report.held = lifecycle.store.on_hold().await?;
+        }
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));

@@ -159,7 +159,7 @@ impl Placement {
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
         node.worker("pulled images", self, async |this| {
-            this.site.after_adoption(Box::pin(this.complete_pulled_images())).await
+            this.site.after_adoption(Box::pin(Arc::clone(&this).complete_pulled_images())).await
         });
         node.periodic("room on the disk", prune::room::PERIOD, self, async |this| {
             base::workers::report("no room can be made on the disk", Box::pin(this.make_room()).await);
