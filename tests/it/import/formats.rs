@@ -124,12 +124,12 @@ fn a_file_fills_the_cache_of_its_registry() {
     let upstream = json!({ "name": "far", "type": "docker-registry", "url": url, "private_address": true });
     node.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
     node.cli(&["project", "create", "hub", "--upstream", "far"]).expect_success();
-    drop(far);
     fill().expect_success();
     node.cli(&["project", "create", "open", "--public", "--upstream", "far"]).expect_success();
     assert!(fill().expect_failure().contains("several projects"));
     let unasked = archive(&node, &layout("", &[(&app, json!({ NAME: "x.example/open/shop/app:1" }))], &[b"{}"]));
     node.cli(&["import", "oci-layout", &unasked]).expect_failure();
+    drop(far);
     node.kill9();
     std::fs::remove_file(node.data().join("caches")).unwrap();
     node.restart();

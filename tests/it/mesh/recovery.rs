@@ -107,6 +107,8 @@ fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     let (image, ca) =
         (push_layers(&hub, "library/app:1", &["1"], 100_000), hub.cli(&["mesh", "ca"]).stdout().to_owned());
     in_step(&hub, &shop);
+    // Its first byte says that the site has peers.
+    wait::until("a current spare", SOON, || fs::read(hub.data().join("spare")).ok().filter(|it| it[0] == 1));
     for file in ["meta.redb", "identity/mesh", "identity/ca", "clock"] {
         fs::remove_file(hub.data().join(file)).unwrap();
     }

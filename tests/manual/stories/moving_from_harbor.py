@@ -41,11 +41,6 @@ def registries_and_files(world: World) -> None:
 
     box.type_block("skopeo copy --all")
     images.pull(box, "team/app:v1", there["team/app:v1"])
-    daemons.docker(box)
-    images.load(box, "docker", "team/app:v1")
-    box.type_block("docker save")
-    saved = box.json("tar -xOf layout.tar index.json")["manifests"][0]["digest"]
-    assert box.json("portolan artifact show team/app:v1 -o json")["digest"] == saved
 
     daemons.registry(world, old, old.name, user="ci")
     box.write("password", PASSWORD)

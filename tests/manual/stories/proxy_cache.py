@@ -43,6 +43,25 @@ def runtimes(world: World) -> None:
     box.eventually("curl -s --unix-socket /run/docker.sock http://localhost/info | grep 127.0.0.1:5005")
     box.run("docker pull nginx:1.27").has(image.digest)
 
+    box.type("docker save")
+    box.run("docker rmi nginx:1.27 && portolan artifact delete hub/library/nginx:1.27 --yes")
+    box.type("import oci-layout")
+    box.run("docker pull nginx:1.27 && docker images -q --no-trunc").has(image.id)
+
+
+@story(PAGE)
+def fleet(world: World) -> None:
+    first = nodes.first_site(world)
+    hub, image = cache(world, first)
+    nodes.join(first, world.machine("hq"))
+    first.type("--fetched-by")
+    shop = nodes.join(first, world.machine("shop"))
+    for walled in (first, shop):
+        walled.run(f"ip route add unreachable {hub.address}")
+    daemons.podman(shop)
+    shop.run("portolan mirror setup podman")
+    shop.run(f"podman pull -q {NGINX} && podman images -q --no-trunc").has(image.id)
+
 
 @story(PAGE)
 def another_machine(world: World) -> None:
