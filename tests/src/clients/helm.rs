@@ -18,7 +18,7 @@ pub struct Helm {
 impl Helm {
     /// Sets helm up for `registry`, signed out.
     pub fn at(registry: &Registry) -> Self {
-        let client = Client::new(PROGRAM);
+        let client = Client::new(PROGRAM).trusting(&Registry { root: None, ..registry.clone() });
         let config = client.file("registry.json").display().to_string();
         Self { client: client.with_env("HELM_REGISTRY_CONFIG", &config), registry: registry.clone() }
     }
