@@ -17,6 +17,7 @@ def full_disk(world: World) -> None:
     nodes.serve(box, variables=clock)
     old, young = images.push(box, "shop/web:latest"), images.push(box, "shop/web:latest")
     box.run("echo +0 >now && mv now clock")
+    box.run("portolan job run confirm-clock --wait")
     latest = images.push(box, "shop/web:latest")
     images.push(box, "shop/till:1.4", size=12_000_000)
     # Uploads are refused below 64 MiB.
@@ -40,5 +41,6 @@ def full_disk(world: World) -> None:
 
     box.write("clock", "+31d")
     nodes.serve(box, world.page.file("untagged_after"), f"{clock} PORTOLAN__GC__EVERY=1s")
+    box.run("portolan job run confirm-clock --wait")
     box.eventually(f"! portolan artifact show shop/web@{young.digest}")
     images.pull(box, "shop/web:latest", latest)
