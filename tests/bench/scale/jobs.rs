@@ -48,6 +48,7 @@ pub(super) const LOCAL: &[Work] = &[
         retention(at, "wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)
     }),
     repeated("delete-untagged", |at| at.node.job("delete-untagged", &json!({ "older_than": "1d" })).map(|_| None)),
+    repeated("confirm-clock", |at| at.node.job("confirm-clock", &json!({})).map(|_| None)),
     repeated("scrub", |at| expect(&at.node.job("scrub", &json!({}))?, "blobs", at.manifests)),
     repeated("snapshot, the first", first_snapshot),
     repeated("back-up into a file", back_up),
