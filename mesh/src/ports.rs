@@ -128,7 +128,7 @@ impl RecordInfo {
 /// The result of storing records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntakeOutcome {
-    /// The records that are new here and now durable.
+    /// The records that are new here and now stored.
     pub taken: Vec<RecordId>,
     /// The records of authors not known to have ever had a grant. They are not stored.
     pub strangers: Vec<RecordId>,
@@ -145,7 +145,7 @@ pub struct SavedPeers {
     pub addresses: Vec<(NodeKey, Vec<PeerAddress>)>,
 }
 
-/// This site's records and their access rules. Reads return only durable state.
+/// This site's records and their access rules. Reads return only committed state.
 pub trait RecordStore: Debug + Send + Sync + 'static {
     /// Returns the current roster. Cheap: it is the same object until something changes.
     fn roster(&self) -> Arc<dyn Roster + Send + Sync>;
@@ -164,6 +164,17 @@ pub trait RecordStore: Debug + Send + Sync + 'static {
     /// Stores records whose signatures were verified. They are durable on return and must not be delivered before that.
     /// Idempotent.
     fn ingest(&self, received: Vec<record::StoredRecord>) -> PortFuture<'_, IntakeOutcome>;
+
+    /// Like [`RecordStore::ingest`], for records that their sender keeps. They may be durable only after
+    /// [`RecordStore::sync`].
+    fn ingest_deferred(&self, received: Vec<record::StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+        self.ingest(received)
+    }
+
+    /// Makes all stored records durable. It precedes each statement on them that a peer relies on.
+    fn sync(&self) -> PortFuture<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Saves the peer state for the next start. Best effort: it may be lost.
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()>;

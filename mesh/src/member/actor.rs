@@ -617,7 +617,7 @@ impl Actor {
         }
     }
 
-    /// Adds durably stored records to the index and forwards them to the neighbours.
+    /// Adds stored records to the index and forwards them to the neighbours.
     fn in_index(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
         let mut notices = Vec::with_capacity(stored.len());
         for record in stored {

@@ -306,8 +306,9 @@ impl Carrier {
                         let Ok(_slot) = Arc::clone(&places).acquire_owned().await else { return };
                         // Report them first, or the store's notification could be mistaken for a local write.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
+                        let job = Job { from: peer, came, may_defer: false, parcels, receipt, _slot };
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
-                            || self.ingest.send(Job { from: peer, came, parcels, receipt, _slot }).await.is_err()
+                            || self.ingest.send(job).await.is_err()
                         {
                             return;
                         }
@@ -335,7 +336,7 @@ impl Carrier {
         while let Some(out) = queue.recv().await {
             match out {
                 Out::Frame(part) => {
-                    if send.send(part.encode().into()).await.is_err() {
+                    if self.store.sync().await.is_err() || send.send(part.encode().into()).await.is_err() {
                         return;
                     }
                 }

@@ -47,6 +47,8 @@ pub(super) struct Job {
     pub(super) from: NodeKey,
     /// The channel by which they arrived.
     pub(super) came: RecordArrival,
+    /// Whether this site's hub has pushed them, so that their sync may wait.
+    pub(super) may_defer: bool,
     /// The records, with any values sent along.
     pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
     /// The channel that learns whether none of them was refused.
@@ -60,7 +62,7 @@ pub(super) struct Job {
 pub(super) struct Outcome {
     pub(super) from: NodeKey,
     pub(super) came: RecordArrival,
-    /// The records that are durable here, including those stored earlier.
+    /// The records that are stored here, including those stored earlier.
     pub(super) kept: Vec<RecordInfo>,
     /// The records that were not stored, temporarily or permanently.
     pub(super) refused: Vec<RecordId>,
@@ -101,6 +103,8 @@ struct Taking {
     usage: AuthorUsage,
     /// The start time, by the monotonic clock.
     began: Duration,
+    /// Whether all jobs allow a deferred sync.
+    may_defer: bool,
     /// One outcome per started job.
     outcomes: Vec<Outcome>,
     /// The records to store, each with the index of its outcome.
@@ -112,7 +116,7 @@ struct Taking {
 impl Taking {
     fn new(ingest: &RecordIngest) -> Self {
         let (roster, usage, began) = (ingest.store.roster(), ingest.usage.clone(), ingest.clock.monotonic());
-        Self { roster, usage, began, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
+        Self { roster, usage, began, may_defer: false, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
     }
 
     /// Stores the valid records that are within their authors' limits, and updates the outcomes.
@@ -134,7 +138,9 @@ impl Taking {
     }
 
     async fn commit(&mut self, batch: &[(usize, StoredRecord)], store: &dyn RecordStore) {
-        match store.ingest(batch.iter().map(|(_, held)| held.clone()).collect()).await {
+        let records = batch.iter().map(|(_, held)| held.clone()).collect();
+        let stored = if self.may_defer { store.ingest_deferred(records) } else { store.ingest(records) };
+        match stored.await {
             Ok(taken) => {
                 let mut new: BTreeSet<RecordId> = taken.taken.into_iter().collect();
                 for (number, held) in batch {
@@ -246,9 +252,10 @@ impl RecordIngest {
 
     /// Validates a job, plus queued jobs up to a full batch, because a commit costs about the same at any size.
     async fn check(&mut self, first: Job) -> Taking {
-        let mut taking = Taking::new(self);
+        let mut taking = Taking { may_defer: true, ..Taking::new(self) };
         let (mut job, mut records) = (Some(first), 0);
-        while let Some(Job { from, came, parcels, receipt, .. }) = job {
+        while let Some(Job { from, came, may_defer, parcels, receipt, .. }) = job {
+            taking.may_defer &= may_defer;
             records += parcels.len();
             taking.outcomes.push(Outcome { receipt, ..Outcome::new(from, came) });
             let mut parcels = parcels.into_iter().peekable();

@@ -211,7 +211,7 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
 }
 
 pub(super) async fn sync_deferred(store: Arc<Store>) {
-    report("pull counts could not be synced yet", store.meta().sync_deferred().await);
+    report("deferred commits could not be synced yet", store.meta().sync_deferred().await);
 }
 
 async fn housekeeping((scope, disk, store, model): (TaskScope, DiskSpace, Arc<Store>, Arc<Model>)) {

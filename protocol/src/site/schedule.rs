@@ -16,6 +16,9 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(45);
 /// The mean time to which that grows while no record is stored.
 const IDLE_INTERVAL: Duration = Duration::from_secs(240);
 
+/// The shortest time between two periodic reconciliations of a leaf and its hub. Each makes the leaf sync its records.
+const LEAF_INTERVAL: Duration = Duration::from_secs(180);
+
 /// The mean time between such reconciliations at a metered site.
 const METERED_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -64,8 +67,11 @@ impl SiteMachine {
         let peer = self.rng.one(&peers).copied();
         self.next_periodic = step.now + interval * 2 / 3 + self.rng.up_to(interval * 2 / 3);
         // A metered site chooses its own times.
-        if let Some(peer) = peer.filter(|peer| metered || !is_metered(peer)) {
-            self.initiate(peer, step);
+        let Some(peer) = peer.filter(|peer| metered || !is_metered(peer)) else { return };
+        let agreed = self.agreed_with(&peer).filter(|_| !metered && self.role(&peer) != Some(Role::Peer));
+        match agreed.map(|at| at + LEAF_INTERVAL).filter(|due| *due > step.now) {
+            Some(due) => self.next_periodic = self.next_periodic.min(due),
+            None => self.initiate(peer, step),
         }
     }
 

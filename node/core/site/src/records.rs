@@ -19,7 +19,7 @@ use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
 use protocol::trust::MeshTrust;
 use storage::Store;
-use storage::meta::MetaError;
+use storage::meta::{Ingested, MetaError, MetaFuture};
 use tokio::sync::watch;
 
 use crate::roster::SiteRoster;
@@ -109,6 +109,14 @@ impl SiteRecords {
         }
     }
 
+    /// Waits for the store, and updates the model and the roster.
+    async fn follow_ingest(&self, ingest: MetaFuture<'_, Ingested>) -> std::io::Result<IntakeOutcome> {
+        let taken = ingest.await.map_err(io)?;
+        self.model.refresh().await.map_err(io)?;
+        self.renew(false).await;
+        Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers, dropped: taken.dropped })
+    }
+
     async fn renew(&self, by_time: bool) {
         let (meta, known) = (self.store.meta(), self.present());
         if !by_time && meta.scope_count().await.is_ok_and(|count| known.is_of(&meta.trust(), count)) {
@@ -166,12 +174,15 @@ impl RecordStore for SiteRecords {
     }
 
     fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
-        Box::pin(async move {
-            let taken = self.store.meta().ingest(received, self.store.due()).await.map_err(io)?;
-            self.model.refresh().await.map_err(io)?;
-            self.renew(false).await;
-            Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers, dropped: taken.dropped })
-        })
+        Box::pin(self.follow_ingest(self.store.meta().ingest(received, self.store.due())))
+    }
+
+    fn ingest_deferred(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+        Box::pin(self.follow_ingest(self.store.meta().ingest_deferred(received, self.store.due())))
+    }
+
+    fn sync(&self) -> PortFuture<'_, ()> {
+        Box::pin(async move { self.store.meta().sync_records().await.map_err(io) })
     }
 
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {

@@ -120,6 +120,8 @@ impl Webhooks {
             }
             base::workers::yield_now().await;
         }
+        // After a crash, the numbers of unsynced records are used again.
+        self.store.meta().sync_records().await?;
         page.cursor = self.seal_cursor(cursor);
         Ok(page)
     }

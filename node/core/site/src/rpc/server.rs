@@ -8,12 +8,13 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use mesh::link::Exchange;
-use mesh::ports::{PeerTerms, PortFuture};
+use mesh::ports::{PeerTerms, PortFuture, RecordStore};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 
 use super::{Framing, Message, PeerProtocol};
 use crate::Site;
+use crate::forward::ADMINISTRATION;
 use crate::services::SharedDownloads;
 
 /// The time in which a request must arrive.
@@ -30,8 +31,11 @@ pub enum Callers {
     Authorities,
 }
 
+/// The records that are synced before each reply, which may report on them.
+type Barrier = Option<Arc<dyn RecordStore>>;
+
 /// Returns `None` for a malformed request.
-type Handler = Box<dyn Fn(NodeKey, &[u8], Box<Exchange>) -> Option<PortFuture<'static, ()>> + Send + Sync>;
+type Handler = Box<dyn Fn(NodeKey, &[u8], Box<Exchange>, Barrier) -> Option<PortFuture<'static, ()>> + Send + Sync>;
 
 /// The protocols that this site serves.
 #[derive(Default)]
@@ -67,8 +71,8 @@ impl PeerProtocols {
         F: Future<Output = io::Result<()>> + Send + 'static,
     {
         let service = Arc::clone(service);
-        let handler: Handler = Box::new(move |peer, frame, exchange| {
-            let responder = Responder { reply: &protocol.reply, exchange };
+        let handler: Handler = Box::new(move |peer, frame, exchange, barrier| {
+            let responder = Responder { reply: &protocol.reply, exchange, barrier };
             Some(Box::pin(serve(Arc::clone(&service), peer, protocol.request.decode(frame)?, responder)))
         });
         self.handlers.insert(protocol.head, (protocol.callers, protocol.request.framing, handler));
@@ -101,13 +105,15 @@ impl PeerProtocols {
         let (mut exchange, mut frame) = (Box::new(exchange), Bytes::new());
         exchange.recv.allow(request.max_stream);
         if request.awaits_ready {
-            send(&mut exchange, vec![1]).await?;
+            send(&mut exchange, &None, vec![1]).await?;
         }
         if request.max_frame > 0 {
             let read = site.clock().within(REQUEST_TIMEOUT, exchange.recv.next_within(request.max_frame)).await;
             frame = read.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?.ok_or(ErrorKind::UnexpectedEof)?;
         }
-        handler(peer, &frame, exchange).ok_or(ErrorKind::InvalidData)?.await
+        // A site whose disk fails can still be administered.
+        let barrier = (exchange.head != ADMINISTRATION.head).then(|| Arc::clone(site.records()) as _);
+        handler(peer, &frame, exchange, barrier).ok_or(ErrorKind::InvalidData)?.await
     }
 }
 
@@ -121,12 +127,13 @@ impl fmt::Debug for PeerProtocols {
 pub struct Responder<R: 'static> {
     reply: &'static Message<R>,
     pub(crate) exchange: Box<Exchange>,
+    barrier: Barrier,
 }
 
 impl<R: Send> Responder<R> {
     /// Sends a reply that is not the last.
     pub fn send(&mut self, reply: &R) -> PortFuture<'_, ()> {
-        send(&mut self.exchange, self.reply.encode(reply))
+        send(&mut self.exchange, &self.barrier, self.reply.encode(reply))
     }
 
     /// Sends the remaining replies, and ends the response.
@@ -140,6 +147,11 @@ impl<R: Send> Responder<R> {
     }
 }
 
-fn send(exchange: &mut Exchange, frame: Vec<u8>) -> PortFuture<'_, ()> {
-    Box::pin(async move { exchange.send.send(frame.into()).await.map_err(Error::other) })
+fn send<'a>(exchange: &'a mut Exchange, barrier: &'a Barrier, frame: Vec<u8>) -> PortFuture<'a, ()> {
+    Box::pin(async move {
+        if let Some(records) = barrier {
+            records.sync().await?;
+        }
+        exchange.send.send(frame.into()).await.map_err(Error::other)
+    })
 }

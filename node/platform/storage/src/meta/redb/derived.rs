@@ -23,7 +23,7 @@ use super::failure::Failure;
 use super::set::Set;
 use super::tables;
 use super::tables::{Kind, ProjectNumber, StoredRepository};
-use super::writing::Writing;
+use super::writing::{SyncMode, Writing};
 use crate::meta::StoredProject;
 use crate::meta::rows::{ManifestRow, PartsRow, ProjectRow, TagRow};
 
@@ -292,6 +292,10 @@ impl Writing<'_> {
         let (mut over, mut missing) = (BTreeSet::new(), BTreeSet::new());
         while let Some(((scope, at, digest), cause)) = open.manifests.pop_first() {
             let topic = Topic::manifest(scope, &at.name, &digest);
+            // A crash must not bring back a version that this site could serve.
+            if self.sync == SyncMode::DeferredRecords && self.tables.manifests.has(&tables::item(&at, &digest))? {
+                self.sync = SyncMode::IfChanged;
+            }
             let is_held = open.projects.get(&scope).is_some_and(|project| project.is_held);
             let is_own = is_held && self.view(|view, _, _| view.topic(&topic).live.is_some())?;
             if is_own && cause == Cause::Named {

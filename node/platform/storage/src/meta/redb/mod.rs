@@ -56,6 +56,7 @@ mod set;
 mod shared;
 mod snapshot;
 mod tables;
+mod tag_index;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod testing;
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! passes no write to the disk.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLockReadGuard};
 
 use base::cost::{CostUnit, RwLock, spend};
@@ -20,7 +20,8 @@ use super::failure::{Failure, is_damage};
 use super::replica::{Replica, StartAs};
 use super::row_cache::RowCache;
 use super::tables::View;
-use super::writing::Ended;
+use super::tag_index::TagIndex;
+use super::writing::{Ended, SyncMode};
 use crate::health::Health;
 use crate::meta::{Author, MetaError};
 
@@ -41,8 +42,11 @@ pub(super) struct Shared {
     pub(super) listings: base::cost::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
-    /// Whether the writer's last commit is only in memory.
-    pub(super) has_deferred: AtomicBool,
+    /// The highest mode among the commits that are only in memory.
+    pub(super) deferred: base::cost::Mutex<Option<SyncMode>>,
+    /// See [`crate::meta::MetaStore::generation`].
+    pub(super) generation: AtomicU64,
+    pub(super) tag_index: TagIndex,
     pub(super) replica: Replica,
 }
 
@@ -98,9 +102,15 @@ impl Shared {
             author,
             trust: RwLock::new(trust),
             commits,
-            has_deferred: AtomicBool::new(false),
+            deferred: Default::default(),
+            generation: AtomicU64::new(0),
+            tag_index: TagIndex::default(),
             replica: Replica::new(start, position),
         })
+    }
+
+    pub(super) fn has_deferred_records(&self) -> bool {
+        *self.deferred.lock() == Some(SyncMode::DeferredRecords)
     }
 
     /// Returns the committed trust state.
@@ -151,13 +161,16 @@ impl Shared {
 
     /// Commits a transaction, and updates the state in memory.
     pub(super) fn commit(&self, transaction: WriteTransaction, ended: Ended) -> Result<(), Failure> {
+        let tags = self.tag_index.keys_among(&ended.changed_keys);
         let committing = self.rows.begin_commit(ended.changed_keys);
         transaction.commit()?;
         drop(committing);
+        self.tag_index.add(tags);
         self.put_trust(ended.trust);
         self.images.lock().merge(ended.images);
         self.listings.lock().merge(ended.listings);
         self.commits.send_modify(|commits| *commits += 1);
+        self.generation.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
@@ -168,11 +181,14 @@ impl Shared {
         let mut open = self.open.write();
         let goes_on = self.guarded(|| Ok(self.open_again(&mut open, failure))).unwrap_or(false);
         self.rows.clear();
+        self.tag_index.add(None);
+        self.generation.fetch_add(1, Ordering::SeqCst);
         goes_on
     }
 
     fn open_again(&self, open: &mut Open, failure: &Failure) -> bool {
-        if failure.is_full() && open.fate.end() == Some(End::NoRoom) {
+        // Reopening loses deferred records, and only a new start makes their readers forget them.
+        if failure.is_full() && open.fate.end() == Some(End::NoRoom) && !self.has_deferred_records() {
             match Open::on_disk(Arc::clone(&self.file), self.sync, self.cache) {
                 Ok(again) => {
                     tracing::warn!("a commit failed because the disk is full: the metadata was reopened without it");

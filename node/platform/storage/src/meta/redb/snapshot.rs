@@ -87,6 +87,11 @@ impl MetaStore {
         let mut writer = ChangeWriter::begin(&file, parents.last(), &prepare).map_err(failed)?;
         compare(&self.shared.begin_read()?, parents, |key, value| writer.add(key, value).map(|()| true))?;
         writer.finish().map_err(failed)?;
+        // A database that is older than its snapshot counts as damaged.
+        if self.shared.has_deferred_records() {
+            let waits = tokio::runtime::Builder::new_current_thread().build().map_err(failed)?;
+            waits.block_on(self.sync_records())?;
+        }
         if self.sync { file.sync().map_err(failed) } else { Ok(()) }
     }
 }

@@ -1,20 +1,20 @@
 //! The writer thread, which takes intents from a bounded queue and commits many per transaction.
 //!
 //! Owns the queue and the transactions of intents. An intent is atomic, and its caller gets the result only after the
-//! transaction is durable. A crash loses only unacknowledged intents, and those that chose [`SyncMode::Deferred`].
+//! transaction is durable. A crash loses only unacknowledged intents, and those that chose a deferred [`SyncMode`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use base::workers::TaskScope;
 use protocol::io::FileSystem;
+use redb::WriteTransaction;
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
 use super::replica::ClusterLog;
 use super::shared::Shared;
-use super::writing::{SyncMode, Writing};
+use super::writing::{Ended, SyncMode, Writing};
 use crate::meta::MetaError;
 
 /// Maximum intents per transaction. Measured throughput does not grow beyond this, and the first of a group waits for
@@ -36,6 +36,9 @@ const ROOM_EACH: u64 = 64 * 1024;
 /// The disk space a full group needs. With less, space should be freed: groups are split, and only intents that still
 /// don't fit are refused.
 pub const COMMIT_ROOM: u64 = room_for(GROUP, GROUP_BYTES);
+
+/// With less disk space, records are synced at once: a later sync might fail.
+const ROOM_TO_DEFER: u64 = 2 * COMMIT_ROOM;
 
 /// Returns the disk space needed by this many intents with this many bytes of rows.
 pub(super) const fn room_for(intents: usize, bytes: usize) -> u64 {
@@ -198,7 +201,10 @@ impl Writer {
     /// Whether the disk has space for a group. Checked up front, because the engine must be reopened after it hits a
     /// full disk. Returns `true` if the free space is unknown.
     fn has_room(&self, group: &[Box<dyn Job>]) -> bool {
-        let needed = room_for(group.len(), group.iter().map(|job| job.weight()).sum());
+        self.has_space(room_for(group.len(), group.iter().map(|job| job.weight()).sum()))
+    }
+
+    fn has_space(&self, needed: u64) -> bool {
         self.fs.space(super::backend::parent(&self.path)).map_or(true, |space| space.available >= needed)
     }
 
@@ -206,7 +212,7 @@ impl Writer {
     /// alone: the transaction is aborted, with that intent's writes, and the others are applied again.
     fn commit(&self, group: &mut Vec<Box<dyn Job>>, log: Option<&dyn ClusterLog>) -> Result<(), Failure> {
         while !group.is_empty() {
-            let mut transaction = self.shared.begin_write()?;
+            let transaction = self.shared.begin_write()?;
             let mut writing = Writing::begin(&transaction, &self.shared.author, self.shared.trust())?;
             if log.is_some() {
                 writing.tables.capture();
@@ -227,16 +233,7 @@ impl Writer {
                 if let Some(log) = log {
                     return self.shared.commit_through(log, transaction, ended);
                 }
-                if !ended.changed && sync != SyncMode::Always {
-                    // Nothing to make durable, so no sync to wait for.
-                    return Ok(transaction.abort()?);
-                }
-                if sync == SyncMode::Deferred {
-                    transaction.set_durability(redb::Durability::None)?;
-                }
-                self.shared.commit(transaction, ended)?;
-                self.shared.has_deferred.store(sync == SyncMode::Deferred, Ordering::Release);
-                return Ok(());
+                return self.commit_alone(transaction, ended, sync);
             };
             drop(writing);
             transaction.abort()?;
@@ -245,6 +242,25 @@ impl Writer {
             }
             group.remove(at).settle(Err(failure.into()));
         }
+        Ok(())
+    }
+
+    /// Commits at a node without a cluster.
+    fn commit_alone(&self, mut transaction: WriteTransaction, ended: Ended, sync: SyncMode) -> Result<(), Failure> {
+        let is_owed = sync == SyncMode::Always || sync == SyncMode::IfChanged && self.shared.has_deferred_records();
+        if !ended.changed && !is_owed {
+            // Nothing to make durable, so no sync to wait for.
+            return Ok(transaction.abort()?);
+        }
+        if sync == SyncMode::Deferred || sync == SyncMode::DeferredRecords && self.has_space(ROOM_TO_DEFER) {
+            transaction.set_durability(redb::Durability::None)?;
+            // Before the commit, so that whoever reads a row knows that it is unsynced.
+            let earlier = *self.shared.deferred.lock();
+            *self.shared.deferred.lock() = earlier.max(Some(sync));
+            return self.shared.commit(transaction, ended);
+        }
+        self.shared.commit(transaction, ended)?;
+        *self.shared.deferred.lock() = None;
         Ok(())
     }
 }

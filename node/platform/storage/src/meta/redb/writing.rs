@@ -27,6 +27,8 @@ use crate::meta::{
 pub(super) enum SyncMode {
     /// Readers see the rows at once, and the next synced commit writes them. Only for rows that a crash may lose.
     Deferred,
+    /// The same for records that a peer can send again. Any intent that is not deferred syncs them, as it may rely on them.
+    DeferredRecords,
     #[default]
     IfChanged,
     /// Writes the deferred commits, even without a change of its own.

@@ -449,3 +449,31 @@ async fn delete_that_is_cut_before_a_follower_reads_it_stays_in_the_listing_chan
     edge.feed(cursor).drain(&mut |_, held| assert!(!is_about(held), "the cut left the delete")).await.unwrap();
     assert!(edge.take_listing_changes().images.contains(&gone));
 }
+
+#[tokio::test]
+async fn deferred_records_are_synced_before_anything_relies_on_them() {
+    let (root, [hub, edge]) = mesh().await;
+    let survives = async || Node::open(edge.disk.kill(), &edge.author).ids().await == edge.ids().await;
+    let receive = async || {
+        let (known, mut records) = (edge.ids().await, hub.everything().await);
+        records.retain(|held| !known.contains(&held.record.id()));
+        assert!(!edge.ingest_deferred(records, at(90)).await.unwrap().taken.is_empty());
+    };
+    for (cause, time) in ["barrier", "idle intent", "stored image", "other kind"].into_iter().zip(100..) {
+        edge.push("here", &["prod"], 10 * time).await;
+        hub.hear(&edge).await;
+        hub.push(cause, &["new"], 10 * time + 1).await;
+        receive().await;
+        assert!(!survives().await, "{cause}");
+        match cause {
+            "barrier" => edge.sync_records().await.unwrap(),
+            "idle intent" => edge.hear(&hub).await,
+            "stored image" => {
+                hub.push(cause, &["prod"], 10 * time + 2).await;
+                receive().await;
+            }
+            _ => drop(edge.ingest_deferred(root.set().iter().cloned().collect(), at(90)).await.unwrap()),
+        }
+        assert!(survives().await, "{cause}");
+    }
+}

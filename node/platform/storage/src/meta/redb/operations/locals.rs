@@ -1,7 +1,5 @@
 //! Values that stay on this node, and the outbox of events for the audit log.
 
-use std::sync::atomic::Ordering;
-
 use crate::meta::redb::tables;
 use crate::meta::redb::writing::SyncMode;
 use crate::meta::{Event, MetaFuture, MetaStore};
@@ -27,7 +25,7 @@ impl MetaStore {
 
     /// Makes deferred commits durable. Writes nothing if there are none.
     pub fn sync_deferred(&self) -> MetaFuture<'_, ()> {
-        if !self.shared.has_deferred.load(Ordering::Acquire) {
+        if self.shared.deferred.lock().is_none() {
             return Box::pin(std::future::ready(Ok(())));
         }
         self.write(|writing| {

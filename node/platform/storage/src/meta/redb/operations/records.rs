@@ -8,6 +8,7 @@ use protocol::record::{RecordId, RecordKind, StoredRecord};
 use protocol::trust::MeshTrust;
 use tokio::sync::watch;
 
+use crate::meta::redb::writing::SyncMode;
 use crate::meta::{
     AuditContext, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, EventDetail, Ingested, Listing,
     MeshMembership, MetaError, MetaFuture, MetaStore, RecordAt, Topic,
@@ -32,9 +33,33 @@ impl MetaStore {
     /// Records of authors who never had a grant are skipped and reported. Content that is then no longer alive is
     /// removed as by [`MetaStore::delete_manifest`]. Idempotent, and a repeat may supply a missing value.
     pub fn ingest(&self, received: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
+        self.ingest_with(SyncMode::IfChanged, received, due)
+    }
+
+    /// Like [`MetaStore::ingest`], but tags and manifests wait for the next sync, unless they concern a stored image.
+    pub fn ingest_deferred(&self, received: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
+        let is_content = |held: &StoredRecord| {
+            held.record.body().is_some_and(|body| matches!(body.kind, RecordKind::TAG | RecordKind::MANIFEST))
+        };
+        let sync = if received.iter().all(is_content) { SyncMode::DeferredRecords } else { SyncMode::IfChanged };
+        self.ingest_with(sync, received, due)
+    }
+
+    fn ingest_with(&self, sync: SyncMode, received: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
         let value = |held: &StoredRecord| held.value.as_ref().map_or(0, |value| value.len());
         let weight = received.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
-        Box::pin(self.queue.write(weight, move |writing| writing.ingest(&received, due)))
+        Box::pin(self.queue.write(weight, move |writing| {
+            // This site's own records change its position as an author.
+            if received.iter().all(|held| held.record.author() != writing.author.key()) {
+                writing.sync = sync;
+            }
+            writing.ingest(&received, due)
+        }))
+    }
+
+    /// Makes deferred records durable. Writes nothing if there are none.
+    pub fn sync_records(&self) -> MetaFuture<'_, ()> {
+        if self.shared.has_deferred_records() { self.write(|_| Ok(())) } else { Box::pin(std::future::ready(Ok(()))) }
     }
 
     /// Emits the event of a change whose record the root has signed.
@@ -137,6 +162,12 @@ impl MetaStore {
     /// this node's rights.
     pub fn commits(&self) -> watch::Receiver<u64> {
         self.shared.commits.subscribe()
+    }
+
+    /// A counter that advances after each change of any row, before its intent returns. Reading it takes no lock.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.shared.generation.load(std::sync::atomic::Ordering::SeqCst)
     }
 
     /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start), each with its cursor.
