@@ -72,6 +72,18 @@ impl Writing<'_> {
         due: Timestamp,
         act: &AuditContext,
     ) -> Result<RecordId, Failure> {
+        let id = self.sign_version(topic, value, due, act)?;
+        self.apply_own(&[id], due, act).map(|()| id)
+    }
+
+    /// Stores a version that follows all heads of its topic. It has no effect before [`Writing::apply_own`].
+    pub(super) fn sign_version(
+        &mut self,
+        topic: Topic,
+        value: Option<&[u8]>,
+        due: Timestamp,
+        act: &AuditContext,
+    ) -> Result<RecordId, Failure> {
         let value = self.prepare(&topic, value, due, act)?;
         let value = value.as_deref();
         let prev = self.view(|view, _, _| view.resolve(&topic))?;
@@ -79,13 +91,16 @@ impl Writing<'_> {
             .author
             .write(&mut self.author_state, topic, value, &prev, act)
             .map_err(|error| Failure::Damaged(format!("a record can't be written: {error}")))?;
-        let id = record.id();
-        self.keep(&record, value)?;
-        let changed = self.view(|view, set, trust| view.insert_all(set, trust, &[id]))?;
+        self.keep(&record, value).map(|()| record.id())
+    }
+
+    /// Updates the view and the rows for new versions of different topics, each table in key order.
+    pub(super) fn apply_own(&mut self, ids: &[RecordId], due: Timestamp, act: &AuditContext) -> Result<(), Failure> {
+        let changed = self.view(|view, set, trust| view.insert_all(set, trust, ids))?;
         self.is_local_act = act.is_local();
         self.follow(&changed, due)?;
         self.is_local_act = false;
-        Ok(id)
+        Ok(())
     }
 
     /// See [`crate::meta::MetaStore::write_trust_record`].
