@@ -54,6 +54,23 @@ async fn a_search_says_when_it_found_more_than_it_lists() {
 }
 
 #[tokio::test]
+async fn a_search_by_tag_follows_pushes_and_deletes() {
+    let edge = Edge::start().await;
+    let found = async || {
+        let found = edge.shown_at("/mesh/search?q=tag:rc").await;
+        Vec::from_iter(found["artifacts"].as_array().unwrap().iter().map(|it| it["tags"].to_string())).concat()
+    };
+    edge.push_image("open/b", Some("1-RC1"), "one").await;
+    assert_eq!(found().await, r#"["1-RC1"]"#);
+    for tag in ["rc2", "rc", "2"] {
+        edge.push_image("open/a", Some(tag), "two").await;
+    }
+    assert_eq!(found().await, r#"["2","rc","rc2"]["1-RC1"]"#);
+    assert_eq!(edge.admin("DELETE", "/v2/open/b/manifests/1-RC1", "", b"").await.status, 202);
+    assert_eq!(found().await, r#"["2","rc","rc2"]"#);
+}
+
+#[tokio::test]
 async fn saved_searches_are_their_owners_alone_and_bounded() {
     let edge = Edge::start().await;
     edge.enrol("ann").await;

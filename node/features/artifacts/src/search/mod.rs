@@ -3,6 +3,7 @@
 //!
 //! Only visible content is read and counted, so that the limits reveal nothing else. No other site is queried.
 
+mod by_tag;
 pub(crate) mod fingerprint;
 mod saved;
 pub(crate) mod terms;
@@ -168,7 +169,9 @@ impl Artifacts {
     pub async fn search(&self, visibility: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
         let deadline = self.clock.monotonic() + LONGEST;
         let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, deadline };
-        self.search_repositories(visibility, search, &mut progress).await?;
+        if !Box::pin(self.search_by_tag(visibility, search, &mut progress)).await? {
+            self.search_repositories(visibility, search, &mut progress).await?;
+        }
         let mut found = progress.found;
         found.more = found.repositories.len().max(found.artifacts.len()) > MAX_FOUND;
         found.repositories.truncate(MAX_FOUND);
@@ -228,7 +231,7 @@ impl Artifacts {
         terms: &[Sought<'_>],
         progress: &mut Progress,
     ) -> Result<(), ArtifactError> {
-        let (is_readable, mut after) = (self.projects.check_region(name).is_ok(), None);
+        let mut after = None;
         loop {
             let page = self.store.meta().tagged_artifacts(name, after, (AT_ONCE, MAX_LOOKED)).await;
             let mut page = page.map_err(InternalError::from)?;
@@ -242,27 +245,38 @@ impl Artifacts {
                     tags: it.tags,
                 }));
             }
-            for TaggedArtifact { digest, pushed, tags, .. } in page.items {
-                if !progress.goes_on(self.clock.monotonic()) {
-                    return Ok(());
-                }
-                progress.left -= 1;
-                progress.found.partial |= tags.len() >= MAX_LOOKED;
-                let labels = self
-                    .model
-                    .read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
-                let facts = Facts { tags, labels, ..Facts::default() };
-                let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
-                if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
-                    self.match_artifact(name, (digest, pushed), facts, terms, &mut progress.found).await?;
-                    yield_now().await;
-                }
-            }
-            if !page.more {
+            if !self.search_artifacts(name, page.items, terms, progress).await? || !page.more {
                 return Ok(());
             }
             yield_now().await;
         }
+    }
+
+    /// Adds those that match the terms. Returns whether all were examined.
+    async fn search_artifacts(
+        &self,
+        name: &RepositoryName,
+        artifacts: Vec<TaggedArtifact>,
+        terms: &[Sought<'_>],
+        progress: &mut Progress,
+    ) -> Result<bool, ArtifactError> {
+        let is_readable = self.projects.check_region(name).is_ok();
+        for TaggedArtifact { digest, pushed, tags, .. } in artifacts {
+            if !progress.goes_on(self.clock.monotonic()) {
+                return Ok(false);
+            }
+            progress.left -= 1;
+            progress.found.partial |= tags.len() >= MAX_LOOKED;
+            let labels =
+                self.model.read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
+            let facts = Facts { tags, labels, ..Facts::default() };
+            let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
+            if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
+                self.match_artifact(name, (digest, pushed), facts, terms, &mut progress.found).await?;
+                yield_now().await;
+            }
+        }
+        Ok(true)
     }
 
     async fn match_artifact(

@@ -1,0 +1,88 @@
+//! A search with a term `tag:`. The store's index names the repositories, and the artifacts if they are few.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use auth::policy::{LIST_ARTIFACTS, Visibility};
+use base::workers::yield_now;
+use content::{ArtifactError, MAX_LOOKED};
+use protocol::{Reference, RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{ArtifactView, TaggedArtifact};
+
+use super::terms::{SearchTerm, SearchTerms};
+use super::{AT_ONCE, MAX_FOUND, Progress, open_terms, sought};
+use crate::Artifacts;
+use crate::repositories::LIST_REPOSITORIES;
+
+impl Artifacts {
+    /// Returns `false` if the search has no such term, or the store no index.
+    pub(super) async fn search_by_tag(
+        &self,
+        visibility: &Visibility,
+        search: &SearchTerms,
+        progress: &mut Progress,
+    ) -> Result<bool, ArtifactError> {
+        let parts = search.terms.iter().filter_map(|term| if let SearchTerm::Tag(it) = term { Some(it) } else { None });
+        let (meta, Some(part)) = (self.store.meta(), parts.max_by_key(|part| part.len())) else { return Ok(false) };
+        if !meta.refresh_tag_index().map_err(InternalError::from)? {
+            return Ok(false);
+        }
+        let (only, terms) = (search.project.as_ref(), Vec::from_iter(search.terms.iter().map(sought)));
+        let (visible, caches): (_, Vec<_>) = self.model.read(|snapshot| {
+            let caches =
+                snapshot.projects().filter(|it| it.proxied.is_some() && only.is_none_or(|one| *one == it.name));
+            let visible = [LIST_REPOSITORIES, LIST_ARTIFACTS].map(|it| visibility.repositories(snapshot, it, only));
+            (visible, caches.map(|it| it.name.clone()).collect())
+        });
+        let is_searched = |name: &RepositoryName| {
+            only.is_none_or(|only| only.as_str() == name.project_str())
+                && visible.iter().all(|it| it.has(name))
+                && caches.iter().all(|cache| cache.as_str() != name.project_str())
+        };
+        let mut after = None;
+        while let Some((name, tags)) = meta.next_with_tag((part, AT_ONCE), after.as_ref(), &is_searched) {
+            if !progress.goes_on(self.clock.monotonic()) {
+                break;
+            }
+            if let Some(view) = meta.repository(&name).await.map_err(InternalError::from)? {
+                let open = open_terms(&terms, &view);
+                if tags.len() < AT_ONCE {
+                    self.search_artifacts(&name, self.tagged_as(&name, tags).await?, &open, progress).await?;
+                } else {
+                    self.search_repository(&name, &open, progress).await?;
+                }
+            }
+            after = Some(name);
+            yield_now().await;
+        }
+        // The index lacks the tags of upstreams.
+        for cache in &caches {
+            if progress.found.artifacts.len() <= MAX_FOUND {
+                let search = SearchTerms { project: Some(cache.clone()), ..search.clone() };
+                self.search_repositories(visibility, &search, progress).await?;
+            }
+        }
+        progress.found.artifacts.sort_by(|one, other| one.repository.cmp(&other.repository));
+        Ok(true)
+    }
+
+    /// The listed artifacts that have one of these tags, newest first.
+    async fn tagged_as(
+        &self,
+        name: &RepositoryName,
+        tags: BTreeSet<Tag>,
+    ) -> Result<Vec<TaggedArtifact>, InternalError> {
+        let (meta, mut found) = (self.store.meta(), BTreeMap::new());
+        for tag in tags {
+            if let Some(ArtifactView { id, digest, pushed, .. }) =
+                meta.listed_artifact(name, &Reference::Tag(tag)).await?
+                && !found.contains_key(&Reverse((pushed, id)))
+            {
+                let tags = meta.tags_of(name, &digest, MAX_LOOKED).await?.into_iter().map(|tag| tag.name).collect();
+                found.insert(Reverse((pushed, id)), TaggedArtifact { id, digest, pushed, tags });
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+}
