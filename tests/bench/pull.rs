@@ -88,7 +88,7 @@ fn small_requests(ground: &Ground, plan: &Plan, report: &mut Report, objects: &O
             if is_h2 { generator::h2load(server, &load) } else { generator::wrk(server, &load) }
         };
         let series = field.rounds(plan.rounds, |_| true, round);
-        report.comparison(&what, Unit::Requests, (!is_h2).then_some(Bar::AtLeast(0.95)), &series);
+        report.comparison(&what, Unit::Requests, (!is_h2).then_some(Bar::AtLeast(1.0)), &series);
         field.remove()?;
     }
     Ok(())

@@ -493,7 +493,7 @@ impl FileBody {
         if let Some(queue) = &self.queue
             && let Some(cached) = CachedPart::probe(&self.file, part.start, want)
         {
-            let placeholder = queue.push(cached);
+            let placeholder = queue.push(cached.followed(self.left > want as u64));
             self.advance(want);
             return Ok(Some(placeholder));
         }

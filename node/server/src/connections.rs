@@ -191,7 +191,7 @@ impl ListenerState {
         let _ = stream.set_nodelay(true);
         let Some(config) = tls else {
             let queue = origin.traffic.parts.get_or_init(PartQueue::default).clone();
-            return self.http(SendfileStream { socket: stream, queue }, None, origin, place).await;
+            return self.http(SendfileStream::new(stream, queue), None, origin, place).await;
         };
         let shaking = async {
             let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;

@@ -62,6 +62,8 @@ pub struct RequestContext {
     pub principal: Principal,
     /// Whether credentials were presented at all; [`RequestContext::identify`] found them valid.
     pub(super) has_credentials: bool,
+    /// The generation in which a pull is decided, if its answer may be kept.
+    pub(super) generation: Option<registry::PullGeneration>,
     /// The resource type of its route in the administration API, once that is known.
     pub audit_resource: Option<storage::audit::AuditResource>,
 }
@@ -96,6 +98,7 @@ impl RequestContext {
             id,
             principal: Principal::anonymous(),
             has_credentials: false,
+            generation: None,
             audit_resource: None,
         }
     }

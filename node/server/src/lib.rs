@@ -190,6 +190,7 @@ pub struct AppState {
     ids: RequestIds,
     pulls: trace::OpenPulls,
     blocks: buffer_pool::Blocks,
+    prepared: v2::PreparedAnswers,
     /// Answers that their clients have not read yet.
     pub unread: budget::MemoryBudget,
     /// Request bodies in memory.
@@ -221,6 +222,7 @@ impl AppState {
             ids,
             pulls: trace::OpenPulls::default(),
             blocks,
+            prepared: v2::PreparedAnswers::default(),
             unread: budget::MemoryBudget::default(),
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),

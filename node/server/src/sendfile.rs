@@ -23,6 +23,7 @@ use crate::body::BLOCK;
 mod system {
     pub(super) use rustix::fs::sendfile;
     use rustix::net::SendFlags;
+    pub(super) use rustix::net::sockopt::set_tcp_cork;
 
     pub(super) const NOSIGNAL: SendFlags = SendFlags::NOSIGNAL;
     pub(super) const MORE: SendFlags = SendFlags::MORE;
@@ -40,6 +41,10 @@ mod system {
     pub(super) const MORE: SendFlags = SendFlags::empty();
 
     pub(super) fn sendfile(_: impl AsFd, _: impl AsFd, _: Option<&mut u64>, _: usize) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(super) fn set_tcp_cork(_: impl AsFd, _: bool) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -60,6 +65,8 @@ pub(super) struct CachedPart {
     file: Arc<dyn File>,
     offset: u64,
     len: usize,
+    /// Whether more of the same body follows.
+    has_more: bool,
 }
 
 impl CachedPart {
@@ -69,7 +76,11 @@ impl CachedPart {
         let is_cached = |at| matches!(file.read_cached_at(&mut [0], at), Ok(1));
         let is_possible = (SHORTEST..=BLOCK).contains(&len) && file.descriptor().is_some();
         (is_possible && (len <= crate::buffer_pool::SMALL || is_cached(offset)) && is_cached(offset + len as u64 - 1))
-            .then(|| Self { file: Arc::clone(file), offset, len })
+            .then(|| Self { file: Arc::clone(file), offset, len, has_more: false })
+    }
+
+    pub(super) fn followed(self, has_more: bool) -> Self {
+        Self { has_more, ..self }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -113,8 +124,16 @@ impl PartQueue {
 /// A TCP connection that sends the queued parts in place of placeholders.
 #[derive(Debug)]
 pub(super) struct SendfileStream {
-    pub(super) socket: TcpStream,
-    pub(super) queue: PartQueue,
+    socket: TcpStream,
+    queue: PartQueue,
+    /// Set until the last part of a long body, so that the kernel sends only full segments.
+    is_corked: bool,
+}
+
+impl SendfileStream {
+    pub(super) const fn new(socket: TcpStream, queue: PartQueue) -> Self {
+        Self { socket, queue, is_corked: false }
+    }
 }
 
 impl AsyncRead for SendfileStream {
@@ -129,16 +148,21 @@ impl AsyncWrite for SendfileStream {
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let first_part = bufs.iter().position(|buf| is_placeholder(buf));
+        let has_more = first_part == Some(0) && self.queue.parts().front().is_some_and(|part| part.has_more);
+        if has_more != self.is_corked && system::set_tcp_cork(&self.socket, has_more).is_ok() {
+            self.is_corked = has_more;
+        }
         // `sendmsg` also spares the checks that `writev` makes for files.
         let send = |bufs, flags| {
             let flags = flags | system::NOSIGNAL;
             Ok(rustix::net::sendmsg(&self.socket, bufs, &mut SendAncillaryBuffer::default(), flags)?)
         };
-        let write = || match bufs.iter().position(|buf| is_placeholder(buf)) {
+        let write = || match first_part {
             None => send(bufs, SendFlags::empty()),
             Some(0) => self.queue.send(&self.socket, bufs[0].len()),
             // The head leaves in one packet with the first bytes of the file.

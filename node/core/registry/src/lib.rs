@@ -15,6 +15,7 @@ mod pull;
 mod pull_counts;
 mod push;
 mod referrers;
+mod repeated_pulls;
 pub mod replication_origin;
 mod tags;
 mod uploads;
@@ -44,6 +45,7 @@ pub use follower::FollowerReport;
 pub use outage::availability::{Availability, LocalVersion, PullObstacle};
 pub use pull::ProxyProject;
 pub use push::{ManifestPush, PushedManifest};
+pub use repeated_pulls::{PullDecision, PullGeneration};
 pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};
 pub use uploads::{MountOutcome, ReceivedBlob, UploadError};
 

@@ -14,7 +14,7 @@ use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
-use super::{bare, location, matches_if_none_match, not_modified, ranges, set, set_digest};
+use super::{bare, location, matches_if_none_match, not_modified, prepared, ranges, set, set_digest};
 use crate::Response;
 use crate::body::{Body, Chunk, read_whole};
 use crate::buffer_pool::{Block, SMALL};
@@ -54,6 +54,8 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     if matches!(found, ReadableBlob::Cached(_)) {
         call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Chunk::len).sum());
     }
+    let is_repeatable =
+        matches!(found, ReadableBlob::Local(_)) && size <= prepared::MAX_CONTENT && !call.registry().redirects();
     let body = match (found, plan.pieces.as_slice()) {
         (ReadableBlob::Local(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
         (ReadableBlob::Downloading(follower), []) => {
@@ -67,8 +69,10 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     *response.status_mut() = plan.status;
     *response.headers_mut() = plan.headers;
     set_digest(&mut response, digest);
-    // Ollama reads its ranges from `Location`, and fails without one.
-    if call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("ollama/")) {
+    if is_repeatable && let Some(decision) = call.registry().decision_on_blob(&permit, *digest) {
+        prepared::keep(call, decision, &response, bytes::Bytes::new());
+    }
+    if needs_location(call) {
         set(&mut response, LOCATION, location::blob(name, digest));
     }
     call.app.metrics().blobs_served.inc();
@@ -83,6 +87,11 @@ fn redirect(call: &RequestContext, digest: &Digest, url: String) -> Response {
     set_digest(&mut response, digest);
     call.app.metrics().blobs_served.inc();
     response
+}
+
+/// Ollama reads its ranges from `Location`, and fails without one.
+pub(super) fn needs_location(call: &RequestContext) -> bool {
+    call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("ollama/"))
 }
 
 pub(super) fn is_docker(call: &RequestContext) -> bool {
@@ -100,7 +109,7 @@ fn refusal(call: &RequestContext, error: BlobError) -> Error {
 
 /// Builds the response body. A small part is loaded before the headers are sent, so a failure can still become an error
 /// response, and it costs one read.
-async fn body(call: &RequestContext, open: OpenBlob, pieces: Vec<Chunk>) -> Result<Body, Error> {
+pub(super) async fn body(call: &RequestContext, open: OpenBlob, pieces: Vec<Chunk>) -> Result<Body, Error> {
     match pieces.as_slice() {
         [] => Ok(Body::empty()),
         [Chunk::Part(part)] if part.len() <= SMALL as u64 => {

@@ -12,7 +12,7 @@ use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use registry::{CopiesError, ManifestError, PushedManifest};
 use transfer::FetchError;
 
-use super::{bare, location, matches_if_none_match, not_modified, set, set_digest};
+use super::{bare, location, matches_if_none_match, not_modified, prepared, set, set_digest};
 use crate::body::{Body, Receiving};
 use crate::challenge::Challenge;
 use crate::context::RequestContext;
@@ -61,6 +61,7 @@ pub(super) async fn get(
     if served.objection.is_some() {
         call.app.metrics().pulls_warned.inc();
     }
+    let decision = call.generation.and_then(|_| call.registry().decision_on_manifest(&permit, reference, &served));
     let manifest = match served.found {
         CachedManifest::Here(manifest) => manifest,
         CachedManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
@@ -74,7 +75,7 @@ pub(super) async fn get(
     {
         return Err(needs_token(name));
     }
-    if may_precede_push(call, &permit) && call.registry().may_lack_copies(&permit) {
+    if checks_copies(call, &permit) {
         Box::pin(check_copies(call, &permit, reference, manifest.digest)).await?;
     }
     if matches_if_none_match(call, &manifest.digest) {
@@ -82,12 +83,9 @@ pub(super) async fn get(
         response.headers_mut().extend(warnings.into_iter().flatten().map(|warning| (WARNING, warning)));
         return Ok(response);
     }
-    if !call.is_head() {
-        call.registry().count_pull(&permit, reference, &manifest.digest);
-        call.audit().log_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
-    }
+    count(call, &permit, (reference, &manifest.digest), served.objection.as_deref());
     let length = manifest.bytes.len() as u64;
-    let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes) });
+    let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes.clone()) });
     response.headers_mut().reserve(8);
     set_digest(&mut response, &manifest.digest);
     let headers = response.headers_mut();
@@ -99,8 +97,29 @@ pub(super) async fn get(
     for warning in warnings.into_iter().flatten() {
         headers.append(WARNING, warning);
     }
-    call.app.metrics().manifests_served.inc();
+    if let Some(decision) = decision {
+        prepared::keep(call, decision, &response, manifest.bytes);
+    }
     Ok(response)
+}
+
+/// Counts a served manifest, and audits it unless only its name was requested.
+pub(super) fn count(
+    call: &RequestContext,
+    permit: &Permit<PullRight>,
+    (reference, digest): (&Reference, &Digest),
+    objection: Option<&str>,
+) {
+    if !call.is_head() {
+        call.registry().count_pull(permit, reference, digest);
+        call.audit().log_pull(permit, (reference, digest), objection, &call.id);
+    }
+    call.app.metrics().manifests_served.inc();
+}
+
+/// Whether the answer depends on the image's copies at other sites.
+pub(super) fn checks_copies(call: &RequestContext, permit: &Permit<PullRight>) -> bool {
+    may_precede_push(call, permit) && call.registry().may_lack_copies(permit)
 }
 
 /// Whether the client may skip its push if this request succeeds. Runtimes name a registry in the query, use the mirror's

@@ -11,6 +11,7 @@ mod catalog;
 pub(crate) mod location;
 mod manifests;
 mod mirror_routes;
+mod prepared;
 mod ranges;
 mod referrers;
 pub mod route;
@@ -30,6 +31,8 @@ use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, list_queries};
+use prepared::Lookup;
+pub(crate) use prepared::PreparedAnswers;
 use route::{Route, RouteError};
 
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
@@ -41,7 +44,8 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
     };
-    let parsed = Route::parse(call.path());
+    let lookup = if mirror.is_none() { prepared::find(call) } else { Lookup::Bypass };
+    let parsed = if let Lookup::Hit(hit) = &lookup { Ok(hit.route.clone()) } else { Route::parse(call.path()) };
     let label = parsed.as_ref().map_or("unknown", Route::label);
     let route = match parsed {
         Ok(route) => route,
@@ -62,6 +66,15 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     };
     if let Err(error) = call.identify(help).await {
         return (label, Err(error));
+    }
+    match lookup {
+        Lookup::Hit(hit) => {
+            if let Some(answer) = hit.repeat(call).await {
+                return (label, Ok(answer));
+            }
+        }
+        Lookup::Miss(generation) => call.generation = Some(generation),
+        Lookup::Bypass => {}
     }
     let route = match mirror.as_ref().map(|mirror| mirror.route(call, &route)) {
         Some(Some(within)) => within,

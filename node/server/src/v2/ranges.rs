@@ -64,7 +64,7 @@ pub(super) fn plan(
     Ok(Plan { status, headers, pieces })
 }
 
-fn whole(size: u64) -> Vec<Chunk> {
+pub(super) fn whole(size: u64) -> Vec<Chunk> {
     match size.checked_sub(1) {
         Some(end) => vec![Chunk::Part(ByteRange { start: 0, end })],
         None => Vec::new(),

@@ -24,7 +24,7 @@ use base::cost::Mutex;
 use base::workers::report;
 use cache::SingleFlight;
 use protocol::io::Entropy;
-use protocol::{Digest, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag};
 use tokio::sync::Notify;
 
 use crate::Registry;
@@ -95,6 +95,17 @@ impl Registry {
         let stale = self.outage.stale.lock();
         let (stale_tags, stale) = (stale.len() as u64, stale.values().take(MAX_SHOWN).cloned().collect());
         OutageStatus { stale_tags, stale, incomplete_images, incomplete }
+    }
+
+    /// Whether a pull needs neither a fallback nor a watch, until [`Self::settled_epoch`] changes.
+    pub(crate) fn is_settled(&self, name: &RepositoryName, by: &Reference, served: &cache::Served) -> bool {
+        let (settled, digest) = (&self.outage.settled, served.digest());
+        !matches!(by, Reference::Tag(tag) if settled.miss((name, tag, digest)).is_some())
+            && (self.site.member().is_none() || served.is_index() || settled.miss((name, digest)).is_none())
+    }
+
+    pub(crate) fn settled_epoch(&self) -> u64 {
+        self.outage.settled.epoch()
     }
 
     /// Whether a switch of the repository's project is on, as it is by default.

@@ -49,7 +49,7 @@ impl SettledSet {
 
     /// `None` if the key is in the set.
     pub(super) fn miss(&self, key: impl Hash) -> Option<Unsettled> {
-        let hash = self.hasher.hash_one((self.epoch.load(Ordering::Relaxed), key));
+        let hash = self.hasher.hash_one((self.epoch(), key));
         self.slots_of(hash).iter().all(|slot| slot.load(Ordering::Relaxed) != hash).then_some(Unsettled(hash))
     }
 
@@ -59,6 +59,10 @@ impl SettledSet {
 
     pub(super) fn clear(&self) {
         self.epoch.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Relaxed)
     }
 
     fn slots_of(&self, hash: u64) -> &[AtomicU64] {

@@ -3,6 +3,7 @@
 mod caches;
 mod findings;
 mod pending_tags;
+mod repeated_pulls;
 mod signed;
 mod unjudged;
 mod ways;
@@ -50,7 +51,10 @@ fn message(answer: &Answer) -> String {
 }
 
 async fn shop() -> Edge {
-    let edge = Edge::start().await;
+    with_shop(Edge::start().await).await
+}
+
+async fn with_shop(edge: Edge) -> Edge {
     for name in ["till", "dev", "boss"] {
         edge.enrol(name).await;
     }
