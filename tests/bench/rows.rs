@@ -50,6 +50,7 @@ pub(crate) enum Row {
     Deltas,
     Leaves,
     Fleet,
+    Flash,
 }
 
 impl Row {
@@ -350,5 +351,13 @@ pub(crate) const ROWS: &[Entry] = &[
                  Times count from the start of the push, and ∞ means that a shop gave up. In the outage the shops' \
                  uplinks drop all packets, and an empty containerd pulls the patch release. At most three rounds. \
                  Needs root.",
+    },
+    Entry {
+        row: Row::Flash,
+        name: "flash",
+        measure: links::run,
+        disk: |_| links::DISK as usize,
+        method: "All that a shop behind a NAT writes to ext4 in ten minutes, divided by the number of events. It has one hub \
+                 and no policy. Each round is another shop of the same mesh. The hourly snapshot is left out. Needs root.",
     },
 ];

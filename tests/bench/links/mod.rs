@@ -1,4 +1,4 @@
-//! The rows `links`, `deltas`, `leaves` and `fleet`: real nodes over emulated links ([`tests::net`]), with bytes counted
+//! The rows `links`, `deltas`, `leaves`, `fleet` and `flash`: real nodes over emulated links ([`tests::net`]), with bytes counted
 //! on the wire. The nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network
 //! of its own.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
@@ -21,6 +21,7 @@ use self::sheet::{Case, Sheet};
 mod bittorrent;
 mod cost;
 mod deltas;
+mod flash;
 mod fleet;
 mod leaves;
 mod loss;
@@ -46,7 +47,7 @@ const SET_UP: Duration = Duration::from_secs(120);
 type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 14] = [
+const PARTS: [Part; 15] = [
     ("swarm", Row::Links, swarm::run),
     ("uplink", Row::Links, uplink::run),
     ("stripes", Row::Links, stripes::run),
@@ -61,6 +62,7 @@ const PARTS: [Part; 14] = [
     ("delta-memory", Row::Deltas, deltas::memory),
     ("leaves", Row::Leaves, leaves::run),
     ("fleet", Row::Fleet, fleet::run),
+    ("flash", Row::Flash, flash::run),
 ];
 
 /// The names of all parts.

@@ -47,18 +47,25 @@ pub(super) struct Sites<'a> {
     /// The prefix of the log file names.
     mesh: String,
     program: &'a Path,
+    /// The folder of the data directories.
+    disk: &'a Path,
 }
 
 impl<'a> Sites<'a> {
     /// Sites that run the build under measurement.
     pub(super) fn new(rig: &'a Rig<'a>, mesh: &str) -> Self {
         let words: Vec<&str> = mesh.split(|c: char| !c.is_ascii_alphanumeric()).filter(|w| !w.is_empty()).collect();
-        Self { rig, mesh: words.join("-"), program: &rig.ground.portolan }
+        Self { rig, mesh: words.join("-"), program: &rig.ground.portolan, disk: &rig.ground.dir }
     }
 
     /// Sites that run another build.
     pub(super) fn running(self, program: &'a Path) -> Self {
         Self { program, ..self }
+    }
+
+    /// Sites with their data on another disk.
+    pub(super) fn stored_in(self, disk: &'a Path) -> Self {
+        Self { disk, ..self }
     }
 
     /// The site that founds the mesh.
@@ -102,7 +109,7 @@ impl<'a> Sites<'a> {
     }
 
     fn setup(&self, space: &Space, invitation: Option<String>) -> (Setup, TempDir) {
-        let data = tempfile::tempdir_in(&self.rig.ground.dir).expect("the site's directory");
+        let data = tempfile::tempdir_in(self.disk).expect("the site's directory");
         let settings = [("PORTOLAN__SCAN__TRIVY", "off"), ("PORTOLAN__STORAGE__BALLAST", "1MiB")];
         let settings = settings.into_iter().chain(invitation.as_deref().map(|token| ("PORTOLAN__MESH__JOIN", token)));
         let setup = Setup {

@@ -121,10 +121,15 @@ pub(super) fn run(rig: &Rig<'_>) {
     for round in 0..rounds {
         for turn in 0..count {
             let Series { setup, rounds } = &mut all[(round + turn) % count];
-            rig.attempt(setup.name(), || rounds.push(measure(rig, *setup, round, &releases)));
+            rig.attempt(setup.name(), || rounds.push(measure(rig, *setup, (round, shop_count(rig)), &releases)));
         }
     }
     tabulate(rig, &all);
+    // Real shops do not share their processors, on which the time of a delta depends.
+    if let Some(case) = rig.case("patch release, Portolan, one shop alone") {
+        let times = (0..rounds).map(|round| measure(rig, Setup::Portolan, (ROUNDS + round, 1), &releases)[1].seconds);
+        case.rounds("seconds until it has the image", None, Vec::from_iter(times).into_iter());
+    }
     // A peer that failed may have been the best.
     if count > 0 && all.iter().all(|series| series.rounds.len() == rounds) {
         compare(rig, &all);
@@ -146,11 +151,16 @@ fn release(rig: &Rig<'_>, is_patch: bool) -> Image {
 }
 
 /// Takes one setup through all events, in a new network.
-fn measure(rig: &Rig<'_>, setup: Setup, round: usize, [first, patch]: &[Image; 2]) -> [Outcome; EVENTS.len()] {
+fn measure(
+    rig: &Rig<'_>,
+    setup: Setup,
+    (round, shops): (usize, usize),
+    [first, patch]: &[Image; 2],
+) -> [Outcome; EVENTS.len()] {
     let network = Network::new(round as u64 + 1);
     let office = network.host(Shape::line(50, 0).with_queue(80));
     let line = Shape { loss: 5, ..Shape::line(10, 80) };
-    let shops: Vec<Host> = (0..shop_count(rig)).map(|_| network.host_behind_nat(line)).collect();
+    let shops: Vec<Host> = (0..shops).map(|_| network.host_behind_nat(line)).collect();
     let servers = Servers::start(rig, setup, round, &office, &shops);
     let fleet = Fleet { rig, setup, office: &office, shops: &shops, servers: &servers };
     let new_machines = || Vec::from_iter(shops.iter().map(|_| Containerd::start()));
