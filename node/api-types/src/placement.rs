@@ -132,6 +132,8 @@ pub struct PolicyPlanReq {
     pub policy: Option<PolicyReq>,
     /// Whether other sites are not asked what they hold. Their `missing_bytes` are then null.
     pub offline: bool,
+    /// A job that has succeeded, whose plan is returned. The other fields are then ignored.
+    pub job: Option<String>,
 }
 
 /// The placement that policies call for, and the transfers that it needs.
@@ -151,8 +153,11 @@ pub struct PolicyPlan {
     pub sites: Vec<PlannedSite>,
     /// The first 100 images.
     pub sample: Vec<PlannedImage>,
-    /// Whether there were more images than one plan takes, so that the figures cover only a part.
+    /// Whether the request's time ran out, so that the figures cover only a part.
     pub truncated: bool,
+    /// The job that computes the whole plan, after a request with `background`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
     /// Warnings about probable mistakes, in sentences.
     pub warnings: Vec<String>,
 }

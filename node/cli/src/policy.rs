@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api_types::Received;
+use api_types::jobs::JobState;
 use api_types::placement::{
     HeldState, PlannedImage, PlannedSite, PolicyFieldChange, PolicyPlan, PolicyVersion, WhyHeld, WhyHeldAt,
 };
@@ -15,6 +16,7 @@ use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::{bytes, count};
 use crate::governed::Collection;
+use crate::job::{JOBS, until_ended};
 use crate::plain::line;
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, when};
@@ -97,7 +99,16 @@ impl PolicyCommand<'_> {
     }
 
     fn plan(&self, session: &mut Session<'_>, request: &Value) -> Result<Exit, Failure> {
-        let plan: Received<PolicyPlan> = self.node.send_for(&format!("{API}/mesh/placement/plan"), request, PLAN)?;
+        let path = format!("{API}/mesh/placement/plan");
+        let mut plan: Received<PolicyPlan> = self.node.send_for(&format!("{path}?background=true"), request, PLAN)?;
+        if let Some(id) = &plan.job {
+            let job = until_ended(session, self.node, self.node.get(&format!("{JOBS}/{}", segment(id)))?)?;
+            if job.state != JobState::Succeeded {
+                let cause = job.error.unwrap_or_else(|| "it was stopped".into());
+                return Err(Failure::new(Code::Unexpected, format!("the job {id} did not finish: {cause}")));
+            }
+            plan = self.node.send_for(&path, &json!({ "job": id }), PLAN)?;
+        }
         let last = if self.has(DRY_RUN) { "dry run: nothing was saved\n" } else { "" };
         session.print(&format!("{}{last}", plan_text(&plan)), &plan)
     }

@@ -17,8 +17,8 @@ use crate::{content, error};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "planPolicies" => Box::pin(plan(req)).await,
-        post("/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing.")
-            .takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
+        post("/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing. It is `truncated` after 15 s; with `background`, a job takes over after 3 s.")
+            .with(&[Param::flag("background")]).takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
     "getPlacementMatrix" => Box::pin(matrix(req)).await,
         get("/mesh/placement/matrix", "placement", Administrator, "Which image is wanted and held at which site: at most 100 images and 50 sites. `site` is a selector, `repository` a part of a name, `policy` an id.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("policy", Names::Nothing), Param::text("site", Names::Nothing), Param::number("site_offset", Names::Nothing), Param::text("after", Names::Nothing), Param::number("limit", Names::Nothing)])
@@ -33,7 +33,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
 
 async fn plan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let request: PolicyPlanReq = req.read().await?;
-    let plan = Box::pin(req.call.services().placement.plan_policies(req.administrator()?, &request)?);
+    let (placement, permit) = (&req.call.services().placement, req.administrator()?);
+    if let Some(job) = &request.job {
+        return ApiRequest::json(&placement.plan_of_job(permit, job)?);
+    }
+    let background = crate::node::flag(&req.call.query()?, "background")?
+        .then(|| req.call.audit().act(permit.actor(), &req.call.id));
+    let plan = Box::pin(placement.plan_policies(permit, &request, background)?);
     ApiRequest::json(&list_query(req.call, |_| async { Ok(plan.await?) }).await?)
 }
 

@@ -41,8 +41,8 @@ impl Work {
 
 /// Work that needs only the node.
 pub(super) const LOCAL: &[Work] = &[
-    repeated("plan of a policy, one repository", |at| expect(&at.node.plan(&["deep"])?, "images", at.tenths(1))),
-    repeated("plan of a policy, many repositories", |at| expect(&at.node.plan(&["p0", "p1"])?, "images", at.tenths(1))),
+    repeated("plan, one repository", |at| expect(&at.node.plan(&["deep"])?, "images", at.tenths(1))),
+    repeated("plan, many repositories", |at| expect(&at.node.plan(&["p0", "p1"])?, "images", at.tenths(1))),
     repeated("retention, dry run, one repository", |at| retention(at, "deep", true, at.tenths(1) - 10)),
     repeated("retention, dry run, many repositories", |at| {
         retention(at, "wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)

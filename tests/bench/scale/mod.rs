@@ -30,7 +30,7 @@ const API: &str = "/api/v2.0";
 /// The longest response body, in bytes.
 const MAX_BODY: u64 = 256 << 20;
 
-const WHOLE_PLAN: &str = "plan of a policy for all images";
+const WHOLE_PLAN: &str = "plan, all images";
 
 /// A node and its size.
 struct Site<'a> {
@@ -98,7 +98,6 @@ pub(crate) fn alone(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Re
     let mut sites = sites.collect::<io::Result<Vec<_>>>()?;
     let (lists, pushes) = (lists::measure(&sites, plan, report), pushes::measure(&sites, plan, report));
     if let Some(site) = sites.last().filter(|_| plan.wants_case(WHOLE_PLAN)) {
-        // A plan ends at its limits, and says so.
         let whole = site.node.plan(&["*"]).map_err(|error| report.failure(&format!("{WHOLE_PLAN}: {error}")));
         let images = Spread::of(whole.ok().and_then(|plan| plan["images"].as_f64()).into_iter());
         report.bar(WHOLE_PLAN, "images covered", Bar::AtLeast(site.manifests as f64), "", images);

@@ -177,7 +177,10 @@ impl<'a> Node<'a> {
 
     pub(super) fn plan(&self, projects: &[&str]) -> io::Result<Value> {
         let request = json!({ "policy": { "name": "all", "scope": "g", "projects": projects } });
-        self.api("POST", "/mesh/placement/plan", &request)
+        let plan = self.api("POST", "/mesh/placement/plan?background=true", &request)?;
+        let Some(job) = plan["job"].as_str() else { return Ok(plan) };
+        self.result(&format!("/mesh/jobs/{job}"))?;
+        self.api("POST", "/mesh/placement/plan", &json!({ "job": job }))
     }
 
     /// Runs a job to its end, and returns its result.

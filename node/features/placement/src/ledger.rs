@@ -16,7 +16,7 @@ use crate::holders::{SURVEY, TIMEOUT};
 
 /// Most peers queried for one request, and most digests in all queries together.
 pub(super) const MAX_SITES_ASKED: usize = 256;
-const MAX_DIGESTS_ASKED: usize = 1_000_000;
+pub(super) const MAX_DIGESTS_ASKED: usize = 1_000_000;
 
 /// The number of a part in a ledger.
 pub(super) type PartId = u32;
@@ -84,6 +84,11 @@ impl PartLedger {
     /// The number of parts.
     pub(super) fn len(&self) -> usize {
         self.parts.len()
+    }
+
+    /// The digests of all parts, in the order of their ids.
+    pub(super) fn digests(&self) -> impl Iterator<Item = &Digest> {
+        self.parts.iter().map(|(_, part)| &part.digest)
     }
 
     fn part(&self, id: PartId) -> Option<&ImagePart> {

@@ -98,6 +98,7 @@ pub struct Placement {
     troubles: watch::Sender<Vec<ReplicationTrouble>>,
     /// Each tenant's slots for prefetch jobs.
     prefetches: WorkSlots,
+    plans: Arc<plan::FinishedPlans>,
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
     bundles: Arc<bundle::BundleState>,
@@ -128,6 +129,7 @@ impl Placement {
             sync: Arc::default(),
             troubles: watch::Sender::default(),
             prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),
+            plans: Arc::default(),
             pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::default(),
             bundles: Arc::default(),
@@ -142,6 +144,7 @@ impl Placement {
         self.register_served_tags(&mut node.protocols);
         node.job::<ReplicateJob>(self);
         node.job::<prefetch::PrefetchJob>(self);
+        node.job::<plan::PlanJob>(self);
         node.job::<prune::PruneJob>(self);
         node.job::<rebuild::RebuildJob>(self);
         node.job::<copies::hand_over::HandOverJob>(self);

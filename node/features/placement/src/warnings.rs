@@ -204,7 +204,8 @@ impl PlanWarnings {
         let silent = some(plan.sites.iter().filter(|site| site.missing_bytes.is_none()).map(|site| site.site.as_str()));
         let nowhere = some(self.nowhere.iter().map(String::as_str));
         let general = [
-            plan.truncated.then(|| "there are too many images for one plan: the figures cover only a part".to_owned()),
+            plan.truncated
+                .then(|| "there are too many images for one request: the figures cover only a part".to_owned()),
             (!older.is_empty()).then(|| {
                 format!(
                     "sites that run an older version follow no policy, and keep no residency: {older}. Upgrade them"

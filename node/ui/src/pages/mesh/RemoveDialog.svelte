@@ -9,6 +9,7 @@
   import t from '@text/copies';
   import common from '@text/frame';
   import mesh from '@text/mesh';
+  import { followJob } from '../operations/follow';
 
   let { name, onclose }: { name: string; onclose: () => void } = $props();
 
@@ -29,14 +30,14 @@
   const isReady = $derived(needsForce ? force : !!found);
 
   async function handOver(site: string) {
-    let job = await body(
+    const { id } = await body(
       api.POST('/mesh/jobs', { body: { kind: 'hand-over', parameters: { site: name } }, ...at(site) }),
     );
-    while (isOpen && (job.state === 'waiting' || job.state === 'running')) {
+    const onward = (job: Api['JobInfo']) => {
       progress = job.progress;
-      await new Promise((next) => setTimeout(next, 500));
-      job = await body(api.GET('/mesh/jobs/{job}', { params: { path: { job: job.id! } }, ...at(site) }));
-    }
+      return isOpen;
+    };
+    const job = await followJob(id!, onward, site);
     if (job.state !== 'succeeded') throw new ApiError(0, job.error ?? t.stopped);
     return (job.result as { remaining: Api['LastCopies'] }).remaining;
   }

@@ -1,6 +1,6 @@
 <!-- Creates a policy or changes one, in steps. It is saved from its preview. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
+  import { onDestroy, untrack } from 'svelte';
   import { allPages, api, body, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
@@ -8,6 +8,7 @@
   import common from '@text/frame';
   import words from '@text/replication';
   import { isMember, loadSites } from '../mesh/sites';
+  import { followJob } from '../operations/follow';
   import { scopeOf } from '../projects/labels';
   import { isCache } from '../projects/project';
   import { changedFields, optionsOf } from '../security/security';
@@ -44,6 +45,9 @@
   let projectName = $state(untrack(() => given));
   let step = $state<(typeof STEPS)[number]>('images');
   let previewed = $state.raw<{ request: Api['PolicyReq']; plan: Api['PolicyPlan'] }>();
+  let examined = $state<number>();
+  let isOpen = true;
+  onDestroy(() => (isOpen = false));
 
   const projects = resource(() => allPages((query) => api.GET('/projects', { params: { query } })), {
     immutable: true,
@@ -59,10 +63,22 @@
     return { ...requestOf(form, ofCache), ...(project && { projects: [] }), ...scopeOf(project?.project_id) };
   }
 
+  /** The whole plan, if its job succeeds. Closing the dialog stops the job. */
+  async function planOf(job: string) {
+    const { state } = await followJob(job, ({ progress }) => {
+      examined = progress?.done ?? 0;
+      return isOpen;
+    });
+    if (state === 'succeeded') return body(api.POST('/mesh/placement/plan', { body: { job } }));
+    if (!isOpen) await api.POST('/mesh/jobs/{job}/stop', { params: { path: { job } } });
+  }
+
   async function advance() {
     if (next !== 'preview') return void (step = next);
     const request = requested();
-    const plan = await body(api.POST('/mesh/placement/plan', { body: { id: old?.id, policy: request } }));
+    const params = { query: { background: true } };
+    let plan = await body(api.POST('/mesh/placement/plan', { params, body: { id: old?.id, policy: request } }));
+    if (plan.job) plan = (await planOf(plan.job).finally(() => (examined = undefined))) ?? plan;
     [previewed, step] = [{ request, plan }, 'preview'];
   }
 
@@ -185,6 +201,7 @@
     {#if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
         step
       ]()}{/if}
+    {#if examined !== undefined}<p role="status">{words.plan.progress(examined)}</p>{/if}
   </Form>
 </Dialog>
 

@@ -156,7 +156,8 @@ export default {
     bySite: 'The sites',
     summary: (images: number, size: string, sites: number, missing: string) =>
       `${counted(images, 'image')} (${size}) at ${counted(sites, 'site')}. To fetch: ${missing}.`,
-    truncated: 'There are more images than one preview takes, so the figures cover only a part.',
+    progress: (images: number) => `Preparing the preview: ${counted(images, 'image')} so far.`,
+    truncated: 'The preview did not finish, so the figures cover only a part.',
     images: 'Images',
     pruned: 'To prune',
     unknown: 'Unknown',

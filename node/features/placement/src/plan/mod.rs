@@ -1,0 +1,133 @@
+//! The plan for saved or proposed policies: the placement of images, the transfers needed, and the data that would be
+//! pruned. A request computes a short one, and the job `plan` a long one.
+
+mod planner;
+mod tally;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use api_types::jobs::JobRequest;
+use api_types::placement::{PolicyPlan, PolicyPlanReq, PolicyReq};
+use auth::policy::AdminPermit;
+use base::cost::Mutex;
+use content::ArtifactError;
+use jobs::{JobHandle, JobKind, JobRules, parameters_of};
+use model::{ModelError, StoredItem};
+use protocol::record::governed::PlacementPolicy;
+use protocol::record::{RecordKind, ScopeId};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use storage::meta::AuditContext;
+
+use crate::Placement;
+use crate::policy_kind::PolicyKind;
+
+/// The time of a plan in a request, and that before a job takes over.
+const IN_REQUEST: Duration = Duration::from_secs(15);
+const BEFORE_JOB: Duration = Duration::from_secs(3);
+
+/// The plans of the last jobs, by their ids. They are larger than the result of a job may be.
+pub(super) type FinishedPlans = Mutex<VecDeque<(String, PolicyPlan)>>;
+
+/// The subject of a plan: one policy with its scope, or all saved ones.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct PlanJob {
+    scope: Option<ScopeId>,
+    policy: Option<PlacementPolicy>,
+    offline: bool,
+}
+
+impl JobKind for PlanJob {
+    type Service = Placement;
+    type Output = Value;
+    type Error = ArtifactError;
+
+    const RULES: JobRules = JobRules {
+        queue: 8,
+        keep: 8,
+        attempts: 1,
+        cancel_safe: true,
+        runs_unstored: true,
+        ..JobRules::new("plan", "Work out the images, sites and bytes of replication policies")
+    };
+
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Value, ArtifactError> {
+        let plan = self.compute(placement, Duration::MAX, &|images| job.progress(images, None, "images")).await?;
+        plan.warnings.iter().for_each(|warning| job.log(warning));
+        let totals = json!({ "repositories": plan.repositories, "images": plan.images, "bytes": plan.bytes });
+        let mut plans = placement.plans.lock();
+        plans.push_front((job.info().id, plan));
+        plans.truncate(Self::RULES.keep);
+        Ok(totals)
+    }
+}
+
+impl Placement {
+    /// Returns a future that computes a plan. It may take long, so the caller chooses where it runs. With
+    /// `background`, a long plan starts a job.
+    ///
+    /// # Errors
+    /// [`ModelError`]: there is no such policy, or the policy of a dry run is invalid.
+    pub fn plan_policies(
+        &self,
+        permit: &AdminPermit,
+        request: &PolicyPlanReq,
+        background: Option<AuditContext>,
+    ) -> Result<impl Future<Output = Result<PolicyPlan, ArtifactError>> + Send + use<>, ModelError> {
+        let (this, (scope, policy)) = (self.clone(), self.policy_to_plan(permit, request)?.unzip());
+        let job = PlanJob { scope: scope.flatten(), policy, offline: request.offline };
+        Ok(async move {
+            let mut plan =
+                job.compute(&this, if background.is_some() { BEFORE_JOB } else { IN_REQUEST }, &drop).await?;
+            if let Some(act) = background.filter(|_| plan.truncated) {
+                let request =
+                    JobRequest { kind: PlanJob::RULES.name.into(), parameters: parameters_of(&job), external: false };
+                match this.jobs.start(request, act).await {
+                    Ok(job) => plan.job = Some(job.id),
+                    Err(error) => plan.warnings.push(format!("the job for the whole plan did not start: {error}")),
+                }
+            }
+            Ok(plan)
+        })
+    }
+
+    /// The plan of one of the last jobs since this node started.
+    pub fn plan_of_job(&self, _permit: &AdminPermit, job: &str) -> Result<PolicyPlan, ModelError> {
+        let plans = self.plans.lock();
+        plans.iter().find(|(id, _)| id == job).map(|(_, plan)| plan.clone()).ok_or(ModelError::Absent("plan"))
+    }
+
+    /// The one policy that a request is about, with its scope.
+    fn policy_to_plan(
+        &self,
+        permit: &AdminPermit,
+        request: &PolicyPlanReq,
+    ) -> Result<Option<(Option<ScopeId>, PlacementPolicy)>, ModelError> {
+        let absent = || ModelError::Absent("policy");
+        let scope = match (request.id, &request.policy) {
+            (None, None) => return Ok(None),
+            (Some(id), _) => self
+                .model
+                .read(|snapshot| snapshot.items().scopes_of(RecordKind::PLACEMENT, id).next())
+                .ok_or_else(absent)?,
+            (None, Some(PolicyReq { scope, project_id, .. })) => match scope.as_deref() {
+                Some("g") => None,
+                Some("p") => {
+                    let id = project_id.and_then(|id| u32::try_from(id).ok());
+                    let scope = self.model.read(|snapshot| Some(snapshot.project_by_id(id?)?.scope));
+                    Some(scope.ok_or(ModelError::Absent("project"))?)
+                }
+                _ => return Err(ModelError::Invalid("scope must be g for the mesh or p for a project".into())),
+            },
+        };
+        let policy = match &request.policy {
+            Some(change) => self.resources.try_item::<PolicyKind>(permit, scope, request.id, &change.clone().into())?,
+            None => {
+                self.model.read(|snapshot| PlacementPolicy::get(snapshot, scope, request.id?)).ok_or_else(absent)?
+            }
+        };
+        Ok(Some((scope, policy)))
+    }
+}
