@@ -171,9 +171,10 @@ pub trait RecordStore: Debug + Send + Sync + 'static {
         self.ingest(received)
     }
 
-    /// Makes all stored records durable. It precedes each statement on them that a peer relies on.
-    fn sync(&self) -> PortFuture<'_, ()> {
-        Box::pin(async { Ok(()) })
+    /// Makes all stored records durable, before a peer is told of them. A failing disk is no error here: such a site must
+    /// still hand over its own records.
+    fn sync(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {})
     }
 
     /// Saves the peer state for the next start. Best effort: it may be lost.

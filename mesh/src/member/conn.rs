@@ -336,7 +336,8 @@ impl Carrier {
         while let Some(out) = queue.recv().await {
             match out {
                 Out::Frame(part) => {
-                    if self.store.sync().await.is_err() || send.send(part.encode().into()).await.is_err() {
+                    self.store.sync().await;
+                    if send.send(part.encode().into()).await.is_err() {
                         return;
                     }
                 }

@@ -68,7 +68,8 @@ impl SiteMachine {
         self.next_periodic = step.now + interval * 2 / 3 + self.rng.up_to(interval * 2 / 3);
         // A metered site chooses its own times.
         let Some(peer) = peer.filter(|peer| metered || !is_metered(peer)) else { return };
-        let agreed = self.agreed_with(&peer).filter(|_| !metered && self.role(&peer) != Some(Role::Peer));
+        let may_wait = !metered && self.role(&peer) != Some(Role::Peer) && self.store_failing_since().is_none();
+        let agreed = self.agreed_with(&peer).filter(|_| may_wait);
         match agreed.map(|at| at + LEAF_INTERVAL).filter(|due| *due > step.now) {
             Some(due) => self.next_periodic = self.next_periodic.min(due),
             None => self.initiate(peer, step),

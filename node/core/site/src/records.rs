@@ -181,8 +181,12 @@ impl RecordStore for SiteRecords {
         Box::pin(self.follow_ingest(self.store.meta().ingest_deferred(received, self.store.due())))
     }
 
-    fn sync(&self) -> PortFuture<'_, ()> {
-        Box::pin(async move { self.store.meta().sync_records().await.map_err(io) })
+    fn sync(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async move {
+            if let Err(error) = self.store.meta().sync_records().await {
+                tracing::debug!(%error, "records of other sites could not be synced");
+            }
+        })
     }
 
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {

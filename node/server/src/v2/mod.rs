@@ -31,7 +31,6 @@ use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, list_queries};
-use prepared::Lookup;
 pub(crate) use prepared::PreparedAnswers;
 use route::{Route, RouteError};
 
@@ -44,8 +43,9 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
     };
-    let lookup = if mirror.is_none() { prepared::find(call) } else { Lookup::Bypass };
-    let parsed = if let Lookup::Hit(hit) = &lookup { Ok(hit.route.clone()) } else { Route::parse(call.path()) };
+    let is_eligible = mirror.is_none() && prepared::is_eligible(call);
+    let prepared = if is_eligible { prepared::find(call) } else { None };
+    let parsed = prepared.as_ref().map_or_else(|| Route::parse(call.path()), |it| Ok(it.route.clone()));
     let label = parsed.as_ref().map_or("unknown", Route::label);
     let route = match parsed {
         Ok(route) => route,
@@ -67,14 +67,12 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     if let Err(error) = call.identify(help).await {
         return (label, Err(error));
     }
-    match lookup {
-        Lookup::Hit(hit) => {
-            if let Some(answer) = hit.repeat(call).await {
-                return (label, Ok(answer));
-            }
-        }
-        Lookup::Miss(generation) => call.generation = Some(generation),
-        Lookup::Bypass => {}
+    // After the login, which may take seconds.
+    call.generation = is_eligible.then(|| call.registry().pull_generation());
+    if let Some(prepared) = prepared
+        && let Some(answer) = prepared.repeat(call).await
+    {
+        return (label, Ok(answer));
     }
     let route = match mirror.as_ref().map(|mirror| mirror.route(call, &route)) {
         Some(Some(within)) => within,

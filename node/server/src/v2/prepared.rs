@@ -28,6 +28,7 @@ const OVERHEAD: usize = 2048;
 #[derive(Debug)]
 pub(super) struct PreparedAnswer {
     pub(super) route: Route,
+    generation: PullGeneration,
     decision: PullDecision,
     headers: HeaderMap,
     size: u64,
@@ -45,29 +46,17 @@ struct Table {
     bytes: usize,
 }
 
-/// The result of the search for a prepared answer.
-pub(super) enum Lookup {
-    Hit(Arc<PreparedAnswer>),
-    Miss(PullGeneration),
-    /// The request's answer is neither taken from the table nor kept.
-    Bypass,
-}
-
-/// Finds the answer to a request for this site's own content.
-pub(super) fn find(call: &RequestContext) -> Lookup {
-    let is_plain = matches!(*call.method(), Method::GET | Method::HEAD)
+/// Whether a request for this site's own content may use and fill the table.
+pub(super) fn is_eligible(call: &RequestContext) -> bool {
+    matches!(*call.method(), Method::GET | Method::HEAD)
         && call.headers().keys().all(|name| name != RANGE && name != IF_NONE_MATCH)
         && !blobs::needs_location(call)
-        && call.app.router.get().is_none();
-    if !is_plain {
-        return Lookup::Bypass;
-    }
-    let generation = call.registry().pull_generation();
-    let table = call.app.prepared.0.read();
-    match table.answers.get(call.path()).filter(|_| table.generation == generation) {
-        Some(answer) => Lookup::Hit(Arc::clone(answer)),
-        None => Lookup::Miss(generation),
-    }
+        && call.app.router.get().is_none()
+}
+
+/// The last answer to the request's path. It may be outdated.
+pub(super) fn find(call: &RequestContext) -> Option<Arc<PreparedAnswer>> {
+    call.app.prepared.0.read().answers.get(call.path()).cloned()
 }
 
 /// Keeps a response, unless the generation of its decision has ended.
@@ -78,7 +67,7 @@ pub(super) fn keep(call: &RequestContext, decision: PullDecision, response: &Res
         return;
     };
     let Ok(route) = Route::parse(call.path()) else { return };
-    let answer = PreparedAnswer { route, decision, headers: response.headers().clone(), size, manifest };
+    let answer = PreparedAnswer { route, generation, decision, headers: response.headers().clone(), size, manifest };
     let mut table = call.app.prepared.0.write();
     let ended = (table.generation < generation)
         .then(|| std::mem::replace(&mut *table, Table { generation, ..Table::default() }));
@@ -92,6 +81,7 @@ pub(super) fn keep(call: &RequestContext, decision: PullDecision, response: &Res
 impl PreparedAnswer {
     /// The response for an identified caller; `None` if the request has to be decided anew.
     pub(super) async fn repeat(&self, call: &RequestContext) -> Option<Response> {
+        call.generation.filter(|current| *current == self.generation)?;
         let (registry, permit) = (call.registry(), call.permit::<PullRight>(self.route.repository()?).ok()?);
         let body = if let Route::Manifest { reference, .. } = &self.route {
             if manifests::checks_copies(call, &permit) || !registry.repeats_manifest(&permit, &self.decision).await {

@@ -14,7 +14,6 @@ use protocol::roster::Roster as _;
 
 use super::{Framing, Message, PeerProtocol};
 use crate::Site;
-use crate::forward::ADMINISTRATION;
 use crate::services::SharedDownloads;
 
 /// The time in which a request must arrive.
@@ -32,7 +31,7 @@ pub enum Callers {
 }
 
 /// The records that are synced before each reply, which may report on them.
-type Barrier = Option<Arc<dyn RecordStore>>;
+type Barrier = Arc<dyn RecordStore>;
 
 /// Returns `None` for a malformed request.
 type Handler = Box<dyn Fn(NodeKey, &[u8], Box<Exchange>, Barrier) -> Option<PortFuture<'static, ()>> + Send + Sync>;
@@ -105,15 +104,13 @@ impl PeerProtocols {
         let (mut exchange, mut frame) = (Box::new(exchange), Bytes::new());
         exchange.recv.allow(request.max_stream);
         if request.awaits_ready {
-            send(&mut exchange, &None, vec![1]).await?;
+            send(&mut exchange, vec![1]).await?;
         }
         if request.max_frame > 0 {
             let read = site.clock().within(REQUEST_TIMEOUT, exchange.recv.next_within(request.max_frame)).await;
             frame = read.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?.ok_or(ErrorKind::UnexpectedEof)?;
         }
-        // A site whose disk fails can still be administered.
-        let barrier = (exchange.head != ADMINISTRATION.head).then(|| Arc::clone(site.records()) as _);
-        handler(peer, &frame, exchange, barrier).ok_or(ErrorKind::InvalidData)?.await
+        handler(peer, &frame, exchange, Arc::clone(site.records()) as _).ok_or(ErrorKind::InvalidData)?.await
     }
 }
 
@@ -133,7 +130,11 @@ pub struct Responder<R: 'static> {
 impl<R: Send> Responder<R> {
     /// Sends a reply that is not the last.
     pub fn send(&mut self, reply: &R) -> PortFuture<'_, ()> {
-        send(&mut self.exchange, &self.barrier, self.reply.encode(reply))
+        let (sync, send) = (self.barrier.sync(), send(&mut self.exchange, self.reply.encode(reply)));
+        Box::pin(async move {
+            sync.await;
+            send.await
+        })
     }
 
     /// Sends the remaining replies, and ends the response.
@@ -147,11 +148,6 @@ impl<R: Send> Responder<R> {
     }
 }
 
-fn send<'a>(exchange: &'a mut Exchange, barrier: &'a Barrier, frame: Vec<u8>) -> PortFuture<'a, ()> {
-    Box::pin(async move {
-        if let Some(records) = barrier {
-            records.sync().await?;
-        }
-        exchange.send.send(frame.into()).await.map_err(Error::other)
-    })
+fn send(exchange: &mut Exchange, frame: Vec<u8>) -> PortFuture<'_, ()> {
+    Box::pin(async move { exchange.send.send(frame.into()).await.map_err(Error::other) })
 }

@@ -11,12 +11,12 @@ use storage::error::InternalError;
 use storage::meta::{ArtifactView, TaggedArtifact};
 
 use super::terms::{SearchTerm, SearchTerms};
-use super::{AT_ONCE, MAX_FOUND, Progress, open_terms, sought};
+use super::{AT_ONCE, Progress, open_terms, sought};
 use crate::Artifacts;
 use crate::repositories::LIST_REPOSITORIES;
 
 impl Artifacts {
-    /// Returns `false` if the search has no such term, or the store no index.
+    /// Returns `false` if the search has no such term, or no index covers it.
     pub(super) async fn search_by_tag(
         &self,
         visibility: &Visibility,
@@ -25,20 +25,17 @@ impl Artifacts {
     ) -> Result<bool, ArtifactError> {
         let parts = search.terms.iter().filter_map(|term| if let SearchTerm::Tag(it) = term { Some(it) } else { None });
         let (meta, Some(part)) = (self.store.meta(), parts.max_by_key(|part| part.len())) else { return Ok(false) };
-        if !meta.refresh_tag_index().map_err(InternalError::from)? {
+        let (only, terms) = (search.project.as_ref(), Vec::from_iter(search.terms.iter().map(sought)));
+        let visible = self
+            .model
+            .read(|snapshot| [LIST_REPOSITORIES, LIST_ARTIFACTS].map(|it| visibility.repositories(snapshot, it, only)));
+        // The index lacks the tags of upstreams.
+        let is_of_cache = only.is_some_and(|project| self.content.is_proxy_project(project));
+        if visible[1].is_nothing() || is_of_cache || !meta.refresh_tag_index().map_err(InternalError::from)? {
             return Ok(false);
         }
-        let (only, terms) = (search.project.as_ref(), Vec::from_iter(search.terms.iter().map(sought)));
-        let (visible, caches): (_, Vec<_>) = self.model.read(|snapshot| {
-            let caches =
-                snapshot.projects().filter(|it| it.proxied.is_some() && only.is_none_or(|one| *one == it.name));
-            let visible = [LIST_REPOSITORIES, LIST_ARTIFACTS].map(|it| visibility.repositories(snapshot, it, only));
-            (visible, caches.map(|it| it.name.clone()).collect())
-        });
         let is_searched = |name: &RepositoryName| {
-            only.is_none_or(|only| only.as_str() == name.project_str())
-                && visible.iter().all(|it| it.has(name))
-                && caches.iter().all(|cache| cache.as_str() != name.project_str())
+            only.is_none_or(|only| only.as_str() == name.project_str()) && visible.iter().all(|it| it.has(name))
         };
         let mut after = None;
         while let Some((name, tags)) = meta.next_with_tag((part, AT_ONCE), after.as_ref(), &is_searched) {
@@ -56,14 +53,6 @@ impl Artifacts {
             after = Some(name);
             yield_now().await;
         }
-        // The index lacks the tags of upstreams.
-        for cache in &caches {
-            if progress.found.artifacts.len() <= MAX_FOUND {
-                let search = SearchTerms { project: Some(cache.clone()), ..search.clone() };
-                self.search_repositories(visibility, &search, progress).await?;
-            }
-        }
-        progress.found.artifacts.sort_by(|one, other| one.repository.cmp(&other.repository));
         Ok(true)
     }
 

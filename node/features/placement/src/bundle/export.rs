@@ -220,6 +220,10 @@ impl Placement {
         let mut chosen = self.choose_records(order, &content).await?;
         let (records, staged) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
         drop(paused);
+        // The receiver leaves out what the inventory lists. A site whose disk fails must still export.
+        if meta.sync_records().await.is_err() {
+            chosen.inventory = Default::default();
+        }
         chosen.inventory.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
         chosen.inventory.manifests = std::mem::take(&mut content.whole);
         let (deltas, recipes) = Box::pin(self.choose_deltas(order, &mut content)).await?;

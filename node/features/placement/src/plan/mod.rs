@@ -62,6 +62,10 @@ impl JobKind for PlanJob {
         plans.truncate(Self::RULES.keep);
         Ok(totals)
     }
+
+    fn check(&self) -> Result<(), String> {
+        self.policy.as_ref().map_or(Ok(()), crate::check_policy).map_err(|error| error.to_string())
+    }
 }
 
 impl Placement {
@@ -86,7 +90,10 @@ impl Placement {
                     JobRequest { kind: PlanJob::RULES.name.into(), parameters: parameters_of(&job), external: false };
                 match this.jobs.start(request, act).await {
                     Ok(job) => plan.job = Some(job.id),
-                    Err(error) => plan.warnings.push(format!("the job for the whole plan did not start: {error}")),
+                    Err(error) => {
+                        plan = job.compute(&this, IN_REQUEST, &drop).await?;
+                        plan.warnings.extend(plan.truncated.then(|| format!("no job could finish the plan: {error}")));
+                    }
                 }
             }
             Ok(plan)

@@ -283,7 +283,10 @@ impl Planner<'_> {
         let sites: Vec<_> =
             view.sites().iter().zip(&self.tally.sites).filter_map(|(site, it)| Some((site, it.planned()?))).collect();
         let reports = placement.last_reports(sites.iter().map(|(site, _)| site.key).collect()).await;
-        for (site, figures) in sites {
+        for (site, mut figures) in sites {
+            if plan.truncated {
+                (figures.pruned_images, figures.pruned_bytes) = (None, None);
+            }
             let (region, saved_percent) = (site.region().to_owned(), reports.saved_percent(&site.key));
             plan.sites.push(PlannedSite { site: site.name.clone(), region, saved_percent, ..figures });
         }

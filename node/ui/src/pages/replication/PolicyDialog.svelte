@@ -1,7 +1,7 @@
 <!-- Creates a policy or changes one, in steps. It is saved from its preview. -->
 <script lang="ts">
   import { onDestroy, untrack } from 'svelte';
-  import { allPages, api, body, type Api } from '@/api/client';
+  import { allPages, api, ApiError, body, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { Check, Dialog, Field, Form, Load, Notice, Select } from '@/parts';
@@ -65,12 +65,13 @@
 
   /** The whole plan, if its job succeeds. Closing the dialog stops the job. */
   async function planOf(job: string) {
-    const { state } = await followJob(job, ({ progress }) => {
+    const { state, error } = await followJob(job, ({ progress }) => {
       examined = progress?.done ?? 0;
       return isOpen;
     });
     if (state === 'succeeded') return body(api.POST('/mesh/placement/plan', { body: { job } }));
     if (!isOpen) await api.POST('/mesh/jobs/{job}/stop', { params: { path: { job } } });
+    else throw new ApiError(0, error ?? words.plan.stopped);
   }
 
   async function advance() {
@@ -198,10 +199,10 @@
         </button>
       {/each}
     </div>
-    {#if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
+    {#if examined !== undefined}<p role="status">{words.plan.progress(examined)}</p>
+{:else if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
         step
       ]()}{/if}
-    {#if examined !== undefined}<p role="status">{words.plan.progress(examined)}</p>{/if}
   </Form>
 </Dialog>
 

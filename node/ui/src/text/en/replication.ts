@@ -157,6 +157,7 @@ export default {
     summary: (images: number, size: string, sites: number, missing: string) =>
       `${counted(images, 'image')} (${size}) at ${counted(sites, 'site')}. To fetch: ${missing}.`,
     progress: (images: number) => `Preparing the preview: ${counted(images, 'image')} so far.`,
+    stopped: 'The preview was stopped.',
     truncated: 'The preview did not finish, so the figures cover only a part.',
     images: 'Images',
     pruned: 'To prune',

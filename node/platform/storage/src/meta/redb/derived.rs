@@ -219,6 +219,10 @@ impl Writing<'_> {
             (None, BTreeSet::new())
         };
         let (old, live) = self.put_tag(&at, tag, live)?;
+        // A crash must not bring back a deleted tag, whose earlier versions may be stored.
+        if old.is_some() && live.is_none() {
+            self.sync = self.sync.max(SyncMode::IfChanged);
+        }
         let lost = self.tables.losers.digests(&tables::losers(&at, tag))?;
         for digest in lost.difference(&losers) {
             self.tables.losers.remove(&tables::loser(&at, tag, digest))?;

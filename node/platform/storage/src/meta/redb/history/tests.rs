@@ -459,7 +459,8 @@ async fn deferred_records_are_synced_before_anything_relies_on_them() {
         records.retain(|held| !known.contains(&held.record.id()));
         assert!(!edge.ingest_deferred(records, at(90)).await.unwrap().taken.is_empty());
     };
-    for (cause, time) in ["barrier", "idle intent", "stored image", "other kind"].into_iter().zip(100..) {
+    for (cause, time) in ["barrier", "idle intent", "stored image", "deleted tag", "other kind"].into_iter().zip(100..)
+    {
         edge.push("here", &["prod"], 10 * time).await;
         hub.hear(&edge).await;
         hub.push(cause, &["new"], 10 * time + 1).await;
@@ -470,6 +471,10 @@ async fn deferred_records_are_synced_before_anything_relies_on_them() {
             "idle intent" => edge.hear(&hub).await,
             "stored image" => {
                 hub.push(cause, &["prod"], 10 * time + 2).await;
+                receive().await;
+            }
+            "deleted tag" => {
+                hub.delete(cause, 10 * time + 2).await;
                 receive().await;
             }
             _ => drop(edge.ingest_deferred(root.set().iter().cloned().collect(), at(90)).await.unwrap()),

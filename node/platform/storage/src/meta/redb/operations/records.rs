@@ -36,7 +36,8 @@ impl MetaStore {
         self.ingest_with(SyncMode::IfChanged, received, due)
     }
 
-    /// Like [`MetaStore::ingest`], but tags and manifests wait for the next sync, unless they concern a stored image.
+    /// Like [`MetaStore::ingest`], but tags and manifests wait for the next sync, unless they delete a tag or concern
+    /// a stored image.
     pub fn ingest_deferred(&self, received: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
         let is_content = |held: &StoredRecord| {
             held.record.body().is_some_and(|body| matches!(body.kind, RecordKind::TAG | RecordKind::MANIFEST))
