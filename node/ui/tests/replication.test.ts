@@ -47,7 +47,11 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await page.getByRole('button', { name: 'Edit' }).click();
   await press('2. Sites');
   await press('eu');
+  // A long plan comes from its job.
+  const job = await office.api('POST', '/mesh/jobs', { kind: 'plan' });
+  await page.route(/plan\?background/, (route) => route.fulfill({ json: { job: job.id } }), { times: 1 });
   await press('Preview');
+  await expect(dialog.getByRole('status')).toContainText(/1 image .* at 1 site/);
   await expect(dialog.getByRole('button', { name: 'Save' })).toBeVisible();
   await press('3. Transfer');
   await dialog.getByLabel('Monthly budget for each site').fill('1MB');

@@ -219,6 +219,14 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     }
 
     ask(&hq, &format!("policy|create|one|--to|region=north|--min-copies|1|{NEVER}"));
+    let job = json!({ "job": ask(&hq, "job|run|plan|--wait")["id"] }).to_string();
+    let planned = hq.admin().send(
+        "POST",
+        "/api/v2.0/mesh/placement/plan",
+        &[("Content-Type", "application/json")],
+        job.as_bytes(),
+    );
+    assert_eq!(planned.json(), ask(&hq, "policy|plan"));
     let why = |node: &TestNode| ask(node, "why|held|library/app:v2")["sites"].clone();
     let explained = why(&hq);
     let ranks: Vec<_> = (0..2).map(|at| explained[at]["reasons"][0]["rank"].as_u64().unwrap()).collect();

@@ -26,7 +26,7 @@ Values come from five places; the later one wins:
 that is wrong, with file, line and column. `portolan config schema` prints a JSON schema for editors. An unknown key is
 an error. Secrets are not configuration. Changes of files take effect at the next start.
 
-Sizes are a whole number with `B`, `KiB`, `MiB`, `GiB` or `TiB`; lengths of time one with `ms`, `s`, `m`, `h` or `d`.
+Sizes are a number with `B`, `KiB`, `MiB`, `GiB` or `TiB`; lengths of time a whole number with `ms`, `s`, `m`, `h` or `d`.
 ";
 
 const EXAMPLE_PREFACE: &str = "# Every key of a node, with its default or an example. Uncomment what you change.

@@ -200,7 +200,7 @@
       {/each}
     </div>
     {#if examined !== undefined}<p role="status">{words.plan.progress(examined)}</p>
-{:else if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
+    {:else if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
         step
       ]()}{/if}
   </Form>
