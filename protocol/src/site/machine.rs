@@ -76,6 +76,8 @@ pub struct SiteMachine {
     pub(super) linked: BTreeMap<NodeKey, LinkedNeighbour>,
     /// The time at which a new record was last stored.
     pub(super) last_stored: Duration,
+    /// The time at which this site or a neighbour last changed its labels or projects.
+    pub(super) last_relinked: Option<Duration>,
     pub(super) broadcast: Broadcast,
     pub(super) me: NodeKey,
     pub(super) plan: SitePlan,
@@ -115,6 +117,7 @@ impl SiteMachine {
             overlay,
             linked: BTreeMap::new(),
             last_stored: now,
+            last_relinked: None,
             broadcast: Broadcast::new(plan.broadcast, rng.seed()),
             plan,
             connected: BTreeSet::new(),
@@ -299,6 +302,7 @@ impl SiteMachine {
         });
         for peer in changed.map(|(peer, _)| *peer).collect::<Vec<_>>() {
             self.link(peer, step);
+            self.last_relinked = Some(step.now);
             // The broadcast has dropped its queues.
             self.reconcile_soon(peer, step.now);
         }

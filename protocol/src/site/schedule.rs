@@ -69,7 +69,9 @@ impl SiteMachine {
         // A metered site chooses its own times.
         let Some(peer) = peer.filter(|peer| metered || !is_metered(peer)) else { return };
         let may_wait = !metered && self.role(&peer) != Some(Role::Peer) && self.store_failing_since().is_none();
-        let agreed = self.agreed_with(&peer).filter(|_| may_wait);
+        // The two ends learn of new rights at different times, so an agreement just then may have left out the new projects.
+        let is_settled = |agreed: &Duration| self.last_relinked.is_none_or(|at| at + INTERVAL < *agreed);
+        let agreed = self.agreed_with(&peer).filter(|at| may_wait && is_settled(at));
         match agreed.map(|at| at + LEAF_INTERVAL).filter(|due| *due > step.now) {
             Some(due) => self.next_periodic = self.next_periodic.min(due),
             None => self.initiate(peer, step),
