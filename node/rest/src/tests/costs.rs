@@ -37,7 +37,7 @@ enum By {
 type HotRequest = (&'static str, By, &'static str, &'static str, u16, [u64; 5]);
 
 const HOT: [HotRequest; 10] = [
-    ("challenge", By::Nobody, "GET", "/v2/", 401, [33, 4000, 0, 0, 0]),
+    ("challenge", By::Nobody, "GET", "/v2/", 401, [33, 4000, 2, 0, 0]),
     (
         "token",
         By::Password,
@@ -46,14 +46,14 @@ const HOT: [HotRequest; 10] = [
         200,
         [84, 10100, 15, 0, 0],
     ),
-    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [17, 2300, 8, 0, 0]),
-    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [17, 2300, 10, 0, 0]),
-    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [15, 2300, 10, 0, 0]),
-    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [17, 2200, 8, 0, 0]),
-    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [17, 4500, 9, 0, 0]),
-    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [16, 2300, 11, 0, 1000]),
-    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [16, 2300, 10, 0, 1]),
-    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [19, 2500, 14, 0, 8]),
+    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [8, 2440, 5, 0, 0]),
+    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [6, 1130, 7, 0, 0]),
+    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [6, 1130, 7, 0, 0]),
+    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [6, 970, 5, 0, 0]),
+    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [17, 4500, 11, 0, 0]),
+    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [8, 1870, 8, 0, 1000]),
+    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [8, 1980, 7, 0, 1]),
+    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [19, 2500, 16, 0, 8]),
 ];
 
 /// Answers a request of a plain connection on this thread, body included. A hot request must not wait for anything.
