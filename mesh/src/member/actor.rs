@@ -296,6 +296,11 @@ impl Actor {
         }
         if fields.last_error.is_empty() {
             fields.last_error = self.slowed_neighbour().unwrap_or_default();
+        } else if fields.last_error.starts_with(presence::OPEN_PROBLEMS)
+            && let Some(slowed) = self.slowed_neighbour()
+        {
+            let both = format!("{slowed}; {}", fields.last_error);
+            fields.last_error = if both.len() <= presence::MAX_ERROR { both } else { slowed };
         }
         let was_doubled = std::mem::replace(&mut self.is_doubled, self.site.presence.is_doubled(now));
         if self.is_doubled {

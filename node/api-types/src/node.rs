@@ -12,7 +12,7 @@ use crate::deleted::HoldTotals;
 use crate::https::CertificateStatus;
 use crate::images::OutageStatus;
 use crate::in_use::ImageSets;
-use crate::overview::{ProblemSeverity, rules};
+use crate::overview::{ProblemKind, ProblemSeverity, rules};
 use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
 use crate::storage::{BucketStatus, ClusterStatus, HistoryStatus};
@@ -24,8 +24,6 @@ pub(crate) const REFUSES_UPLOADS: &str = "refuses uploads: ";
 /// The start of a report on replication.
 pub const REPLICATION: &str = "replication lags: ";
 pub(crate) const LAST_RUN: &str = "the last ";
-/// The report of a failed back-up. Its cause stays at the site, because it names paths.
-pub const BACKUP_FAILED: &str = "the last back-up failed";
 pub(crate) const WORKER: &str = "a worker keeps failing: ";
 pub(crate) const CERTIFICATE: &str = "its HTTPS certificate ";
 pub(crate) const NO_BUCKET: &str = "can't use its bucket";
@@ -186,29 +184,34 @@ impl NodeStatus {
     }
 
     /// The problem of its certificate, for other sites. The text has no dates, so it seldom has to be sent again.
-    pub fn certificate_problem(&self, now: Timestamp) -> Option<String> {
+    fn certificate_problem(&self, now: Timestamp) -> Option<String> {
         // A new site needs a moment to get its first one.
         let https = self.https.as_ref().filter(|https| https.validity.is_some() || self.uptime_seconds > 60)?;
         let is_refused = rules::certificate(https, now)?.severity == ProblemSeverity::Error;
         Some(format!("{CERTIFICATE}{}", if is_refused { "is refused by clients" } else { "was not renewed" }))
     }
 
-    /// The node's most serious problem. It names no content, so every site may see it.
-    pub fn problem(&self) -> Option<String> {
+    /// The node's most serious problem, with its kind. It names no content, so every site may see it.
+    pub fn problem(&self, now: Timestamp) -> Option<(ProblemKind, String)> {
+        use ProblemKind as Kind;
         let allowance = self.uplink.as_ref().and_then(|uplink| uplink.state).and_then(AllowanceState::problem);
         let fault = self.faults().into_iter().find_map(|fault| match fault {
             // These may last for weeks, and must not hide a bill.
             NodeFault::ScrubFailed(..) | NodeFault::GcFailed(..) | NodeFault::Replication(_) if allowance.is_some() => {
                 None
             }
-            NodeFault::ReadOnly(cause) => Some(format!("{READ_ONLY}{cause}")),
-            NodeFault::RefusesUploads(cause) => Some(format!("{REFUSES_UPLOADS}{cause}")),
-            NodeFault::Damage(count) => Some(format!("{LAST_RUN}checks found {} damaged or missing", blobs(count))),
-            NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
-            NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
-            NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
-            NodeFault::Worker(worker) => Some(format!("{WORKER}{}", worker.name)),
-            NodeFault::NoBucket => Some(NO_BUCKET.into()),
+            NodeFault::ReadOnly(cause) => Some((Kind::ReadOnly, format!("{READ_ONLY}{cause}"))),
+            NodeFault::RefusesUploads(cause) => Some((Kind::Disk, format!("{REFUSES_UPLOADS}{cause}"))),
+            NodeFault::Damage(count) => {
+                Some((Kind::Damage, format!("{LAST_RUN}checks found {} damaged or missing", blobs(count))))
+            }
+            NodeFault::ScrubFailed(..) => Some((Kind::JobFailed, format!("{LAST_RUN}scrub failed"))),
+            NodeFault::GcFailed(..) => Some((Kind::JobFailed, format!("{LAST_RUN}garbage collection failed"))),
+            NodeFault::Replication(trouble) => {
+                Some((Kind::Replication, format!("{REPLICATION}{}", trouble.state.words())))
+            }
+            NodeFault::Worker(worker) => Some((Kind::Worker, format!("{WORKER}{}", worker.name))),
+            NodeFault::NoBucket => Some((Kind::Bucket, NO_BUCKET.into())),
             NodeFault::NoDatabase
             | NodeFault::NoLeader
             | NodeFault::CutOff
@@ -219,7 +222,9 @@ impl NodeStatus {
             | NodeFault::DuplicateId(_)
             | NodeFault::MadeTwice(_) => None,
         });
-        fault.or_else(|| allowance.map(str::to_owned))
+        fault
+            .or_else(|| Some((Kind::Allowance, allowance?.to_owned())))
+            .or_else(|| Some((Kind::Certificate, self.certificate_problem(now)?)))
     }
 }
 

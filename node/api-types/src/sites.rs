@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use protocol::Timestamp;
+use protocol::presence::OPEN_PROBLEMS;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -242,14 +243,24 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
+    /// The last error without the list of open problems; empty if there is none.
+    pub fn ailment(&self) -> &str {
+        self.last_error.rsplit_once(OPEN_PROBLEMS).map_or(&self.last_error, |(start, _)| start.trim_end_matches("; "))
+    }
+
+    /// The names of the kinds of its further problems. A newer version may send unknown ones.
+    pub fn open_problems(&self) -> impl Iterator<Item = &str> {
+        self.last_error.rsplit_once(OPEN_PROBLEMS).into_iter().flat_map(|(_, kinds)| kinds.split(", "))
+    }
+
     /// The reason why the site's store refuses writes, if it does.
     pub fn read_only(&self) -> Option<&str> {
-        self.last_error.strip_prefix(READ_ONLY)
+        self.ailment().strip_prefix(READ_ONLY)
     }
 
     /// The reason why the site refuses uploads, if it does.
     pub fn refusing_uploads(&self) -> Option<&str> {
-        self.last_error.strip_prefix(REFUSES_UPLOADS)
+        self.ailment().strip_prefix(REFUSES_UPLOADS)
     }
 
     /// Whether the last error comes from [`NodeStatus::problem`](super::node::NodeStatus::problem).
@@ -257,7 +268,7 @@ impl SiteReport {
         [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION, NO_BUCKET, WORKER, CERTIFICATE]
             .iter()
             .any(|start| self.last_error.starts_with(start))
-            || crate::uplink::AllowanceState::reported(&self.last_error).is_some()
+            || crate::uplink::AllowanceState::reported(self.ailment()).is_some()
     }
 }
 

@@ -165,8 +165,8 @@ impl Running {
         let names = names.iter().map(ToString::to_string);
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
-        // The first call waits for the disk, which `fields` can't.
-        drop(Box::pin(admin.quick_status()).await);
+        // The first status must have the stored problems. Their first reading waits for the disk, which `fields` can't.
+        drop(Box::pin(admin.sample_problems()).await);
         let admin = Arc::clone(admin);
         let condition = Arc::new(move || fields(&admin, &addresses));
         let blobs = Arc::new(SiteBlobs {
@@ -254,14 +254,11 @@ fn beacon(config: &Config, endpoint: SocketAddr) -> Option<Beacon> {
 fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceFields {
     use std::task::{Context, Poll, Waker};
     let mut fields = presence::PresenceFields { addresses: addresses.to_vec(), ..presence::PresenceFields::default() };
-    let mut read = std::pin::pin!(async {
-        let status = admin.quick_status().await.ok()?;
-        let problem = admin.problem_for_others(&status).await;
-        Some((status, problem.unwrap_or_default()))
-    });
-    let Poll::Ready(Some((status, problem))) = read.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
+    let mut status = std::pin::pin!(admin.quick_status());
+    let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return fields;
     };
+    fields.last_error = admin.problem_for_others(&status);
     fields.version = status.version;
     fields.disk_total = status.disk.total;
     fields.disk_used = status.disk.total.saturating_sub(status.disk.available);
@@ -272,14 +269,5 @@ fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceField
         tags: status.counts.tags,
         blobs: status.counts.blobs,
     };
-    fields.last_error = cut(problem);
     fields
-}
-
-/// Truncates a text to the limit of a status.
-fn cut(mut text: String) -> String {
-    while text.len() > presence::MAX_ERROR {
-        text.pop();
-    }
-    text
 }

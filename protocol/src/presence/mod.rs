@@ -67,6 +67,9 @@ pub const MAX_VERSION: usize = 32;
 /// Most bytes of the last error in a status.
 pub const MAX_ERROR: usize = 128;
 
+/// The start of the list of a site's further problems, by their kinds. It ends the last error.
+pub const OPEN_PROBLEMS: &str = "open problems: ";
+
 /// Most addresses in a status.
 pub const MAX_ADDRESSES: usize = 4;
 

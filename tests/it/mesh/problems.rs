@@ -40,8 +40,10 @@ fn acknowledgements_and_closures_are_shared_durable_and_audited() {
 
     // The hub hears of this one, and only the shop knows its cause.
     cli(&shop, &format!("backup {}/absent/file", shop.data().display())).expect_failure();
-    let reported = until_problem(&hub, "ailment@shop", false);
-    assert_eq!(reported["cause"], "The last back-up failed.");
+    let reported = wait::until("the shop's report", SOON, || {
+        let is_it = |it: &&Value| it["summary"] == "shop reports a problem: Failed back-up.";
+        run(&hub, "problem list")["problems"].as_array()?.iter().find(is_it).cloned()
+    });
     assert_eq!(reported["command"], "portolan problem show backup --site shop");
     assert_eq!(run(&hub, "problem show backup --site shop")[0]["id"], "backup@shop");
     run(&hub, "problem acknowledge backup@shop");

@@ -120,6 +120,7 @@ pub struct Admin {
     delete_hold: Duration,
     /// Hides the names in the IDs of problems.
     problem_salt: [u8; 32],
+    problem_report: Arc<base::cost::Mutex<overview::report::ProblemReport>>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     snapshots: Snapshots,
@@ -164,6 +165,7 @@ impl Admin {
             history_window: node.config.gc.history.0,
             delete_hold: node.config.gc.delete_hold.0,
             problem_salt: blake3::derive_key("portolan problem ids 1", &parts.secret.seed()),
+            problem_report: Arc::default(),
             metrics: Arc::clone(&node.metrics),
             supervisor: node.supervisor.clone(),
             clock: Arc::clone(&node.clock),
@@ -204,6 +206,11 @@ impl Admin {
         node.worker("projects that were made twice", &self.duplicates, DuplicateProjects::follow);
         node.worker("changes requested by stolen sites", self, async |this| this.follow_compromised_sites().await);
         node.worker("problems", self, async |this| this.watch_problems().await);
+        node.periodic("problem report", overview::report::PERIOD, self, async |this| {
+            if this.site.member().is_some() {
+                base::workers::report("this site's problems can't be read", Box::pin(this.sample_problems()).await);
+            }
+        });
         node.worker("series", self, async |this| this.keep_series(&this.metrics).await);
     }
 }

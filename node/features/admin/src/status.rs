@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::node::{BACKUP_FAILED, DiskStatus, LastRun, NodeStatus as Status, WorkerStatus};
+use api_types::node::{DiskStatus, LastRun, NodeStatus as Status, WorkerStatus};
 use auth::policy::AdminPermit;
 use base::workers::WorkerHealth;
 use lifecycle::{GcJob, ScrubJob};
@@ -27,13 +27,6 @@ impl Admin {
     /// Records the addresses the node listens on. Only the first call has an effect.
     pub fn listens_on(&self, addresses: Vec<String>, client_url: String) {
         let _ = self.listen.set((addresses, client_url));
-    }
-
-    /// The one problem that this site reports to other sites.
-    pub async fn problem_for_others(&self, status: &Status) -> Option<String> {
-        let has_failed = self.last_backups().await.is_ok_and(|last| last.failed.is_some());
-        let backup = has_failed.then(|| BACKUP_FAILED.to_owned());
-        status.problem().or_else(|| status.certificate_problem(self.clock.now())).or(backup)
     }
 
     /// Returns the node's status, without the governance data.
@@ -149,12 +142,12 @@ mod tests {
         let mut status = healthy();
         status.contested_ids = vec!["project 9: secret, plan".into()];
         status.made_twice = vec!["secret was made twice".into()];
-        assert_eq!(status.problem(), None);
+        assert_eq!(status.problem(Timestamp(0)), None);
         let failed = "blobs/sha256/ab/abcd: input/output error";
         status.gc = Some(LastRun { ended: Timestamp(0), outcome: Err(failed.into()) });
-        assert_eq!(status.problem().unwrap(), "the last garbage collection failed");
+        assert_eq!(status.problem(Timestamp(0)).unwrap().1, "the last garbage collection failed");
         status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Err(failed.into()) });
-        assert_eq!(status.problem().unwrap(), "the last scrub failed");
+        assert_eq!(status.problem(Timestamp(0)).unwrap().1, "the last scrub failed");
         let found = ScrubReport { quarantined: 2, missing: 1, ..ScrubReport::default() };
         status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Ok(found) });
         for (damaged, problem) in [
@@ -163,13 +156,13 @@ mod tests {
             (None, "the last checks found 3 blobs damaged or missing"),
         ] {
             status.damaged_blobs = damaged;
-            assert_eq!(status.problem().unwrap(), problem);
+            assert_eq!(status.problem(Timestamp(0)).unwrap().1, problem);
         }
         status.bucket = Some(api_types::storage::BucketStatus { failure: Some(failed.into()), ..Default::default() });
-        assert_eq!(status.problem().unwrap(), "can't use its bucket");
+        assert_eq!(status.problem(Timestamp(0)).unwrap().1, "can't use its bucket");
         status.disk.refusing_uploads = Some("97% used".into());
-        assert_eq!(status.problem().unwrap(), "refuses uploads: 97% used");
+        assert_eq!(status.problem(Timestamp(0)).unwrap().1, "refuses uploads: 97% used");
         status.read_only = Some("sync failed".into());
-        assert_eq!(status.problem().unwrap(), "read-only: sync failed");
+        assert_eq!(status.problem(Timestamp(0)).unwrap().1, "read-only: sync failed");
     }
 }

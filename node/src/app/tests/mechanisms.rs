@@ -73,8 +73,13 @@ async fn every_worker_works_again_after_a_panic() {
 
     node.registrations.lock().worker("hopeless", &(), async |()| panic!("for good"));
     node.registrations.lock().start(&node.handles.supervisor, &env.clock);
-    eventually("a fault", async || status().await.problem().as_deref() == Some("a worker keeps failing: hopeless"))
-        .await;
+    eventually("a fault", async || {
+        status()
+            .await
+            .problem(protocol::Timestamp(0))
+            .is_some_and(|(_, text)| text == "a worker keeps failing: hopeless")
+    })
+    .await;
     node.stop(&config, &part).await.unwrap();
     hub.stop().await;
 }

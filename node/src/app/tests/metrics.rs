@@ -16,7 +16,12 @@ All metrics of [`/metrics`](api.md#health-livez-readyz-metrics-label-telemetry).
 
 /// Headings, with the prefixes of their metrics and a note. A metric is in the first section that takes it.
 const SECTIONS: [(&str, &[&str], &str); 10] = [
-    ("Problems", &["portolan_problems"], ""),
+    (
+        "Problems",
+        &["portolan_problems"],
+        "A site [reports its own warnings and errors](../how-to/monitoring.md#problems-at-remote-sites) \
+         to others as `ailment`.\n\n",
+    ),
     (
         "Mesh",
         &["portolan_mesh", "portolan_transfer", "portolan_uplink"],

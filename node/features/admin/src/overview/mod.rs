@@ -13,6 +13,7 @@ mod leaves;
 mod missing;
 mod newest;
 mod problem;
+pub(crate) mod report;
 mod sites;
 #[cfg(test)]
 mod tests;
@@ -82,23 +83,7 @@ impl Admin {
             closed: &closed,
             now,
         }));
-        let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), &status, now);
-        for (upstream, statistics) in self.cache.standings() {
-            if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
-                local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
-            }
-        }
-        local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
-        local.extend(self.last_backups().await?.failed.map(|failure| work::backup(&mesh.site, failure)));
-        local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(&mesh.site, it)));
-        local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(&mesh.site, made, now)));
-        local.extend(self.webhooks.backlogs().await?.iter().filter_map(|backlog| work::webhook(backlog, now)));
-        if let Some(member) = self.site.member()
-            && let Some(picture) = member.picture().await
-        {
-            let hubs: Vec<_> = picture.full_hubs.iter().map(|hub| self.site.name_of(hub)).collect();
-            local.extend(leaves::problems(&mesh.site, picture.refused_leaves, &hubs));
-        }
+        let mut local = self.service_problems(&mesh.site, &status).await?;
         local.extend(work::pending_joins(&machines));
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));
@@ -123,6 +108,29 @@ impl Admin {
         found.extend(counts.iter().flat_map(copies::problems));
         let problems = self.identify_problems(found, &closed);
         Ok(FoundProblems { problems, closed_sites: closed, mesh, has_counted_copies: counts.is_some() })
+    }
+
+    /// The problems of this site's jobs and services, which its status does not show.
+    async fn service_problems(&self, site: &str, status: &Status) -> Result<Vec<problem::Problem>, InternalError> {
+        let now = self.clock.now();
+        let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), status, now);
+        for (upstream, statistics) in self.cache.standings() {
+            if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
+                local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
+            }
+        }
+        local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
+        local.extend(self.last_backups().await?.failed.map(|failure| work::backup(site, failure)));
+        local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(site, it)));
+        local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(site, made, now)));
+        local.extend(self.webhooks.backlogs().await?.iter().filter_map(|backlog| work::webhook(backlog, now)));
+        if let Some(member) = self.site.member()
+            && let Some(picture) = member.picture().await
+        {
+            let hubs: Vec<_> = picture.full_hubs.iter().map(|hub| self.site.name_of(hub)).collect();
+            local.extend(leaves::problems(site, picture.refused_leaves, &hubs));
+        }
+        Ok(local)
     }
 
     /// Gives each problem its ID and its acknowledgement.

@@ -64,11 +64,13 @@ impl Problem {
     }
 
     /// Gives the problem its ID, `KIND[@SITE][/HASH]`. Acknowledged IDs reach every site, so a key, which may be a private
-    /// name, is hashed with a secret. The keys of copies and credentials have no names, and all authorities must agree on them.
+    /// name, is hashed with a secret. The keys of copies, credentials and ailments have no names, and all
+    /// authorities must agree on them.
     pub(super) fn identified(self, salt: &[u8; 32]) -> MeshProblem {
         let Self(problem, key) = self;
-        let salt =
-            if matches!(problem.kind, ProblemKind::Copies | ProblemKind::CredentialExpiry) { &[0; 32] } else { salt };
+        let is_public =
+            matches!(problem.kind, ProblemKind::Copies | ProblemKind::CredentialExpiry | ProblemKind::Ailment);
+        let salt = if is_public { &[0; 32] } else { salt };
         let site = problem.site.as_ref().map(|site| format!("@{site}"));
         let hash =
             (!key.is_empty()).then(|| format!("/{}", &blake3::keyed_hash(salt, key.as_bytes()).to_hex()[..HASH]));

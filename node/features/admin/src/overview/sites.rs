@@ -1,5 +1,6 @@
 //! The problems of the mesh and its sites: offline and lagging sites, with the causes. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::node::NodeStatus;
@@ -208,10 +209,10 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
             Some(state) => format!("{name} is behind with a policy: {state}."),
             None => format!("{name}: {}.", cause.trim_end_matches('.')),
         };
-        let is_backup = cause == api_types::node::BACKUP_FAILED;
-        Problem::new(Kind::Ailment, Warning, summary, "Open that site for the details.")
-            .because([cause])
-            .command_for(if is_backup { "portolan problem show backup --site" } else { "portolan status --site" }, name)
+        Problem::new(Kind::Ailment, Warning, summary, "Open that site for the details.").because([cause]).command_for(
+            if site.hearsay.is_some() { "portolan problem list --site" } else { "portolan status --site" },
+            name,
+        )
     };
     if let Some(hearsay) = site.hearsay {
         let causes = [(hearsay.ailing, "it has an error"), (hearsay.disk_nearly_full, "its disk is nearly full")];
@@ -221,7 +222,7 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
         );
     }
     let Some(status) = &site.status else { return Vec::new() };
-    let error = Some(status.last_error.as_str()).filter(|error| !error.is_empty());
+    let error = Some(status.ailment()).filter(|error| !error.is_empty());
     if site.here {
         // The node's own status is newer, and has everything else.
         return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(problem));
@@ -235,7 +236,18 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
             AllowanceState::reported(error).map_or_else(|| Some(problem(error)), |state| here::allowance(name, state))
         }),
     ];
-    found.into_iter().flatten().collect()
+    let known = |name| Kind::ALL.iter().copied().find(|kind| kind.name() == name);
+    let open = BTreeSet::from_iter(status.open_problems().map(known));
+    found.into_iter().flatten().chain(open.into_iter().map(|kind| open_problem(name, kind))).collect()
+}
+
+/// A problem of which a site reports only the kind; `None` stands for kinds of a newer version.
+fn open_problem(site: &str, kind: Option<Kind>) -> Problem {
+    let summary = format!("{site} reports a problem: {}.", kind.map_or("Unknown to this version", Kind::title));
+    let action = kind.map_or_else(|| "list".into(), |kind| format!("show {}", kind.name()));
+    Problem::new(Kind::Ailment, Warning, summary, "Open that site for the details.")
+        .keyed(kind.map_or("unknown", Kind::name))
+        .command_for(&format!("portolan problem {action} --site"), site)
 }
 
 /// Returns the time another site was last in sync, if that is too long ago by its own status.

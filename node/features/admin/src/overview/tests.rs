@@ -9,6 +9,7 @@ use client::{Allowance, UpstreamError, UpstreamStatistics};
 use protocol::Timestamp;
 
 use super::problem::{self, MAX_OF_KIND, Problem};
+use super::report::ProblemReport;
 use super::sites::SiteFacts;
 use super::{leaves, missing, sites, work};
 use crate::testing::healthy;
@@ -229,7 +230,7 @@ fn every_id_can_be_read_back_and_hides_its_subject() {
             assert!(!one.id.contains("secret"));
             assert_eq!(
                 one.id == elsewhere.id,
-                one.subject.is_none() || [Kind::Copies, Kind::CredentialExpiry].contains(&kind)
+                one.subject.is_none() || [Kind::Copies, Kind::CredentialExpiry, Kind::Ailment].contains(&kind)
             );
         }
     }
@@ -276,4 +277,56 @@ fn a_push_counts_as_not_received_only_if_the_site_was_gone_by_then() {
     let seen = SiteOverview { last_seen: Some(9000), absence: Some(SiteAbsence::default()), ..witnessed };
     assert_eq!([80, 8900].map(|pushed| state(pushed, &seen)), [MissingState::NotReceived, MissingState::Unknown]);
     assert_eq!(state(1, &running("shop")), MissingState::Unknown);
+}
+
+fn private_problem(kind: Kind) -> MeshProblem {
+    Problem::new(kind, Warning, "secret", "secret").about("secret").since(ago(60)).identified(&[1; 32])
+}
+
+#[test]
+fn every_local_kind_reaches_an_authority_beside_the_ailment() {
+    for kind in Kind::ALL.iter().filter(|kind| kind.is_local()) {
+        let mut report = ProblemReport::default();
+        report.sample(vec![private_problem(*kind); 2], None, NOW);
+        for (ailment, expected) in [
+            ("", &[Kind::Ailment][..]),
+            ("has used up its monthly allowance", &[Kind::Allowance, Kind::Ailment]),
+            ("read-only: sync failed", &[Kind::ReadOnly, Kind::Ailment]),
+        ] {
+            let text = report.text(ailment.into());
+            let found = of(reporting(|it| it.last_error.clone_from(&text)));
+            assert!(kinds(&found) == expected && !text.contains("secret"), "{text}: {found:?}");
+            let command = format!("portolan problem show {} --site shop", kind.name());
+            assert_eq!(found.last().unwrap().command, Some(command));
+        }
+    }
+    let newer = of(reporting(|it| it.last_error = "open problems: $(new), newer".into()));
+    assert_eq!((newer.len(), newer[0].command.as_deref()), (1, Some("portolan problem list --site shop")));
+}
+
+#[test]
+fn problem_report_lists_only_open_and_lasting_warnings() {
+    let backup = || private_problem(Kind::Backup);
+    for (problem, is_listed) in [
+        (backup(), [true, true]),
+        (MeshProblem { since: None, ..backup() }, [false, true]),
+        (MeshProblem { severity: Notice, ..backup() }, [false, false]),
+        (MeshProblem { acknowledged: Some(Default::default()), ..backup() }, [false, false]),
+        (private_problem(Kind::Worker), [false, false]),
+        (private_problem(Kind::Disk), [false, false]),
+    ] {
+        let mut report = ProblemReport::default();
+        for is_listed in is_listed {
+            report.sample(vec![problem.clone()], Some(Kind::Worker), NOW);
+            assert_eq!(report.text(String::new()), if is_listed { "open problems: backup" } else { "" }, "{problem:?}");
+        }
+    }
+}
+
+#[test]
+fn problem_report_fits_into_a_status_with_errors_first() {
+    let (mut report, all) = (ProblemReport::default(), Kind::ALL.iter().copied().map(private_problem));
+    report.sample(all.chain([MeshProblem { severity: Error, ..private_problem(Kind::Worker) }]).collect(), None, NOW);
+    assert!(report.text(String::new()).starts_with("open problems: worker, "));
+    assert!((0..60).all(|length| report.text("€".repeat(length)).len() <= protocol::presence::MAX_ERROR));
 }
