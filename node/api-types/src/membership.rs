@@ -42,7 +42,7 @@ pub struct SiteRebuildReport {
     pub images: u64,
     /// Their size in bytes, as far as this run had to fetch them.
     pub bytes: u64,
-    /// Images that policies bring later, by their schedules, windows, rates and budgets.
+    /// Images that policies bring later: cached ones, and those with schedules, windows, rates or budgets.
     pub left_to_policies: u64,
     /// Images that the lost site pushed and that residency keeps out of this site's region.
     pub forbidden: u64,

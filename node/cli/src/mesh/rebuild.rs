@@ -72,7 +72,7 @@ fn print(session: &mut Session<'_>, report: &SiteRebuildReport, next: &str) -> R
     let images = |number| count(number, "image", "images");
     let mut text = format!("whole at this site: {}\n", images(report.images));
     for (number, what) in [
-        (report.left_to_policies, "left to policies with schedules, windows, rates or budgets"),
+        (report.left_to_policies, "left to policies with caches, schedules, windows, rates or budgets"),
         (report.forbidden, "not allowed in this site's region"),
         (report.unreachable, "not reachable now (repeat portolan mesh rebuild later)"),
         (report.lost, "at no other site (push again)"),

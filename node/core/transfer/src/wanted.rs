@@ -165,13 +165,13 @@ impl Transfers {
         Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image, basis }))
     }
 
-    /// As [`Transfers::wanted`], and `None` if the repository has the blob.
+    /// As [`Transfers::wanted`], and `None` if the repository has the blob undamaged.
     pub(super) async fn missing(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<WantedContent>, FetchError> {
-        if self.0.parts.site.member().is_none() || self.0.parts.store.meta().blob(repository, digest).await?.is_some() {
+        if self.0.parts.store.meta().blob(repository, digest).await?.is_some_and(|row| row.quarantined.is_none()) {
             return Ok(None);
         }
         self.wanted(repository, digest).await

@@ -59,8 +59,16 @@ impl JobKind for RebuildJob {
         let mut run = Rebuild { placement, job, earlier, written, report: SiteRebuildReport::default() };
         let mut repositories = RepositoryWalk::default();
         while let Some((project, name)) = repositories.next(placement).await? {
-            Box::pin(run.repository(&project, &name)).await?;
+            if project.proxied.is_none() {
+                Box::pin(run.repository(&project, &name)).await?;
+            }
         }
+        // No record lists the parts of a cached image: its policy's worker resolves the tag and fetches it.
+        let view = placement.content.placement_view().await;
+        let is_wanted =
+            |rule: &PlacementRule| rule.is_active() && view.site(view.me()).is_some_and(|here| rule.selects_site(here));
+        let cached = placement.all_cached_tags(view.rules()).into_iter().filter(|(_, rule)| is_wanted(rule));
+        run.report.left_to_policies += BTreeSet::from_iter(cached.map(|(tag, _)| tag)).len() as u64;
         Ok(run.report)
     }
 

@@ -173,6 +173,8 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     far.restart();
     settled(&hub, "base");
     assert!(stores(&near, &first) && stores(&far, &first) && !stores(&hub, &first));
+    let rebuilt = run(&near, "mesh rebuild");
+    assert!(rebuilt["images"] == 0 && rebuilt["left_to_policies"] == 1, "{rebuilt}");
 
     let second = image(&upstream.admin(), APP, "next", MIB);
     push::manifest(&upstream.admin(), APP, "1.27", &push::index(&[&second.manifest]).to_string().into_bytes())
