@@ -282,18 +282,28 @@ fn warn_of(session: &mut Session<'_>, lacking: &[LackingSite]) -> Exit {
     if lacking.is_empty() { Exit::Ok } else { Exit::Degraded }
 }
 
+/// An old and a new value. Long ones are cut to the part in which they begin to differ.
+fn difference(values: [&Value; 2]) -> String {
+    let [old, new] = values.map(|value| {
+        value.as_str().map_or_else(|| if value.is_null() { "none".into() } else { value.to_string() }, str::to_owned)
+    });
+    let common = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
+    let is_long = old.chars().count().max(new.chars().count()) > 40;
+    let skipped = if is_long && common > 20 { common - 12 } else { 0 };
+    let short = |text: String| {
+        let most = if text.starts_with("sha256:") { 19 } else { 40 };
+        let rest: String = text.chars().skip(skipped).collect();
+        let [start, end] = [skipped > 0, rest.chars().count() > most].map(|is_cut| if is_cut { "…" } else { "" });
+        format!("{start}{rest:.most$}{end}")
+    };
+    [old, new].map(short).join(" -> ")
+}
+
 /// The first changed values, shortened. The fields of a new or deleted item are left to the JSON output.
 fn changed(act: &FleetAuditEntry) -> String {
-    let short = |value: &Value| {
-        let text = value
-            .as_str()
-            .map_or_else(|| if value.is_null() { "none".into() } else { value.to_string() }, str::to_owned);
-        let most = if text.starts_with("sha256:") { 19 } else { 40 };
-        if text.chars().count() > most { format!("{text:.most$}…") } else { text }
-    };
     let is_shown = |it: &&FieldChange| act.entry.operation == "update" || !(it.old.is_null() || it.new.is_null());
     let mut all = Vec::from_iter(
-        act.changes.iter().filter(is_shown).map(|it| format!("{}: {} -> {}", it.field, short(&it.old), short(&it.new))),
+        act.changes.iter().filter(is_shown).map(|it| format!("{}: {}", it.field, difference([&it.old, &it.new]))),
     );
     if all.len() > 4 {
         let more = all.drain(3..).count();
@@ -475,5 +485,17 @@ mod tests {
         assert!(verified(&found).starts_with("the log is intact: 0 entries"));
         found.broken = serde_json::from_value(broken).unwrap();
         assert!(verified(&found).contains("1.jsonl line 3, where entry 3 should be: the line was changed"));
+    }
+
+    #[test]
+    fn shortened_values_show_their_difference() {
+        let long = |end: &str| json!(format!("{} cache={end}", "é".repeat(50)));
+        for (old, new, shown) in [
+            (json!(null), json!(true), "none -> true"),
+            (long("1GiB"), long("2GiB"), "…ééééé cache=1GiB -> …ééééé cache=2GiB"),
+            (json!(format!("sha256:{}", "a".repeat(64))), json!(null), "sha256:aaaaaaaaaaaa… -> none"),
+        ] {
+            assert_eq!(difference([&old, &new]), shown);
+        }
     }
 }

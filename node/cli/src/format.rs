@@ -98,6 +98,22 @@ pub fn moment(at: Timestamp) -> String {
     formatted.unwrap_or_else(|| at.to_string())
 }
 
+/// Adds `--site` to the commands that end lines of a site's answer. Pasted as they are, they would act on the wrong site.
+pub(crate) fn commands_at(text: &str, site: Option<&str>) -> String {
+    let Some(site) = site else { return text.into() };
+    let is_plain = !site.starts_with('-') && site.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let flag = format!(" --site {}", if is_plain { site } else { "NAME" });
+    // Membership is changed at an authority, and punctuation marks a sentence that goes on.
+    let is_local = |command: &str| {
+        !command.starts_with("mesh ") && !command.contains("--site") && !command.contains([',', ';', '('])
+    };
+    let line = |line: &str| {
+        let command = line.rsplit_once(": portolan ").or_else(|| line.rsplit_once("  portolan "));
+        format!("{line}{}\n", if command.is_some_and(|(_, command)| is_local(command)) { &flag } else { "" })
+    };
+    text.lines().map(line).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,5 +151,20 @@ mod tests {
     #[test]
     fn only_one_is_singular() {
         assert_eq!([0, 1, 2].map(|n| count(n, "tag", "tags")), ["0 tags", "1 tag", "2 tags"]);
+    }
+
+    #[test]
+    fn suggested_commands_name_the_site_that_answered() {
+        for (line, site, added) in [
+            ("at once: portolan gc --now", Some("shop-1"), " --site shop-1"),
+            ("at once: portolan gc --now", None, ""),
+            ("command  portolan job log gc-3", Some("a;b"), " --site NAME"),
+            ("command  portolan gc --site other", Some("shop"), ""),
+            ("command  portolan mesh invite NAME", Some("shop"), ""),
+            ("fix: portolan gc, or a larger disk", Some("shop"), ""),
+            ("data  /var/lib/portolan", Some("shop"), ""),
+        ] {
+            assert_eq!(commands_at(&format!("{line}\n"), site), format!("{line}{added}\n"));
+        }
     }
 }

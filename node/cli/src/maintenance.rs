@@ -15,7 +15,7 @@ use super::connection::{Connection, LONG, SHORT};
 use super::deleted::held_text;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::format::{bytes, count, moment};
+use super::format::{bytes, commands_at, count, moment};
 
 /// Collect garbage now.
 #[derive(Debug, Args)]
@@ -47,8 +47,11 @@ impl Gc {
         let report = self.collect(&connection)?;
         let why = "they were used recently, and a push may still need them";
         let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
-        let text = gc_text(&report, self.dry_run) + &coming + &held_text(&report.held);
-        session.terminal.answer(&text, &report)?;
+        let mut text = gc_text(&report, self.dry_run) + &coming + &held_text(&report.held);
+        if report.held.manifests > 0 && session.global.site.is_some() {
+            text += "a recycle bin can't be emptied over the mesh; it gives way by itself when the disk runs short\n";
+        }
+        session.terminal.answer(&commands_at(&text, session.global.site.as_deref()), &report)?;
         Ok(Exit::Ok)
     }
 

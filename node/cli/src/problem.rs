@@ -14,7 +14,7 @@ use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::format::{ago, columns, moment, table};
+use super::format::{ago, columns, commands_at, moment, table};
 
 /// List and acknowledge problems.
 #[derive(Debug, Subcommand)]
@@ -92,7 +92,8 @@ impl Problem {
                     let cause = format!("the problem {problem} is not in the list");
                     return Err(Failure::new(Code::NotFound, cause).next("portolan problem list"));
                 }
-                session.terminal.answer(&found.iter().copied().map(details).collect::<Vec<_>>().join("\n"), &found)?;
+                let text = found.iter().copied().map(details).collect::<Vec<_>>().join("\n");
+                session.terminal.answer(&commands_at(&text, session.global.site.as_deref()), &found)?;
                 Ok(Exit::Ok)
             }
             Self::Acknowledge { problems, until, note } => {

@@ -14,7 +14,7 @@ use super::deleted::held_text;
 use super::doctor::checks::{Check, State};
 use super::exit::Exit;
 use super::failure::Failure;
-use super::format::{ago, bytes, columns, count, day_of, period};
+use super::format::{ago, bytes, columns, commands_at, count, day_of, period};
 use super::maintenance::{coming_text, gc_text, scrub_text};
 use super::mesh::overview;
 use super::terminal::{Terminal, Tone};
@@ -45,6 +45,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if status.cluster.as_ref().is_some_and(|cluster| cluster.leader.is_none()) {
         text += "problems  unknown without a leader\n";
     }
+    let text = commands_at(&text, session.global.site.as_deref());
     let (https, since) = (&site.json["https"], site.cut_off_since);
     session
         .terminal
