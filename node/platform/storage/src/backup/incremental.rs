@@ -174,7 +174,10 @@ impl BackupStore {
             return Err(BackupError::TooNew(label.restored_by));
         }
         if label.site != self.site {
-            return Err(BackupError::Foreign(self.location.to_string(), "the back-ups of a site with another key"));
+            return Err(BackupError::Foreign(
+                self.location.to_string(),
+                "the back-ups of a site with another key; a rebuilt site needs a new location",
+            ));
         }
         Ok(true)
     }

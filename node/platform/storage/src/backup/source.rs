@@ -17,6 +17,7 @@ use super::copying::{BlobCheck, append_to, read_file};
 use super::{BackupContents, BackupError, BackupHeader, Location, about, archive, each_file, unless_absent};
 use crate::audit::log::{Segment, segments};
 use crate::blobs::files::blob_path;
+use crate::disk_space::SNAPSHOT_LEAVES;
 use crate::layout::{InBackup, LOCK, METADATA};
 use crate::meta::redb::{CopiedBlob, CopiedTables, MetadataCopy, SnapshotFolder};
 use crate::{identity, layout};
@@ -109,7 +110,13 @@ impl<'a> BackupSource<'a> {
         let mut database = live.ok_or_else(|| BackupError::NoNode(self.data.to_owned()))?;
         let mut metadata_files = vec![Arc::clone(&database.file)];
         if lock.is_none() {
-            (self.snapshot)().map_err(BackupError::NoSnapshot)?;
+            (self.snapshot)().map_err(|mut cause| {
+                if self.fs.space(self.data).is_ok_and(|space| space.available < database.len + SNAPSHOT_LEAVES) {
+                    cause +=
+                        &format!("; a snapshot must leave {} MiB free on the node's own disk", SNAPSHOT_LEAVES >> 20);
+                }
+                BackupError::NoSnapshot(cause)
+            })?;
             let dir = self.data.join("snapshots");
             let snapshot = SnapshotFolder::read(self.fs, &dir)?.newest()?;
             let snapshot = snapshot.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
