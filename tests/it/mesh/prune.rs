@@ -173,3 +173,21 @@ fn untagged_images_that_a_policy_selects_are_not_deleted() {
     });
     node.admin().get(&untagged[0]).expect(200);
 }
+
+#[test]
+fn new_layers_wait_for_pruning_unless_the_desk_says_otherwise() {
+    let hub = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    let old = push_layers(&hub, "library/app:old", &["old"], 100_000);
+    run(&hub, "policy create lean --to shop --tag keep* --prune");
+    in_step(&hub, &shop);
+    run(&shop, "prefetch library/app:old");
+    let job = run(&hub, "job run prune --wait --site shop");
+    let log = shop.cli(&["job", "log", job["id"].as_str().unwrap()]).stdout();
+    assert!(log.contains("library/app: images kept, by reason: recent fetch 1"), "{log}");
+    wait::until("the hub's promise", SOON, || {
+        run(&hub, "job run prune --set unused_for=0s --wait --site shop");
+        (!stores(&shop, &old.layers[0])).then_some(())
+    });
+    assert_eq!(run(&hub, "gc --now --site shop")["trash_removed"], 1);
+}

@@ -44,3 +44,20 @@ def full_disk(world: World) -> None:
     box.run("portolan job run confirm-clock --wait")
     box.eventually(f"! portolan artifact show shop/web@{young.digest}")
     images.pull(box, "shop/web:latest", latest)
+
+
+@story(PAGE)
+def remote_shop(world: World) -> None:
+    first = nodes.first_site(world)
+    shop = nodes.join(first, world.machine("shop-17"))
+    for version in range(3):
+        images.push(first, f"shop/till:v{version}", size=2_000_000)
+    first.run("portolan replication policy create releases --project shop --to shop-17")
+    layers = "$(find /var/lib/portolan/ -type f -size +1900k -size -2100k -not -name '*.redb' | wc -l)"
+    first.run("portolan replication policy status releases --project shop --wait")
+    shop.eventually(f"(({layers} == 3))")
+    first.type("policy edit releases")
+    shop.eventually("portolan replication policy show releases --project shop -o json | jq -e '.newest == 2'")
+    first.type("job run prune")
+    first.type("gc --now --site").has("Freed")
+    shop.run(f"(({layers} == 2))")

@@ -152,6 +152,10 @@ impl Content {
                 let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
                 if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
                     attempt.fail(FetchObstacle::DiskFull);
+                    // Anybody who may pull through a cache chooses its images, except those of policies.
+                    if image.cache.is_none() || image.pace.is_some() {
+                        self.store.await_room(bytes);
+                    }
                 }
                 // Manifests first, since they name further parts.
                 let stage = |part: &ImagePart| (!part.is_manifest, part.is_manifest && part.is_accessory);

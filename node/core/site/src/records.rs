@@ -174,10 +174,13 @@ impl RecordStore for SiteRecords {
     }
 
     fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+        // Other sites' deletes must commit on a full disk, like this site's own.
+        self.store.make_room();
         Box::pin(self.follow_ingest(self.store.meta().ingest(received, self.store.due())))
     }
 
     fn ingest_deferred(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+        self.store.make_room();
         Box::pin(self.follow_ingest(self.store.meta().ingest_deferred(received, self.store.due())))
     }
 

@@ -23,6 +23,9 @@ const MARGIN: u64 = 32;
 /// The largest margin: far more than arrives in the seconds between two readings.
 const MAX_MARGIN: u64 = 8 << 30;
 
+/// The lifetime of a demand for free space. It outlasts the longest pause between two attempts at a download.
+const DEMAND_TTL: Duration = Duration::from_secs(150);
+
 /// The disk space that a snapshot leaves free: enough for several full commit groups.
 pub(crate) const SNAPSHOT_LEAVES: u64 = 128 * 1024 * 1024;
 
@@ -71,6 +74,10 @@ struct State {
     refused: Option<u64>,
     /// The smallest download that did not fit, until an evictor has read it. A hopeless one so hides no other.
     requested: Option<u64>,
+    /// The free space that the smallest waiting download needs, until an evictor has read it.
+    awaited: Option<u64>,
+    /// The same once only deleted content can provide it, with the monotonic expiry of that demand.
+    demand: Option<(u64, Duration)>,
     ballast: bool,
 }
 
@@ -181,13 +188,41 @@ impl DiskSpace {
         crate::footprint::Footprint::measure(&*self.0.fs, &self.0.dir)
     }
 
-    /// Whether uploads are refused or about to be, with no refetchable content left to evict.
+    /// Whether deleted content has to go early: uploads are refused or about to be, or a download waits for its space.
     #[must_use]
     pub fn is_tight(&self) -> bool {
         self.look(true).is_ok_and(|space| {
             let (mark, margin) = self.mark(space);
-            space.available < mark.saturating_add(margin / 4) || self.refusal(space).is_some()
+            space.available < mark.saturating_add(margin / 4)
+                || self.refusal(space).is_some()
+                || self.has_unmet_demand(space)
         })
+    }
+
+    /// Notes a download that does not start until it fits. Ignored if it needs over half of the disk to be free: a record
+    /// that only claims a huge image must not empty the recycle bin.
+    pub(crate) fn await_room(&self, bytes: u64) {
+        let Ok(space) = self.look(false) else { return };
+        let (goal, mut state) = (self.goal_for(bytes, space), self.state());
+        state.awaited = state.awaited.into_iter().chain((goal <= space.total / 2).then_some(goal)).min();
+    }
+
+    /// Returns the free space that the smallest waiting download since the last call needs.
+    #[must_use]
+    pub fn take_awaited(&self) -> Option<u64> {
+        self.state().awaited.take()
+    }
+
+    /// Makes the disk count as tight until the download with this [goal](Self::take_awaited) fits.
+    pub fn demand(&self, goal: u64) {
+        self.state().demand = Some((goal, self.0.clock.monotonic() + DEMAND_TTL));
+    }
+
+    /// Drops a demand that is met, so that it does not return while its download fills the disk again.
+    fn has_unmet_demand(&self, space: Space) -> bool {
+        let (reach, mut state) = (space.available.saturating_add(self.mark(space).1 / 4), self.state());
+        state.demand.take_if(|(goal, expiry)| reach >= *goal || self.0.clock.monotonic() >= *expiry);
+        state.demand.is_some()
     }
 
     /// Bytes that replication may fill and still leave a margin for uploads; unlimited when the file system does not say.
@@ -205,6 +240,8 @@ impl DiskSpace {
         if !fits {
             let mut state = self.state();
             state.requested = Some(bytes.min(state.requested.unwrap_or(u64::MAX)));
+        } else if let Ok(space) = self.look(false) {
+            self.has_unmet_demand(space);
         }
         fits
     }
@@ -224,11 +261,13 @@ impl DiskSpace {
     #[must_use]
     pub fn take_shortfall(&self) -> u64 {
         let Some(bytes) = self.state().requested.take() else { return 0 };
-        self.look(true).map_or(0, |space| {
-            let (mark, margin) = self.mark(space);
-            // A little more, for its trees and its metadata.
-            mark.saturating_add(margin + margin / 4).saturating_add(bytes).saturating_sub(space.available)
-        })
+        self.look(true).map_or(0, |space| self.goal_for(bytes, space).saturating_sub(space.available))
+    }
+
+    /// The free space for a download, with a little more for its trees and its metadata.
+    fn goal_for(&self, bytes: u64, space: Space) -> u64 {
+        let (mark, margin) = self.mark(space);
+        mark.saturating_add(margin + margin / 4).saturating_add(bytes)
     }
 
     /// Bytes that can be written before uploads are refused, from a fresh reading.

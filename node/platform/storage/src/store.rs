@@ -230,6 +230,11 @@ impl Store {
         self.is_working_copy() || self.engines.room.request(bytes)
     }
 
+    /// Notes that a download waits for the room that it has requested. Deleted content gives way to no other.
+    pub fn await_room(&self, bytes: u64) {
+        self.engines.room.await_room(bytes);
+    }
+
     /// Bytes that caches must evict so that uploads are not refused soon.
     #[must_use]
     pub fn short_of_room(&self) -> u64 {
@@ -285,6 +290,12 @@ impl Store {
             self.told.forget(repository, digest);
         }
         Ok(row)
+    }
+
+    /// An estimate of the bytes that a tight disk gets back: the recycle bin, unused blobs and the trash.
+    pub async fn reclaimable(&self) -> Result<u64, StoreError> {
+        let Coming { waiting, trash } = self.coming().await?;
+        Ok(self.on_hold().await?.bytes + waiting.bytes + trash.bytes)
     }
 
     /// Returns the disk space that is about to be freed.
@@ -371,9 +382,16 @@ impl Store {
     }
 
     /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
+    /// A pinned one gets none, like a pushed blob after its manifest: not even a full disk could end it.
     async fn lease_of_fetched(&self, repository: &RepositoryName, digest: &Digest) -> Result<Timestamp, StoreError> {
         let is_named = self.meta().pinned_by(repository, digest).await?.is_some();
-        Ok(if is_named { self.due() } else { self.lease_end() })
+        Ok(if is_named { self.now() } else { self.lease_end() })
+    }
+
+    /// Whether a blob arrived within `period`, which counts up to `gc.exists_lease`.
+    pub async fn arrived_within(&self, digest: &Digest, period: Duration) -> Result<bool, MetaError> {
+        let period = period.min(self.leases.exists);
+        Ok(self.meta().held(digest).await?.is_some_and(|row| self.now().since(row.committed) < period))
     }
 
     async fn commit(

@@ -312,3 +312,40 @@ fn a_revocation_names_the_images_that_went_with_the_site() {
     let report = sites.hub.cli(&["mesh", "revoke", "shop", "--yes"]).expect_success().everything();
     assert!(report.contains("no site that answers has all of library/app:only-there: push again"), "{report}");
 }
+
+/// With default periods. Replication stops short of a full disk, so only the waiting release can end the holds.
+#[test]
+fn new_release_gets_its_room_from_the_recycle_bin() {
+    let (disk, hub) = (SmallDisk::mount("96m"), TestNode::with(setup(None)));
+    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
+    small.config += "[storage]\nballast = \"1MiB\"\nkeep_free = \"8MiB\"\n";
+    let shop = TestNode::with(small);
+    run(&hub, "replication policy create shops --project library --to shop");
+    let push = |tag: &str| push_layers(&hub, &format!("{APP}:{tag}"), &[tag], 10 << 20);
+    let deleted = ["v1", "v2"].map(|tag| {
+        let image = push(tag);
+        until_stored(&shop, &image);
+        run(&hub, &format!("artifact delete {APP}:{tag}"));
+        in_step(&hub, &shop);
+        image
+    });
+    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (18 << 20)]).unwrap();
+    let release = push("v3");
+    wait::until("the release", 2 * SOON, || stores(&shop, &release.layers[0]).then_some(()));
+    assert_eq!(deleted.map(|image| stores(&shop, &image.layers[0])), [false, true], "only as much as it needs");
+}
+
+#[test]
+fn delete_reaches_a_shop_whose_disk_another_program_has_filled() {
+    let (disk, hub) = (SmallDisk::mount("192m"), TestNode::with(setup(None)));
+    let shop = TestNode::with(Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) });
+    image(&hub, APP, "1", &["old"]);
+    in_step(&hub, &shop);
+    run(&shop, "prefetch library/app:1");
+    shop.await_kept();
+    std::io::copy(&mut std::io::repeat(1), &mut std::fs::File::create(disk.path().join("other")).unwrap()).unwrap_err();
+    run(&hub, &format!("artifact delete {APP}:1"));
+    wait::until("the delete", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 404).then_some(()));
+    assert!(!disk.path().join("ballast").exists());
+}

@@ -105,7 +105,7 @@ impl Placement {
                     self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?.0?
                 };
                 if pruned.is_empty() {
-                    log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
+                    log(format!("{name}@{manifest} frees nothing: its layers are shared, or a push relies on them"));
                     continue;
                 }
                 self.registry.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;

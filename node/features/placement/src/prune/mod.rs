@@ -37,6 +37,8 @@ pub(super) struct PruneState {
     /// The policies for which a run was last started.
     started_for: Mutex<PlacementRules>,
     search: Mutex<room::RoomSearch>,
+    /// The monotonic time of the next count of deleted content.
+    recount_due: Mutex<Duration>,
     usage: usage::UsageCount,
     /// The monotonic time at which each promised blob was last read and found sound. Locked while blobs are read.
     verified: Arc<tokio::sync::Mutex<BTreeMap<Digest, Duration>>>,
@@ -58,7 +60,7 @@ impl PruneState {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct PruneJob {
-    /// Images pulled at this site within this period are not pruned.
+    /// Images pulled at this site within this period are not pruned. It also bounds the wait of new layers.
     unused_for: Option<Period>,
 }
 
@@ -105,9 +107,9 @@ impl JobKind for PruneJob {
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                match Box::pin(placement.unwanted_in(&view, project, name, (unwanted::Remover::Policy, unused_for)))
-                    .await
-                {
+                let (remover, log) =
+                    ((unwanted::Remover::Policy, unused_for), |line| job.log(format!("{name}: {line}")));
+                match Box::pin(placement.unwanted_in(&view, project, name, remover, &log)).await {
                     Ok(Some(unwanted)) => {
                         Box::pin(placement.drop_unwanted(&view, unwanted, Some(job), &mut tally)).await?
                     }

@@ -1,4 +1,5 @@
-//! Makes room on a disk under pressure, from content that can be fetched again. State: [`RoomSearch`].
+//! Makes room on a disk under pressure, from content that can be fetched again, and then from deleted content.
+//! State: [`RoomSearch`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +23,8 @@ const BACKOFF: Backoff = Backoff::seconds(2, 3600);
 
 /// The time without pressure that ends the back-off. Downloads that lack room repeat their requests more often.
 const CALM: Duration = Duration::from_secs(30);
+/// The interval between counts of the deleted content while a download waits.
+const RECOUNT: Duration = Duration::from_secs(25);
 /// A copy that was pulled within this time may still be on its way to a machine.
 pub(super) const IN_FLIGHT: Duration = Duration::from_secs(600);
 
@@ -68,13 +71,17 @@ impl Placement {
         let [margin, requested] =
             [margin, requested].map(|bytes| if bytes == 0 { 0 } else { before.saturating_add(bytes) });
         let is_due = |goal: u64| goal > 0 && (now >= last.due || goal < last.goal);
-        let attempted = [margin, requested].into_iter().filter(|goal| is_due(*goal)).max();
+        let (awaited, deleted) = self.awaited_room(is_due(requested)).await.unwrap_or_default();
+        let needs_deleted = || (1..=deleted).contains(&awaited.saturating_sub(available()));
+        // Deleted content can't be fetched again, so a full attempt precedes it even during the back-off.
+        let due = [margin, requested].into_iter().filter(|goal| is_due(*goal));
+        let attempted = due.chain(needs_deleted().then_some(awaited)).max();
 
         self.transfers.clone().expire_deltas().await;
         report("pruned layers can't be removed from the trash", self.store.purge_pruned().await);
         let (view, mut goal, mut found) =
             (self.content.placement_view().await, margin.max(attempted.unwrap_or(0)), None);
-        let within_reach = available().saturating_add(self.cache.totals().held);
+        let within_reach = available().saturating_add(self.cache.totals().held + deleted);
         // Nothing is given up for an image that would not fit anyway.
         if goal > margin && goal > within_reach {
             let sizes = &found.insert(Box::pin(self.spare_copies(&view)).await?).sizes;
@@ -90,6 +97,10 @@ impl Placement {
             let copies = if let Some(copies) = found { copies } else { Box::pin(self.spare_copies(&view)).await? };
             Box::pin(self.drop_spare_copies(&view, &copies, &short)).await?;
         }
+        // Replication stops before the disk is tight, so it would otherwise wait for the recycle bin's 30 days.
+        if needs_deleted() {
+            self.disk.demand(awaited);
+        }
         if available() < attempted {
             let delay = BACKOFF.after(last.delay);
             *self.pruning.search.lock() = RoomSearch { goal: attempted, due: self.clock.monotonic() + delay, delay };
@@ -99,13 +110,25 @@ impl Placement {
         Ok(())
     }
 
+    /// The free space that a waiting download needs, and the bytes of deleted content that it may take; `None` between
+    /// counts. An authority gives none: its recycle bin undoes a thief's deletes.
+    async fn awaited_room(&self, is_due: bool) -> Option<(u64, u64)> {
+        let (goal, now) = (self.disk.take_awaited()?, self.clock.monotonic());
+        if self.site.administers() || !is_due && now < *self.pruning.recount_due.lock() {
+            return None;
+        }
+        *self.pruning.recount_due.lock() = now + RECOUNT;
+        let deleted = self.store.reclaimable().await;
+        Some((goal, deleted.inspect_err(|error| tracing::warn!(%error, "deleted content can't be counted")).ok()?))
+    }
+
     async fn spare_copies(&self, view: &PlacementView) -> Result<SpareCopies, ArtifactError> {
         let (mut found, mut repositories) = (SpareCopies::default(), RepositoryWalk::default());
         while view.sites().len() > 1
             && let Some((project, name)) = repositories.next(self).await?
         {
-            let unwanted = match Box::pin(self.unwanted_in(view, &project, &name, (Remover::Pressure, IN_FLIGHT))).await
-            {
+            let search = self.unwanted_in(view, &project, &name, (Remover::Pressure, IN_FLIGHT), &|_| {});
+            let unwanted = match Box::pin(search).await {
                 Ok(Some(unwanted)) => unwanted,
                 Ok(None) | Err(ArtifactError::TooMany { .. }) => continue,
                 Err(error) => return Err(error),

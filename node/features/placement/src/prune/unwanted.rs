@@ -79,12 +79,14 @@ pub(super) fn min_copies(placement: &ProjectPlacement<'_>, path: &str) -> usize 
 
 impl Placement {
     /// Returns the blobs of a repository that this site may drop if other sites keep them; `None` if there are none.
+    /// `log` gets the reasons why others stay.
     pub(super) async fn unwanted_in(
         &self,
         view: &PlacementView,
         project: &ProjectEntry,
         name: &RepositoryName,
         (remover, unused_for): (Remover, Duration),
+        log: &(dyn Fn(String) + Sync),
     ) -> Result<Option<UnwantedBlobs>, ArtifactError> {
         let (placement, path) = (view.for_project(project), name.path());
         let is_forbidden = self.projects.check_region(name).is_err();
@@ -99,7 +101,13 @@ impl Placement {
             {
                 String::new()
             }
-            (Remover::Policy | Remover::Pressure, _) => return Ok(None),
+            (Remover::Policy | Remover::Pressure, _) => {
+                log(match placement.rules_of(path).find(|rule| !rule.is_active()) {
+                    Some(rule) => format!("not pruned while the policy {} is disabled", rule.policy().name),
+                    None => "no policy prunes it at this site".into(),
+                });
+                return Ok(None);
+            }
         };
         let mut used = BTreeMap::new();
         // Small blobs are stored with their manifests, wherever those are.
@@ -115,7 +123,11 @@ impl Placement {
                 .filter(|it| it.repository == *name);
             reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
+            let mut kept = BTreeMap::<&str, BTreeSet<Digest>>::new();
             for (image, reason) in reasons {
+                if remover.respects(reason) {
+                    kept.entry(reason.name()).or_default().insert(image);
+                }
                 let parts = self.content.image_parts(name, image, &BTreeSet::new()).await?.parts;
                 if remover.respects(reason) { &mut needed } else { &mut released }
                     .extend(parts.iter().map(|part| part.digest));
@@ -128,10 +140,21 @@ impl Placement {
                     .artifact(name, &Reference::Digest(*manifest))
                     .await
                     .map_err(InternalError::from)?;
+                let is_pushed_here = self.content.is_pushed_here(name, manifest).await?;
                 if self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for)
-                    || remover.respects(KeepReason::PushedHere) && self.content.is_pushed_here(name, manifest).await?
+                    || remover.respects(KeepReason::PushedHere) && is_pushed_here
                 {
                     needed.extend(blobs);
+                }
+                // Otherwise the first layers of a slow download could make room for its last ones.
+                let period = if remover == Remover::Policy { unused_for } else { Duration::MAX };
+                for blob in blobs.iter().filter(|_| !is_pushed_here) {
+                    if !needed.contains(blob)
+                        && self.store.arrived_within(blob, period).await.map_err(InternalError::from)?
+                    {
+                        needed.insert(*blob);
+                        kept.entry("recent_fetch").or_default().insert(*manifest);
+                    }
                 }
                 used.extend(
                     listed
@@ -139,6 +162,11 @@ impl Placement {
                         .map(|it| (*manifest, it.pulled.unwrap_or(it.pushed))),
                 );
                 tokio::task::coop::consume_budget().await;
+            }
+            if !kept.is_empty() {
+                let counts =
+                    kept.iter().map(|(reason, images)| format!("{} {}", reason.replace('_', " "), images.len()));
+                log(format!("images kept, by reason: {}", Vec::from_iter(counts).join(", ")));
             }
             manifests.values_mut().for_each(|blobs| blobs.retain(|blob| !needed.contains(blob)));
             manifests.retain(|_, blobs| !blobs.is_empty());

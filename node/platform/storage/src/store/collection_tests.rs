@@ -193,3 +193,43 @@ async fn a_damaged_candidate_holds_up_no_other() {
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.examined, report.freed), (1, 0), "it stays a candidate");
 }
+
+#[tokio::test]
+async fn fetched_layer_of_a_deleted_image_is_freed_like_a_pushed_one() {
+    let test_disk = TestDisk::new();
+    let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+    let (manifest, layer) = (image(&test_disk, &store, b"layer").await, Digest::sha256(b"layer"));
+    let staged = test_disk.uploads.stage(Bytes::from_static(b"layer"), &layer).await.unwrap();
+    assert!(store.commit_fetched(staged, (&repository(), None), act()).await.unwrap());
+    assert_eq!(store.collect_garbage(GcMode::Now, || false).await.unwrap().freed, 0);
+    store.meta().delete_manifest(&repository(), &manifest, store.due(), act()).await.unwrap();
+    assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().freed, 0);
+    store.collect_garbage(GcMode::Now, || false).await.unwrap();
+    assert!(store.open(&layer).unwrap().is_none());
+}
+
+#[tokio::test]
+async fn waiting_download_makes_the_disk_tight_until_it_fits_or_gives_up() {
+    const GIB: u64 = 1 << 30;
+    for (case, size, seconds, free_between, is_tight) in [
+        ("waiting", 12, 120, 10, true),
+        ("still too little room", 12, 1, 11, true),
+        ("given up", 12, 150, 10, false),
+        ("downloaded", 12, 1, 22, false),
+        ("above half of the disk", 32, 1, 10, false),
+    ] {
+        let test_disk = TestDisk::new();
+        let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+        let leave = |free| test_disk.disk.set_space(Some(Space { total: 64 * GIB, available: free * GIB }));
+        leave(10);
+        assert!(!store.is_tight() && !store.request_room(size * GIB), "{case}");
+        assert_eq!(store.engines.room.take_awaited(), None, "a pull goes ahead without its room");
+        store.await_room(size * GIB);
+        store.engines.room.take_awaited().into_iter().for_each(|goal| store.engines.room.demand(goal));
+        leave(free_between);
+        test_disk.clock.step(Duration::from_secs(seconds));
+        store.request_room(size * GIB);
+        leave(10);
+        assert_eq!(store.is_tight(), is_tight, "{case}");
+    }
+}

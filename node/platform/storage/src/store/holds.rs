@@ -14,7 +14,7 @@ use protocol::{ProjectName, Timestamp};
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::holds::ManifestHold;
 use crate::meta::local_table::Unreadable;
-use crate::meta::{Candidate, GcDecision, MetaError};
+use crate::meta::{Candidate, GcDecision, LinkOf, MetaError};
 
 /// Holds read at once.
 const PAGE: usize = 256;
@@ -144,6 +144,9 @@ impl Store {
         // Bytes under a lease come back later. Going on would end more holds than the space needs.
         while !stop() && self.is_tight() && report.leased == leased {
             let Some((hold, _)) = self.meta().holds(None, 1).await?.pop() else { break };
+            if self.is_spared_by_restart(&hold, doubt.unwrap_or_default()).await? {
+                break;
+            }
             tracing::warn!(repository = %hold.repository, digest = %hold.digest,
                 "the disk is nearly full: a deleted image is removed before its hold ends");
             self.end_hold(hold, doubt, report).await?;
@@ -156,6 +159,21 @@ impl Store {
             self.meta().put_setting(ENDED_EARLY, bytes).await?;
         }
         Ok(())
+    }
+
+    /// Whether the layers of a held image stay only because a pusher from before the restart may rely on them. Ending
+    /// the hold would then lose the image and free nothing.
+    async fn is_spared_by_restart(&self, hold: &ManifestHold, doubt: Duration) -> Result<bool, StoreError> {
+        for digest in self.meta().blobs_on_hold(hold).await? {
+            let link = Some(LinkOf { project: hold.project, repository: hold.repository.clone() });
+            let verdict = self.meta().evaluate(&Candidate { due: Timestamp(0), digest, link }, self.now()).await?;
+            if let (GcDecision::Leased(_), Some(row)) = (verdict, self.meta().held(&digest).await?)
+                && self.told.is_unknown(row.committed, doubt, self.now())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Ends a hold and collects what only it kept.

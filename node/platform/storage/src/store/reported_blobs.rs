@@ -59,9 +59,15 @@ impl Told {
         lease: Duration,
         now: Timestamp,
     ) -> bool {
-        let answers = self.0.lock();
-        let unknown = committed < answers.since && answers.since.plus(lease) > now;
-        unknown || answers.until.range((*digest, [0; 32])..=(*digest, [0xff; 32])).any(|(_, until)| *until > now)
+        let is_reported =
+            self.0.lock().until.range((*digest, [0; 32])..=(*digest, [0xff; 32])).any(|(_, until)| *until > now);
+        is_reported || self.is_unknown(committed, lease, now)
+    }
+
+    /// Whether such a response may have preceded the tracking.
+    pub(super) fn is_unknown(&self, committed: Timestamp, lease: Duration, now: Timestamp) -> bool {
+        let since = self.0.lock().since;
+        committed < since && since.plus(lease) > now
     }
 }
 

@@ -23,6 +23,7 @@ checks! {
     held_content_is_out_of_service_and_returns_whole_with_one_undelete
     a_hold_ends_by_who_deleted_and_why
     a_full_disk_ends_the_oldest_holds_last_and_says_so
+    hold_outlasts_a_full_disk_while_a_restart_spares_its_layers
     an_operator_releases_the_holds_of_one_project
     retention_spares_the_signature_of_an_image_that_may_return
 }
@@ -221,6 +222,19 @@ async fn a_full_disk_ends_the_oldest_holds_last_and_says_so(site: Site) {
     assert_eq!((report.held.ended_early.unwrap().manifests, report.coming.trash.blobs), (1, 0));
     assert!(world.gc_after(29 * DAY, GcMode::None).await.held.ended_early.is_some());
     assert!(world.gc_after(DAY, GcMode::None).await.held.ended_early.is_none());
+}
+
+async fn hold_outlasts_a_full_disk_while_a_restart_spares_its_layers(site: Site) {
+    let mut world = World::new(site).await;
+    // The layer's time of commit precedes the start of the store.
+    let digest = world.push(image("layer"), "layer", true).await;
+    world.delete_elsewhere(digest, "ann").await;
+    world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 32 << 20 }));
+    for seconds in [1, 60] {
+        assert_eq!(world.gc_after(seconds, GcMode::None).await.held.manifests, 1);
+    }
+    assert_eq!(world.gc_after(1, GcMode::NowExceptHolds).await.held.manifests, 0);
+    assert!(!world.stores("layer"));
 }
 
 async fn an_operator_releases_the_holds_of_one_project(site: Site) {

@@ -228,6 +228,13 @@ impl MetaStore {
         self.read(|view| view.delete_holds()?.get(&hold_key(&place.project, &place.repository, digest)))
     }
 
+    /// The blobs that a hold retains; none if it has ended.
+    pub fn blobs_on_hold<'a>(&'a self, hold: &'a ManifestHold) -> MetaFuture<'a, Vec<Digest>> {
+        self.read(|view| {
+            Ok(view.delete_hold_parts()?.get(&hold.key())?.map_or_else(Vec::new, |it: HoldParts| it.blobs))
+        })
+    }
+
     /// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
     /// that no repository holds become candidates due at time 0.
     pub fn release_hold(&self, hold: ManifestHold) -> MetaFuture<'_, Vec<Digest>> {
