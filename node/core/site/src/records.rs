@@ -110,8 +110,14 @@ impl SiteRecords {
     }
 
     /// Waits for the store, and updates the model and the roster.
-    async fn follow_ingest(&self, ingest: MetaFuture<'_, Ingested>) -> std::io::Result<IntakeOutcome> {
-        let taken = ingest.await.map_err(io)?;
+    async fn follow_ingest<'a>(&self, ingest: impl Fn() -> MetaFuture<'a, Ingested>) -> std::io::Result<IntakeOutcome> {
+        let mut taken = ingest().await;
+        // Other sites' deletes must commit on a full disk. Freed earlier, the ballast would feed the program that fills it.
+        if matches!(taken, Err(MetaError::Full)) {
+            self.store.make_room();
+            taken = ingest().await;
+        }
+        let taken = taken.map_err(io)?;
         self.model.refresh().await.map_err(io)?;
         self.renew(false).await;
         Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers, dropped: taken.dropped })
@@ -174,14 +180,11 @@ impl RecordStore for SiteRecords {
     }
 
     fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
-        // Other sites' deletes must commit on a full disk, like this site's own.
-        self.store.make_room();
-        Box::pin(self.follow_ingest(self.store.meta().ingest(received, self.store.due())))
+        Box::pin(self.follow_ingest(move || self.store.meta().ingest(received.clone(), self.store.due())))
     }
 
     fn ingest_deferred(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
-        self.store.make_room();
-        Box::pin(self.follow_ingest(self.store.meta().ingest_deferred(received, self.store.due())))
+        Box::pin(self.follow_ingest(move || self.store.meta().ingest_deferred(received.clone(), self.store.due())))
     }
 
     fn sync(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {

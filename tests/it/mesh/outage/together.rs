@@ -164,6 +164,12 @@ fn a_pending_tag_outlives_its_site() {
     assert_eq!(wait::until("the tag", SOON, || pull(hub, APP).ok()), pushed.digest);
 }
 
+/// Writes another program's file, which leaves so many bytes free.
+fn fill(disk: &SmallDisk, left: usize) {
+    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - left]).unwrap();
+}
+
 #[test]
 fn disk_pressure_drops_only_copies_that_another_site_has_read() {
     const SIZE: usize = 6 << 20;
@@ -184,8 +190,7 @@ fn disk_pressure_drops_only_copies_that_another_site_has_read() {
     });
     std::fs::write(blob_file(&hub, &rotten.layers[0]), vec![0; SIZE]).unwrap();
     // Leaves less than a layer above the free space and its margin.
-    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
-    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (14 << 20)]).unwrap();
+    fill(&disk, 14 << 20);
     run(&hub, "replication policy create shops --project library --tag release --to shop");
     until_stored(&shop, &push(&hub, "release"));
     assert_eq!([own, spare, previous].map(|image| stores(&shop, &image.layers[0])), [true, false, true]);
@@ -242,8 +247,7 @@ fn a_snapshot_gets_its_room_from_spare_copies() {
     let (shop, spare) = (TestNode::with(small), push_layers(&hub, "library/app:spare", &["spare"], 16 << 20));
     in_step(&hub, &shop);
     run(&shop, "prefetch library/app:spare");
-    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
-    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (127 << 20)]).unwrap();
+    fill(&disk, 127 << 20);
     run(&shop, "job run snapshot --wait");
     assert!(!stores(&shop, &spare.layers[0]));
 }
@@ -329,8 +333,7 @@ fn new_release_gets_its_room_from_the_recycle_bin() {
         in_step(&hub, &shop);
         image
     });
-    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
-    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - (18 << 20)]).unwrap();
+    fill(&disk, 18 << 20);
     let release = push("v3");
     wait::until("the release", 2 * SOON, || stores(&shop, &release.layers[0]).then_some(()));
     assert_eq!(deleted.map(|image| stores(&shop, &image.layers[0])), [false, true], "only as much as it needs");
@@ -339,12 +342,14 @@ fn new_release_gets_its_room_from_the_recycle_bin() {
 #[test]
 fn delete_reaches_a_shop_whose_disk_another_program_has_filled() {
     let (disk, hub) = (SmallDisk::mount("192m"), TestNode::with(setup(None)));
-    let shop = TestNode::with(Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) });
+    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
+    small.config += "[storage]\nballast = \"32MiB\"\n";
+    let shop = TestNode::with(small);
     image(&hub, APP, "1", &["old"]);
     in_step(&hub, &shop);
     run(&shop, "prefetch library/app:1");
     shop.await_kept();
-    std::io::copy(&mut std::io::repeat(1), &mut std::fs::File::create(disk.path().join("other")).unwrap()).unwrap_err();
+    fill(&disk, 1 << 20);
     run(&hub, &format!("artifact delete {APP}:1"));
     wait::until("the delete", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 404).then_some(()));
     assert!(!disk.path().join("ballast").exists());

@@ -124,6 +124,10 @@ impl Placement {
 
     async fn spare_copies(&self, view: &PlacementView) -> Result<SpareCopies, ArtifactError> {
         let (mut found, mut repositories) = (SpareCopies::default(), RepositoryWalk::default());
+        // The search commits the recent pulls, for which a full disk needs its ballast.
+        if view.sites().len() > 1 && self.record_pulls().await.is_err() {
+            self.store.make_room();
+        }
         while view.sites().len() > 1
             && let Some((project, name)) = repositories.next(self).await?
         {
