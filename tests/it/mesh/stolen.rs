@@ -76,12 +76,15 @@ fn robot(authority: &TestNode, site: &TestNode, project: &str) -> impl Fn(&TestN
 
 #[track_caller]
 fn serves(node: &TestNode, project: &str, image: &PushedImage) {
-    let paths = ["manifests/1".to_owned(), format!("blobs/{}", tests::image::digest_of(&image.layers[0]))];
+    let blob = |bytes: &[u8]| format!("blobs/{}", tests::image::digest_of(bytes));
+    let paths = ["manifests/1".to_owned(), blob(&image.config), blob(&image.layers[0])];
     let pull = || {
-        let [manifest, layer] = paths.each_ref().map(|path| node.web().get(&format!("/v2/{project}/app/{path}")));
-        (manifest.text().as_bytes() == image.manifest && layer.status == 200).then_some(())
+        let [manifest, config, layer] =
+            paths.each_ref().map(|path| node.web().get(&format!("/v2/{project}/app/{path}")));
+        (manifest.text().as_bytes() == image.manifest && config.status == 200 && layer.status == 200).then_some(())
     };
     assert!(wait::within(SOON, pull).is_some(), "{}", node.log());
+    node.await_kept();
 }
 
 fn stands(node: &TestNode, name: &str, standing: &str) {
