@@ -96,6 +96,19 @@ impl ProxyCache {
         Ok(missing)
     }
 
+    /// Caches the manifest of another platform, which comes with its configuration and without its layers.
+    pub async fn fill_sibling(
+        &self,
+        proxied: &ProxiedRepository,
+        stored: &StoredManifest,
+        parsed: &Manifest,
+    ) -> Result<(), CacheError> {
+        if let Some(config) = parsed.config() {
+            self.index_stored(proxied, &config.digest, Some(config.size)).await?;
+        }
+        self.0.try_cache(proxied, &stored.digest, &stored.bytes, &stored.media_type).await
+    }
+
     /// Writes the index, and gives new content its long leases.
     pub async fn save(&self) -> Result<(), CacheError> {
         self.0.parts.store.early_snapshot.notify_one();

@@ -2,7 +2,7 @@
 //!
 //! A platform is written `OS/ARCHITECTURE[/VARIANT]`. Windows adds its build: `windows(10.0.17763)/amd64`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use protocol::Digest;
@@ -164,6 +164,8 @@ pub struct ChildSelection {
     /// The pulled children plus equally good images, all variants where none was named, children without a platform,
     /// and attestations.
     pub placed: Vec<Digest>,
+    /// All of the index's attestations, each with the child that it describes.
+    pub attestations: BTreeMap<Digest, Digest>,
 }
 
 /// Chooses the children for these platforms; `None` if the index can't be read.
@@ -193,6 +195,7 @@ pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<Chi
         |child: &&IndexChild| placed.contains(&child.digest) || child.attested().is_some_and(|it| placed.contains(&it));
     Some(ChildSelection {
         matched,
+        attestations: children.iter().filter_map(|child| Some((child.digest, child.attested()?))).collect(),
         pulled: children.iter().map(|child| child.digest).filter(|digest| pulled.contains(digest)).collect(),
         placed: children.iter().filter(is_placed).map(|child| child.digest).collect(),
     })

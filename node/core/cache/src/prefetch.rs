@@ -1,12 +1,44 @@
 //! Downloads that no client reads.
 
-use protocol::Digest;
+use client::UpstreamError;
+use protocol::{Digest, Reference};
 use storage::store::StoreError;
 
 use crate::blobs::{CachedBlob, failed};
 use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 impl ProxyCache {
+    /// Whether the source of an image lacks one of its manifests: the image came from a file, or the upstream's last answer
+    /// was 404. For another platform 403 counts too, which a gate answers.
+    #[must_use]
+    pub fn source_lacks(
+        &self,
+        proxied: &ProxiedRepository,
+        image: &Digest,
+        manifest: &Digest,
+        is_sibling: bool,
+    ) -> bool {
+        let is_filled = self.0.index().is_filled(&proxied.scope, image);
+        match self.0.absent.lock().get(&proxied.key(&Reference::Digest(*manifest))) {
+            Some((_, CacheError::Absent(_))) => true,
+            Some((_, CacheError::Upstream(UpstreamError::Denied { status: 403, .. }))) if is_sibling => true,
+            Some(_) | None => is_filled,
+        }
+    }
+
+    /// Refuses a manifest that few clients need while half of an upstream's pull limit is used. The rest is for pulls.
+    pub async fn check_pull_reserve(&self, proxied: &ProxiedRepository, manifest: &Digest) -> Result<(), CacheError> {
+        let is_low = || {
+            let mut own = self.standings().into_iter().filter(|(it, _)| proxied.settings.upstreams.contains(&it.id));
+            own.any(|(_, statistics)| statistics.allowance.is_some_and(|it| it.remaining < it.limit / 2))
+        };
+        if is_low() {
+            // A `HEAD` is free, and brings the current count.
+            self.manifest(proxied, &Reference::Digest(*manifest), true).await?;
+        }
+        if is_low() { Err(UpstreamError::Limited { host: proxied.names().into(), after: None }.into()) } else { Ok(()) }
+    }
+
     /// Fetches a blob to its end, and returns its size; `None` if it was cached.
     pub async fn fetch_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
         let row = self.0.parts.store.meta().blob(&proxied.repository, digest).await;

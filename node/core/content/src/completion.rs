@@ -11,7 +11,7 @@ use protocol::transfer::SMALL_BLOB;
 use protocol::{Digest, Reference, RepositoryName};
 use transfer::{DownloadPace, FetchError};
 
-use crate::{ArtifactError, Content, ImagePart, ImageParts, Purpose};
+use crate::{ArtifactError, Content, ImagePart, ImageParts, PartRole, Purpose};
 
 /// Concurrent downloads of large parts, and of all parts.
 const LARGE_CONCURRENCY: usize = 3;
@@ -140,8 +140,7 @@ impl Content {
         Box::pin(async move {
             let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
             loop {
-                attempt.parts =
-                    Box::pin(self.walk_image(image.name, image.digest, image.platforms, image.purpose)).await?;
+                attempt.parts = self.parts_for(image.name, image.digest, image.platforms, image.purpose).await?;
                 let mut missing: VecDeque<_> = attempt.parts.missing().copied().filter(image.filter).collect();
                 if missing.is_empty() {
                     return Ok(FetchedImage { obstacle: None, ..attempt });
@@ -157,8 +156,11 @@ impl Content {
                         self.store.await_room(bytes);
                     }
                 }
-                // Manifests first, since they name further parts.
-                let stage = |part: &ImagePart| (!part.is_manifest, part.is_manifest && part.is_accessory);
+                // Manifests first, since they name further parts. An upstream's refusal ends the attempt, so there the parts
+                // that every client needs come before all others.
+                let stage = |part: &ImagePart| {
+                    (image.cache.map(|_| part.role), !part.is_manifest, part.is_manifest && part.is_accessory)
+                };
                 let Some(first) = missing.iter().map(stage).min().filter(|_| attempt.failures < MAX_FAILURES) else {
                     attempt.obstacle.get_or_insert_with(|| {
                         FetchError::Unkept("parts that were fetched are still missing".into()).into()
@@ -190,7 +192,7 @@ impl Content {
         Box::pin(async move {
             let (Some(cache), mut found, all) = (image.cache, Vec::new(), BTreeSet::new()) else { return Vec::new() };
             let parts = self.pull_parts(image.name, image.digest, image.platforms).await.unwrap_or_default().parts;
-            for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here) {
+            for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here && part.is_judged()) {
                 for digest in self.cache.attachments(cache, &part.digest, refreshes).await {
                     found.extend(
                         self.complete_image(ImageFetch { digest, platforms: &all, pace: image.pace.clone(), ..image })
@@ -215,7 +217,18 @@ impl Content {
         }
     }
 
-    /// Returns false if the cache had the bytes already, for another repository.
+    async fn fetch_cached_manifest(&self, cache: &ProxiedRepository, part: &ImagePart) -> Result<(), CacheError> {
+        if part.role == PartRole::Sibling {
+            self.cache.check_pull_reserve(cache, &part.digest).await?;
+        }
+        self.cache.manifest(cache, &Reference::Digest(part.digest), false).await?;
+        if part.role == PartRole::Attestation && !part.is_accessory {
+            self.cache.referrers(cache, &part.digest).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if nothing was downloaded, as when the cache had the bytes for another repository.
     async fn fetch_part(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
         let (name, digest) = (image.name, &part.digest);
         if image.is_background && self.site.background_paused_until().is_some() {
@@ -223,7 +236,14 @@ impl Content {
         }
         match (image.cache, image.pace.clone(), part.is_manifest) {
             (Some(cache), _, true) => {
-                drop(Box::pin(self.cache.manifest(cache, &Reference::Digest(*digest), false)).await?)
+                let fetched = Box::pin(self.fetch_cached_manifest(cache, part)).await;
+                if fetched.is_err()
+                    && part.role != PartRole::Runtime
+                    && self.cache.source_lacks(cache, &image.digest, digest, part.role == PartRole::Sibling)
+                {
+                    return Ok(false);
+                }
+                fetched?;
             }
             (Some(cache), pace, false) => {
                 if let Some(pace) = &pace {

@@ -1,13 +1,13 @@
 //! The manifests and blobs that make an image whole: the one definition, for pushed and for cached images. It reads
 //! stored manifests and records, and fetches nothing.
 //!
-//! An image is whole for a platform when this site has its index, the child that a runtime of that platform chooses,
-//! and every blob of that child.
+//! An image is whole for a platform when this site has all that any client of that platform requests: see [`PartRole`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::workers::yield_now;
 use cache::{ProxiedRepository, listed_platforms, select_children};
+use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::StoredManifest;
@@ -28,6 +28,17 @@ pub const MAX_PLATFORMS: usize = 32;
 /// Stands for all platforms, where an image has no index or its index is not here.
 pub const ANY_PLATFORM: &str = "";
 
+/// The clients that request a part, from all to few.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PartRole {
+    /// Every runtime: the index, the child that it chooses, and that child's blobs.
+    Runtime,
+    /// Docker from 29.1 on: that child's attestation, with its blobs and its referrers.
+    Attestation,
+    /// `ctr`: the manifest and the configuration of each other child.
+    Sibling,
+}
+
 /// A manifest or a blob of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImagePart {
@@ -39,11 +50,19 @@ pub struct ImagePart {
     pub is_manifest: bool,
     /// Whether it belongs to a signature, an SBOM or another referrer, and not to the image itself.
     pub is_accessory: bool,
-    /// Whether the repository serves it from this site's disk.
+    /// The clients that request it; for an accessory, those that request its subject.
+    pub role: PartRole,
+    /// Whether the repository serves it from this site's disk. A cached attestation also needs its list of referrers.
     pub is_here: bool,
 }
 
 impl ImagePart {
+    /// Whether its refusal is a refusal of the image. Each platform is judged by itself.
+    #[must_use]
+    pub fn is_judged(&self) -> bool {
+        self.role != PartRole::Sibling && !self.is_accessory
+    }
+
     /// Whether it is a manifest that only an index or a tag names here, so that its own parts are unknown.
     #[must_use]
     pub const fn is_unrecorded(&self) -> bool {
@@ -54,21 +73,23 @@ impl ImagePart {
 /// The manifests and blobs of an image. Empty if the repository has no such image.
 #[derive(Clone, Debug, Default)]
 pub struct ImageParts {
-    /// Each part once: the image's manifest first, every manifest before its blobs, and accessories last.
+    /// Each part once: the image's manifest first, every manifest before its blobs, and accessories and siblings last.
     pub parts: Vec<ImagePart>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
+    /// Attestations and siblings that the image's source lacks. They can't be fetched, and most clients do without them.
+    pub omitted: Vec<(Digest, PartRole)>,
     /// The requested platforms for which the index has no image.
     pub unmatched: BTreeSet<String>,
 }
 
 impl ImageParts {
-    /// Whether the list is certain, which it is once all its manifests are here. Until then it comes from records,
+    /// Whether the list is certain, which it is once its runtime's manifests are here. Until then it comes from records,
     /// which lack the platforms of an index: if platforms were asked for, the children of such an index are left out.
     /// So fetch the missing manifests, and ask again.
     #[must_use]
     pub fn is_known(&self) -> bool {
-        !self.missing().any(|part| part.is_manifest)
+        !self.missing().any(|part| part.is_manifest && part.role == PartRole::Runtime)
     }
 
     /// Whether the image exists for every requested platform, and all its parts are here.
@@ -80,6 +101,22 @@ impl ImageParts {
     /// The parts that are not here.
     pub fn missing(&self) -> impl Iterator<Item = &ImagePart> {
         self.parts.iter().filter(|part| !part.is_here)
+    }
+
+    /// The warning about an image that only some clients can pull without the uplink.
+    #[must_use]
+    pub fn client_warning(&self) -> Option<String> {
+        let missing = self.missing().map(|part| part.role).min();
+        let role = self.omitted.iter().map(|(_, role)| *role).chain(missing).min()?;
+        let (parts, clients) = match role {
+            PartRole::Runtime => return None,
+            PartRole::Attestation => ("its attestation", "Docker from 29.1 on and `ctr` request"),
+            PartRole::Sibling => ("the manifests of other platforms", "only `ctr` requests"),
+        };
+        let advice = if missing == Some(role) { "Run `portolan prefetch`" } else { "Its source is incomplete too" };
+        Some(format!(
+            "the image lacks {parts}, which {clients}: other clients can pull it without the uplink. {advice}"
+        ))
     }
 
     /// The warning about platforms without an image, if there are any.
@@ -95,7 +132,7 @@ impl ImageParts {
 pub struct PlatformParts {
     /// Every digest that a pull may request.
     pub all: Vec<Digest>,
-    by_platform: BTreeMap<String, Vec<Digest>>,
+    by_platform: BTreeMap<String, Vec<(Digest, PartRole)>>,
 }
 
 impl PlatformParts {
@@ -103,7 +140,10 @@ impl PlatformParts {
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn without_index(all: Vec<Digest>) -> Self {
-        Self { by_platform: [(ANY_PLATFORM.to_owned(), all.clone())].into(), all }
+        Self {
+            by_platform: [(ANY_PLATFORM.to_owned(), all.iter().map(|it| (*it, PartRole::Runtime)).collect())].into(),
+            all,
+        }
     }
 
     /// Whether the image is an index whose platforms are known.
@@ -111,9 +151,10 @@ impl PlatformParts {
         !self.by_platform.is_empty() && !self.by_platform.contains_key(ANY_PLATFORM)
     }
 
-    /// The platforms of which a site has every part.
-    pub fn whole_platforms(&self, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
-        let whole = self.by_platform.iter().filter(|(_, parts)| parts.iter().all(&has));
+    /// The platforms of which a site has every part for a purpose.
+    pub fn whole_platforms(&self, purpose: Purpose, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
+        let is_covered = |(digest, role): &(Digest, PartRole)| !purpose.includes(*role) || has(digest);
+        let whole = self.by_platform.iter().filter(|(_, parts)| parts.iter().all(is_covered));
         whole.map(|(platform, _)| platform.clone()).collect()
     }
 }
@@ -121,10 +162,41 @@ impl PlatformParts {
 /// The purpose of a walk over an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Only what a runtime requests.
+    /// Only what every runtime requests.
+    Run,
+    /// Also the attestation.
+    Attested,
+    /// All that clients request.
     Pull,
-    /// Also attestations, referrers and cosign's attachments.
+    /// Also equally good children, all referrers and cosign's attachments.
     Placement,
+}
+
+impl Purpose {
+    /// A tag falls back to a version with its attestation, or else to one that most clients can run.
+    pub const FALLBACKS: [Self; 2] = [Self::Attested, Self::Run];
+
+    fn includes(self, role: PartRole) -> bool {
+        match self {
+            Self::Run => role == PartRole::Runtime,
+            Self::Attested => role != PartRole::Sibling,
+            Self::Pull | Self::Placement => true,
+        }
+    }
+}
+
+/// The manifests that a walk has yet to read. A part with several roles is met first in the most important one.
+#[derive(Default)]
+struct WalkQueue(BTreeMap<(bool, bool, PartRole), Vec<Digest>>);
+
+impl WalkQueue {
+    fn push(&mut self, digest: Digest, role: PartRole, is_accessory: bool) {
+        self.0.entry((role == PartRole::Sibling, is_accessory, role)).or_default().push(digest);
+    }
+
+    fn pop(&mut self) -> Option<(Digest, PartRole, bool)> {
+        self.0.iter_mut().find_map(|((_, is_accessory, role), stack)| Some((stack.pop()?, *role, *is_accessory)))
+    }
 }
 
 /// The references of one manifest.
@@ -133,9 +205,33 @@ struct ManifestContents {
     size: u64,
     is_here: bool,
     blobs: Vec<(Digest, u64)>,
-    children: Vec<Digest>,
+    config: Option<Digest>,
+    children: Vec<(Digest, PartRole)>,
     /// For an index that was read: the child of each requested platform.
     matched: Option<Vec<(String, Digest)>>,
+}
+
+impl ManifestContents {
+    fn of(manifest: &Manifest, bytes: &[u8], platforms: &BTreeSet<String>, purpose: Purpose) -> Self {
+        let selection = manifest.kind().is_index().then(|| select_children(bytes, platforms)).flatten();
+        let takes_all = platforms.is_empty() || selection.is_none();
+        let selection = selection.unwrap_or_default();
+        let chosen =
+            BTreeSet::from_iter(if purpose == Purpose::Placement { &selection.placed } else { &selection.pulled });
+        let role = |child: &Digest| match selection.attestations.get(child) {
+            _ if selection.pulled.contains(child) => PartRole::Runtime,
+            Some(subject) if takes_all || chosen.contains(subject) => PartRole::Attestation,
+            _ if takes_all || chosen.contains(child) => PartRole::Runtime,
+            _ => PartRole::Sibling,
+        };
+        Self {
+            blobs: manifest.required_blobs().map(|blob| (blob.digest, blob.size)).collect(),
+            config: manifest.config().map(|config| config.digest),
+            children: manifest.children().iter().map(|child| (child.digest, role(&child.digest))).collect(),
+            matched: (!takes_all).then_some(selection.matched),
+            ..Self::default()
+        }
+    }
 }
 
 impl Content {
@@ -150,17 +246,28 @@ impl Content {
         digest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<ImageParts, ArtifactError> {
-        Box::pin(self.walk_image(name, digest, platforms, Purpose::Placement)).await
+        self.parts_for(name, digest, platforms, Purpose::Placement).await
     }
 
-    /// The parts that runtimes of these platforms (none: all) request.
+    /// The parts that clients of these platforms (none: all) request.
     pub async fn pull_parts(
         &self,
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<ImageParts, ArtifactError> {
-        Box::pin(self.walk_image(name, digest, platforms, Purpose::Pull)).await
+        self.parts_for(name, digest, platforms, Purpose::Pull).await
+    }
+
+    /// The parts of an image for these platforms (none: all) and a purpose.
+    pub fn parts_for<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        digest: Digest,
+        platforms: &'a BTreeSet<String>,
+        purpose: Purpose,
+    ) -> BoxFuture<'a, Result<ImageParts, ArtifactError>> {
+        Box::pin(self.walk_image(name, digest, platforms, purpose))
     }
 
     /// Returns the pull parts of each platform separately. Without `platforms`: for those of the index, or else for
@@ -170,6 +277,7 @@ impl Content {
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
+        purpose: Purpose,
     ) -> Result<BTreeMap<String, ImageParts>, ArtifactError> {
         let mut platforms = platforms.clone();
         if platforms.is_empty() {
@@ -181,7 +289,7 @@ impl Content {
         let mut found = BTreeMap::new();
         for platform in platforms {
             let one = (platform != ANY_PLATFORM).then(|| platform.clone()).into_iter().collect();
-            found.insert(platform, self.pull_parts(name, digest, &one).await?);
+            found.insert(platform, self.parts_for(name, digest, &one, purpose).await?);
         }
         Ok(found)
     }
@@ -189,22 +297,22 @@ impl Content {
     /// The parts of an image for the platforms of its index, and for those that policies name.
     pub async fn platform_parts(&self, name: &RepositoryName, digest: Digest) -> Result<PlatformParts, ArtifactError> {
         let all = self.parts_of(name, digest).await?.into_iter().collect();
-        let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new()).await?;
+        let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new(), Purpose::Pull).await?;
         if !found.contains_key(ANY_PLATFORM) {
             let (rules, project) =
                 (self.model.placement_rules(), self.model.read(|it| it.project(&name.project()).cloned()));
             let rules = project.map(|project| rules.of_project(&project)).unwrap_or_default();
             let named: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.policy().platforms).cloned().collect();
             if !named.is_empty() {
-                found.extend(self.pull_parts_by_platform(name, digest, &named).await?);
+                found.extend(self.pull_parts_by_platform(name, digest, &named, Purpose::Pull).await?);
             }
         }
         found.retain(|_, image| image.unmatched.is_empty() && image.unpushed.is_empty());
-        let digests = |image: ImageParts| image.parts.iter().map(|part| part.digest).collect();
+        let digests = |image: ImageParts| image.parts.iter().map(|part| (part.digest, part.role)).collect();
         Ok(PlatformParts { all, by_platform: found.into_iter().map(|(name, it)| (name, digests(it))).collect() })
     }
 
-    /// Returns every digest that a pull of an image may request: all platforms, and no accessories.
+    /// Returns every digest that a pull of an image may request, for all platforms.
     pub async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ArtifactError> {
         let found = self.pull_parts(name, digest, &BTreeSet::new()).await?;
         Ok(found.parts.iter().map(|part| part.digest).chain(found.unpushed).collect())
@@ -223,7 +331,7 @@ impl Content {
         Ok(listed.map_err(ManifestError::from)?)
     }
 
-    pub(crate) async fn walk_image(
+    async fn walk_image(
         &self,
         name: &RepositoryName,
         image: Digest,
@@ -231,21 +339,28 @@ impl Content {
         purpose: Purpose,
     ) -> Result<ImageParts, ArtifactError> {
         let (mut found, mut manifests, mut blobs) = (ImageParts::default(), BTreeSet::new(), BTreeSet::new());
-        let (mut own, mut accessories) = (vec![image], Vec::new());
+        let mut queue = WalkQueue::default();
+        queue.push(image, PartRole::Runtime, false);
         let (cache, mut matched) = (self.cache.proxied(name), None::<Vec<_>>);
         let mut parents = BTreeMap::new();
-        while let Some((digest, is_accessory)) =
-            own.pop().map(|digest| (digest, false)).or_else(|| Some((accessories.pop()?, true)))
-        {
-            if !manifests.insert(digest) {
+        while let Some((digest, role, is_accessory)) = queue.pop() {
+            if !purpose.includes(role) || !manifests.insert(digest) {
                 continue;
             }
             if manifests.len() > MAX_MANIFESTS {
                 return Err(ArtifactError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
             yield_now().await;
-            let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
-            let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
+            let is_optional = role != PartRole::Runtime;
+            let wanted = if is_accessory || is_optional { BTreeSet::new() } else { platforms.clone() };
+            let manifest = ImagePart { digest, size: 0, is_manifest: true, is_accessory, role, is_here: false };
+            let is_lacked = || {
+                cache
+                    .as_ref()
+                    .is_some_and(|cache| self.cache.source_lacks(cache, &image, &digest, role == PartRole::Sibling))
+            };
+            let contents = self.contents_of(name, cache.as_ref(), digest, wanted, purpose).await?;
+            let Some(mut contents) = contents.filter(|it| it.is_here || !is_optional || !is_lacked()) else {
                 let mut is_in_index = false;
                 if let Some(index) = parents.get(&digest) {
                     // The record of a partial index omits the children that it came without.
@@ -253,34 +368,52 @@ impl Content {
                     is_in_index = named.is_empty() || named.contains(&digest);
                 }
                 if !is_accessory && self.awaits_record(name, &digest, is_in_index).await? {
-                    found.parts.push(ImagePart { digest, size: 0, is_manifest: true, is_accessory, is_here: false });
+                    found.parts.push(manifest);
+                } else if is_optional {
+                    found.omitted.push((digest, role));
                 } else {
                     found.unpushed.push(digest);
                 }
                 continue;
             };
-            let ManifestContents { size, is_here, children, .. } = contents;
+            let ManifestContents { size, mut is_here, config, children, .. } = contents;
+            let is_attestation = role == PartRole::Attestation && !is_accessory;
+            let mut attached = Vec::new();
+            if role == PartRole::Sibling {
+                contents.blobs.retain(|(blob, _)| Some(*blob) == config);
+            } else if is_attestation || purpose == Purpose::Placement {
+                attached = self
+                    .store
+                    .meta()
+                    .accessories_of(name, &digest, MAX_MANIFESTS)
+                    .await
+                    .map_err(InternalError::from)?;
+            }
+            if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
+                let referrers = self.cache.known_referrers(cache, &digest).await;
+                is_here = referrers.is_some();
+                attached.extend(referrers.unwrap_or_default());
+            }
             if let Some(more) = contents.matched {
                 matched.get_or_insert_default().extend(more);
             }
-            found.parts.push(ImagePart { digest, size, is_manifest: true, is_accessory, is_here });
+            found.parts.push(ImagePart { size, is_here, ..manifest });
             for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
                 let mut is_here = false;
                 for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
                     is_here |= self.blob_size(name, &digest).await.map_err(InternalError::from)?.is_some();
                 }
-                found.parts.push(ImagePart { digest, size, is_manifest: false, is_accessory, is_here });
+                found.parts.push(ImagePart { digest, size, is_manifest: false, is_here, ..manifest });
                 tokio::task::coop::consume_budget().await;
             }
             if found.parts.len() > MAX_PARTS {
                 return Err(ArtifactError::TooMany { what: "parts", most: MAX_PARTS });
             }
-            parents.extend(children.iter().map(|child| (*child, digest)));
-            if is_accessory { &mut accessories } else { &mut own }.extend(children.into_iter().rev());
-            if purpose == Purpose::Placement {
-                let attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS);
-                accessories.extend(attached.await.map_err(InternalError::from)?);
+            for (child, own_role) in children.into_iter().rev() {
+                parents.insert(child, digest);
+                queue.push(child, role.max(own_role), is_accessory);
             }
+            attached.into_iter().for_each(|accessory| queue.push(accessory, role, true));
         }
         if let Some(mut matched) = matched.filter(|_| found.is_known()) {
             matched.retain(|(_, child)| !found.unpushed.contains(child));
@@ -342,11 +475,13 @@ impl Content {
         name: &RepositoryName,
         cache: Option<&ProxiedRepository>,
         digest: Digest,
-        choice: Option<(BTreeSet<String>, Purpose)>,
+        platforms: BTreeSet<String>,
+        purpose: Purpose,
     ) -> Result<Option<ManifestContents>, ArtifactError> {
         let recorded = async || {
             let (blobs, children) =
                 self.transfers.recorded_contents(name, &digest).await.map_err(InternalError::from)?;
+            let children = children.into_iter().map(|child| (child, PartRole::Runtime)).collect();
             Ok::<_, InternalError>(ManifestContents { blobs, children, ..ManifestContents::default() })
         };
         let Some(stored) = self.stored_manifest(name, cache, &digest).await? else {
@@ -356,21 +491,12 @@ impl Content {
                 return Ok(cache.map(|_| ManifestContents::default()));
             };
             let recorded = recorded().await?;
-            let children = if choice.is_some() { Vec::new() } else { recorded.children };
+            let children = if platforms.is_empty() { recorded.children } else { Vec::new() };
             return Ok(Some(ManifestContents { size: listed.size, children, ..recorded }));
         };
         let (size, kind) = (stored.bytes.len() as u64, stored.media_type);
         let parsed = self.transfers.parse_in_turn(name, stored.bytes, move |bytes| {
-            let manifest = Manifest::parse(bytes, Some(&kind)).ok()?;
-            let choice = choice.filter(|_| manifest.kind().is_index());
-            let chosen = choice.and_then(|(platforms, purpose)| {
-                let chosen = select_children(bytes, &platforms)?;
-                Some((if purpose == Purpose::Pull { chosen.pulled } else { chosen.placed }, chosen.matched))
-            });
-            let (children, matched) = chosen.unzip();
-            let children = children.unwrap_or_else(|| manifest.children().iter().map(|child| child.digest).collect());
-            let blobs = manifest.required_blobs().map(|blob| (blob.digest, blob.size)).collect();
-            Some(ManifestContents { blobs, children, matched, ..ManifestContents::default() })
+            Some(ManifestContents::of(&Manifest::parse(bytes, Some(&kind)).ok()?, bytes, &platforms, purpose))
         });
         let contents = match parsed.await.map_err(ManifestError::from)? {
             Some(contents) => contents,

@@ -13,6 +13,7 @@ mod errors;
 mod home;
 mod image_parts;
 mod keep_reason;
+mod lookup;
 mod manifests;
 mod placement_view;
 mod proxied;
@@ -38,7 +39,7 @@ pub use blobs::{Blob, BlobError, ReadableBlob};
 pub use completion::{FetchObstacle, FetchedImage, ImageFetch};
 pub use copy_plan::{CopyError, CopyPlan};
 pub use errors::{ArtifactError, MAX_DESCRIPTION, MAX_HELD_TAGS, MAX_TAGS, PullRefusal, TagError, proven, sentence};
-pub use image_parts::{ANY_PLATFORM, ImagePart, ImageParts, MAX_PLATFORMS, PlatformParts, Purpose};
+pub use image_parts::{ANY_PLATFORM, ImagePart, ImageParts, MAX_PLATFORMS, PartRole, PlatformParts, Purpose};
 pub use keep_reason::KeepReason;
 pub use manifests::ManifestError;
 pub use placement_view::{PlacementView, platforms_of};
@@ -57,6 +58,7 @@ pub struct Content {
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     home_tags: Arc<home::HomeShares>,
+    lookups: Arc<lookup::Lookups>,
     unseen_sites: Arc<placement_view::UnseenSites>,
 }
 
@@ -74,12 +76,14 @@ impl Content {
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             home_tags: Arc::default(),
+            lookups: Arc::default(),
             unseen_sites: Arc::default(),
         })
     }
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.protocols.add(&lookup::LOOKUP, self, async |this, peer, lookup| this.serve_lookup(peer, lookup).await);
         node.protocols.add(&site::home::TAGS, self, async |this, peer, request| {
             Ok(site::home::serve(&*this, &this.site, peer, request).await)
         });

@@ -144,7 +144,13 @@ impl Content {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        match self.pushed_manifest(permit.repository(), reference).await {
+        let found = 'found: {
+            if let found @ (Ok(Some(_)) | Err(_)) = self.pushed_manifest(permit.repository(), reference).await {
+                break 'found found;
+            }
+            self.manifest_after_miss(permit, reference).await
+        };
+        match found {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
             Ok(None) => match reference {
                 Reference::Digest(child) if Box::pin(self.awaits_record(permit.repository(), child, false)).await? => {

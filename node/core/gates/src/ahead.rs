@@ -1,6 +1,6 @@
 //! The gates' answer to a pull that nobody has made yet, by an account that may only pull.
 
-use content::{ImageParts, ManifestError};
+use content::{ImageParts, ManifestError, PartRole};
 use futures::future::BoxFuture;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
@@ -59,10 +59,10 @@ impl Gates {
                 return Ok(None);
             };
             let (at, mut all) = (GuardedRepository::new(rules, name, self.cache.proxied(name)), Vec::new());
-            for part in &image.parts {
+            for part in image.parts.iter().filter(|part| part.is_judged()) {
                 if let Some((reason, _)) = format::denial(&at.rules, &part.digest) {
                     return Ok(Some(Refusal { kind: RefusalKind::Final, reason }));
-                } else if part.is_manifest {
+                } else if part.is_manifest && (part.is_here || part.role == PartRole::Runtime) {
                     all.extend(self.refusal_of_manifest(&at, &part.digest, source).await?);
                 }
             }

@@ -97,6 +97,12 @@ impl Registry {
         self.gates.is_guarded(permit) || !matches!(row, Ok(Some(row)) if row.quarantined.is_none())
     }
 
+    /// Whether the leader can ask other sites for a manifest that is unknown here.
+    #[must_use]
+    pub fn has_other_sites(&self) -> bool {
+        self.site.records().present().keys().len() > 1
+    }
+
     /// Whether the leader may find or repair a blob that this node could not serve.
     pub async fn leader_may_have_blob(&self, name: &RepositoryName, digest: &Digest) -> bool {
         let meta = self.store.meta();

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use content::{ANY_PLATFORM, ArtifactError, ImagePart, PlatformParts};
+use content::{ANY_PLATFORM, ArtifactError, ImagePart, PartRole, PlatformParts, Purpose};
 use gates::{EvidenceSource, RefusalKind};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -31,10 +31,10 @@ struct Version {
 }
 
 /// The earlier versions that are the newest whole one for some platform at a site. `versions` begins with the newest.
-fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest> {
+fn needed_by(versions: &[Version], purpose: Purpose, has: impl Fn(&Digest) -> bool) -> Vec<Digest> {
     let (mut needed, mut served) = (Vec::new(), BTreeSet::new());
     for (age, version) in versions.iter().enumerate() {
-        let whole = version.parts.whole_platforms(&has);
+        let whole = version.parts.whole_platforms(purpose, &has);
         let adds = whole.iter().any(|it| !served.contains(it) && (it != ANY_PLATFORM || served.is_empty()));
         needed.extend((adds && age > 0 && version.refusal <= Some(RefusalKind::Unchecked)).then_some(version.digest));
         if version.refusal.is_some() {
@@ -84,7 +84,8 @@ impl Placement {
         let mut needed = BTreeSet::new();
         for versions in &histories {
             for held in answers.values() {
-                needed.extend(needed_by(versions, |part| ledger.includes(held, project.scope, part)));
+                let has = |part: &Digest| ledger.includes(held, project.scope, part);
+                needed.extend(Purpose::FALLBACKS.into_iter().flat_map(|purpose| needed_by(versions, purpose, has)));
             }
             for (successor, version) in versions.iter().zip(versions.iter().skip(1)) {
                 let is_recent = now.since(successor.written) < self.store.hold_period();
@@ -114,7 +115,14 @@ impl Placement {
             if self.content.lists(name, &Reference::Digest(digest)).await.map_err(InternalError::from)? {
                 let parts = self.content.platform_parts(name, digest).await?;
                 for &digest in &parts.all {
-                    let part = ImagePart { digest, size: 0, is_manifest: false, is_accessory: false, is_here: false };
+                    let part = ImagePart {
+                        digest,
+                        size: 0,
+                        is_manifest: false,
+                        is_accessory: false,
+                        role: PartRole::Runtime,
+                        is_here: false,
+                    };
                     ledger.number(scope, part);
                 }
                 let refusal = Box::pin(self.refusal(name, digest, &BTreeSet::new(), EvidenceSource::Local)).await?;

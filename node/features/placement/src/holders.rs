@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::images::{ImageHolder, ImageHolders};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use base::workers::slots::WorkSlot;
-use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, proven};
+use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, Purpose, proven};
 use mesh::exchange::{MAX_ASKED, have};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -65,7 +65,7 @@ impl Parts {
     /// `had` has one flag per entry of `parts.all`. `wanted` are the platforms of the site's policies; empty means all.
     pub fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
         let held: BTreeSet<_> = parts.all.iter().zip(had).filter_map(|(part, had)| had.then_some(part)).collect();
-        let mut platforms = parts.whole_platforms(|part| held.contains(part));
+        let mut platforms = parts.whole_platforms(Purpose::Pull, |part| held.contains(part));
         let (all, had) = (parts.all.len(), held.len());
         let is_whole =
             if wanted.is_empty() || !parts.has_platforms() { had == all } else { wanted.is_subset(&platforms) };

@@ -7,7 +7,7 @@ use api_types::images::PrefetchReport as Prefetched;
 use auth::policy::{ProjectPermit, rights};
 use base::workers::slots::{Tenant, WorkLimits};
 use cache::ProxiedRepository;
-use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, Purpose};
+use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, PartRole, Purpose};
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -146,7 +146,8 @@ impl Placement {
                 }
                 FetchError::Unreachable(error.to_string()).into()
             })?;
-            match image.obstacle.filter(|_| image.parts.missing().any(|part| !part.is_accessory)) {
+            // An upstream's pull limit may hold back the manifests of platforms that nobody asked for.
+            match image.obstacle.filter(|_| image.parts.missing().any(ImagePart::is_judged)) {
                 None => {}
                 Some(FetchObstacle::Sites(error)) => return Err(error.into()),
                 Some(FetchObstacle::Upstream(error)) => return Err(error.into()),
@@ -161,6 +162,7 @@ impl Placement {
                 let is_new = fetched.contains(&part.digest);
                 match (part.is_manifest, &cache) {
                     _ if part.is_accessory || part.is_manifest && !seen.insert(part.digest) => continue,
+                    _ if part.role == PartRole::Sibling => continue,
                     (true, Some(cache)) => {
                         // Reading what was cached already marks it as used.
                         Box::pin(self.cache.manifest(cache, &Reference::Digest(part.digest), false)).await?;

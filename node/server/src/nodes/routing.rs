@@ -315,7 +315,9 @@ impl NodeRouter {
         body: &mut Receiving,
         (error, was_for_leader): (Error, bool),
     ) -> Answer {
-        if error.status().is_server_error() {
+        let is_miss =
+            error.status() == StatusCode::NOT_FOUND && matches!(route, Route::Manifest { .. }) && !was_for_leader;
+        if error.status().is_server_error() || (is_miss && call.registry().has_other_sites()) {
             return self.leader.forward(call, body, Duration::ZERO).await?.ok_or(error);
         }
         let may_exist = async {

@@ -77,22 +77,22 @@ fn a_policy_fetches_the_child_that_its_platform_runs_and_warns_if_there_is_none(
 }
 
 #[test]
-fn a_configuration_alone_completes_only_the_platform_that_the_client_runs() {
+fn only_the_request_of_a_layer_completes_an_image() {
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;
-    // The children whose manifest and configuration the client fetches, and whether it has the first one's layer.
-    for (name, read, has_layer) in [("ctr", 3, false), ("kubelet", 1, true)] {
+    // The children whose manifest and configuration the client fetches, and whether it fetches the first one's layer.
+    for (name, read, pulls) in [("ctr", 3, true), ("inspect", 1, false)] {
         let (_, children) = index(hub, &format!("library/{name}"), "1", name, &["amd64", "arm64", "s390x"]);
         sites.sync();
         let get = |path: String| drop(shop.web().get(&format!("/v2/library/{name}/{path}")).expect(200));
         get("manifests/1".into());
         children[..read].iter().for_each(|child| get(format!("manifests/{}", child.digest)));
         children[..read].iter().for_each(|child| get(format!("blobs/{}", digest_of(&child.config))));
-        if !has_layer {
+        if pulls {
             get(format!("blobs/{}", digest_of(&children[0].layers[0])));
         }
         sites.until_complete();
         let stored: Vec<_> = children.iter().map(|child| stores(shop, &child.layers[0])).collect();
-        assert_eq!(stored, [true, false, false], "{name}");
+        assert_eq!(stored, [pulls, false, false], "{name}");
     }
 }

@@ -105,6 +105,10 @@ impl CacheIndex {
         rack.answers.filled.insert(digest);
     }
 
+    pub(crate) fn is_filled(&self, project: &ScopeId, digest: &Digest) -> bool {
+        self.0.get(project).is_some_and(|rack| rack.answers.filled.contains(digest))
+    }
+
     /// See [`crate::ProxyCache::first_filled`].
     pub(crate) fn first_filled(&self) -> Vec<(RepositoryName, Digest)> {
         let first = |rack: &Rack| {

@@ -160,7 +160,9 @@ impl Registry {
         let (fetches, mut tried) = (source == EvidenceSource::Remote && is_gated(), BTreeSet::new());
         loop {
             let image = self.content.pull_parts(name, digest, platforms).await?;
-            let absent = image.missing().filter(|part| fetches && part.is_manifest && tried.insert(part.digest));
+            let absent = image
+                .missing()
+                .filter(|part| fetches && part.is_manifest && part.is_judged() && tried.insert(part.digest));
             let absent: Vec<_> = absent.map(|part| part.digest).collect();
             // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
             if absent.is_empty() || !self.content.fetch_for_page(name, &absent).await? {
@@ -183,7 +185,7 @@ impl Registry {
     fn gravest_obstacle(&self, image: &ImageParts, refusal: Option<Refusal>, platforms: usize) -> Option<PullObstacle> {
         if image.parts.is_empty() {
             Some(PullObstacle::Unknown)
-        } else if image.parts.iter().any(|part| self.gates.is_denied(&part.digest)) {
+        } else if image.parts.iter().any(|part| part.is_judged() && self.gates.is_denied(&part.digest)) {
             Some(PullObstacle::Blocked)
         } else if refusal.as_ref().is_some_and(|it| it.kind == RefusalKind::Final) {
             refusal.map(PullObstacle::Refused)

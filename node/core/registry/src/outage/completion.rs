@@ -10,7 +10,7 @@ use std::time::Duration;
 use api_types::images::IncompleteImage;
 use base::backoff::Backoff;
 use cache::CacheError;
-use content::{ArtifactError, FetchObstacle, ImageFetch, ImageParts};
+use content::{ArtifactError, FetchObstacle, ImageFetch, ImageParts, Purpose};
 use futures::future::BoxFuture;
 use projects::COMPLETE_PULLS;
 use protocol::record::ScopeId;
@@ -20,7 +20,6 @@ use storage::error::InternalError;
 use storage::local_table;
 use storage::meta::MetaError;
 
-use super::watch::BlobRequest;
 use crate::Registry;
 
 // The next pull of such an image queues it again.
@@ -57,9 +56,9 @@ pub(super) struct Completion {
     /// Set if a client asked for this tag and got an earlier version. The entry ends when the tag moves on.
     pub(super) tag: Option<Tag>,
     pub(super) since: Timestamp,
-    /// Set if a client's request for a blob started it.
+    /// Whether a client's request for a layer started it.
     #[serde(skip)]
-    pub(super) request: Option<BlobRequest>,
+    pub(super) is_pulled: bool,
 }
 
 impl Completion {
@@ -93,8 +92,6 @@ pub(super) struct CompletionQueue(BTreeMap<Key, Entry>);
 enum Attempt {
     /// The image is whole, or no longer wanted.
     Done,
-    /// The client fetched only its configuration, and runs another platform.
-    Unused,
     /// A client or a policy is still downloading parts of it.
     Busy,
     Failed(String),
@@ -105,8 +102,8 @@ impl CompletionQueue {
     fn add(&mut self, image: Completion, due: Duration, is_stored: bool) -> bool {
         if let Some(entry) = self.0.get_mut(&image.key()) {
             entry.due = if entry.is_stored { entry.due.min(due) } else { due };
-            if matches!(entry.image.request, Some(BlobRequest::Configuration(_))) {
-                entry.image.request = image.request;
+            if !entry.image.platforms.is_empty() {
+                entry.image.platforms.extend(image.platforms);
             }
             return true;
         }
@@ -129,13 +126,14 @@ impl CompletionQueue {
     }
 
     /// Records the result of an attempt. Returns whether a stored entry has ended.
-    fn settle(&mut self, key: &Key, attempt: Attempt, now: Duration) -> bool {
+    fn settle(&mut self, image: &Completion, attempt: Attempt, now: Duration) -> bool {
+        let key = &image.key();
         let Some(entry) = self.0.get_mut(key) else { return false };
         entry.is_running = false;
         match attempt {
-            // A request for a layer came during the attempt.
-            Attempt::Unused if !matches!(entry.image.request, Some(BlobRequest::Configuration(_))) => {}
-            Attempt::Done | Attempt::Unused => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
+            // Another platform was pulled during the attempt.
+            Attempt::Done if entry.image.platforms != image.platforms => {}
+            Attempt::Done => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
             Attempt::Busy => entry.due = now + QUIET,
             Attempt::Failed(obstacle) => {
                 entry.due = now + BACKOFF.delay(entry.failures.saturating_add(1));
@@ -180,7 +178,7 @@ impl Registry {
         if self.content.pull_parts(name, digest, &platforms).await.is_ok_and(|image| image.is_whole()) {
             return Ok(());
         }
-        let image = Completion { scope, repository, digest, platforms, tag: None, since, request: None };
+        let image = Completion { scope, repository, digest, platforms, tag: None, since, is_pulled: false };
         INCOMPLETE.put(self.store.meta(), image.stored_name(), &image).await?;
         let mut queue = self.outage.queue.lock();
         // A pull may have queued some of its platforms.
@@ -235,7 +233,7 @@ impl Registry {
         });
         let attempt = attempt.await.unwrap_or_else(|lost| Err(lost.to_string())).unwrap_or_else(Attempt::Failed);
         let is_done = matches!(attempt, Attempt::Done);
-        let was_stored = self.outage.queue.lock().settle(&image.key(), attempt, self.clock.monotonic());
+        let was_stored = self.outage.queue.lock().settle(&image, attempt, self.clock.monotonic());
         if was_stored && let Err(error) = INCOMPLETE.remove(self.store.meta(), image.stored_name()).await {
             tracing::debug!(%error, "a completed image is checked once more after a restart");
         }
@@ -245,16 +243,26 @@ impl Registry {
         }
     }
 
+    /// The parts that follow a pull. A cache leaves out other platforms, whose manifests count against an upstream's limit.
+    pub(super) async fn parts_to_complete(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<ImageParts, ArtifactError> {
+        let purpose = if self.is_proxied(name) { Purpose::Attested } else { Purpose::Pull };
+        self.content.parts_for(name, digest, platforms, purpose).await
+    }
+
     async fn attempt_completion(&self, image: &Completion, fetcher: &ImageFetcher) -> Result<Attempt, ArtifactError> {
         let Completion { repository: name, digest, platforms, .. } = image;
-        let parts = self.content.pull_parts(name, *digest, platforms).await?;
+        let parts = self.parts_to_complete(name, *digest, platforms).await?;
         if parts.missing().any(|part| self.transfers.is_downloading(&part.digest)) {
             return Ok(Attempt::Busy);
-        } else if let Some(request) = image.request
-            && !self.confirm_pull(image, request).await?
-        {
-            return Ok(Attempt::Unused);
-        } else if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
+        } else if image.is_pulled {
+            self.complete_indexes(image, &parts).await?;
+        }
+        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
             return Ok(Attempt::Done);
         }
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
@@ -266,14 +274,18 @@ impl Registry {
             return Ok(fetched.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
         let cache = cache.uncounted();
-        let fetch =
-            || ImageFetch { cache: Some(&cache), is_background: true, ..ImageFetch::of(name, *digest, platforms) };
+        let fetch = || ImageFetch {
+            cache: Some(&cache),
+            is_background: true,
+            purpose: Purpose::Attested,
+            ..ImageFetch::of(name, *digest, platforms)
+        };
         let known = self.content.complete_image(fetch().manifests()).await?;
         if known.parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.cache.capacity(&cache) {
             tracing::warn!(repository = %name, %digest, "an image is larger than its cache, and stays incomplete");
             return Ok(Attempt::Done);
         }
-        let attempt = if known.obstacle.is_some() { known } else { self.content.complete_image(fetch()).await? };
+        let attempt = if known.parts.is_known() { self.content.complete_image(fetch()).await? } else { known };
         Ok(match attempt.obstacle {
             None
             | Some(FetchObstacle::Upstream(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => {
@@ -307,7 +319,7 @@ mod tests {
     fn image(project: u8, number: usize) -> Completion {
         let (repository, digest) = ("p/app".parse().unwrap(), Digest::sha256(&number.to_be_bytes()));
         let (scope, platforms) = (ScopeId([project; 32]), BTreeSet::new());
-        Completion { scope, repository, digest, platforms, tag: None, since: Timestamp(0), request: None }
+        Completion { scope, repository, digest, platforms, tag: None, since: Timestamp(0), is_pulled: false }
     }
 
     #[test]
@@ -317,7 +329,7 @@ mod tests {
         assert!(queue.add(image(2, 0), now, false));
         let running: Vec<_> = std::iter::from_fn(|| queue.take(now)).collect();
         assert_eq!(running.iter().map(|image| image.scope.0[0]).collect::<Vec<_>>(), [1, 2]);
-        queue.settle(&running[1].key(), Attempt::Failed("offline".into()), now);
+        queue.settle(&running[1], Attempt::Failed("offline".into()), now);
         assert!(queue.take(now).is_none() && queue.take(BACKOFF.first).is_some());
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::images::PullPrediction;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
-use content::{ANY_PLATFORM, ArtifactError, proven};
+use content::{ANY_PLATFORM, ArtifactError, Purpose, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use site::{period, some};
 
@@ -55,9 +55,13 @@ impl Registry {
             let Some((newest, image)) = pull.versions.first().map(|it| (it.digest, &it.parts)) else {
                 return Ok(LocalImage { online, offline, ..LocalImage::default() });
             };
-            let mut listed = this.content.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
+            let mut listed =
+                this.content.pull_parts_by_platform(&name, newest, &BTreeSet::new(), Purpose::Pull).await?;
             listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
             let mut notes = Vec::from_iter(image.platform_warning().map(|warning| format!("warning: {warning}")));
+            let served =
+                pull.versions.last().filter(|version| version.refusal.is_none() && version.parts.unmatched.is_empty());
+            notes.extend(served.and_then(|version| version.parts.client_warning()));
             notes.extend(this.override_here(&name, &tag).and_then(|it| it.digest).map(|wanted| {
                 let when = if wanted == newest { "" } else { " once that can be pulled without the uplink" };
                 format!("a tag override makes this site serve {wanted}{when}")

@@ -11,7 +11,7 @@ use std::time::Duration;
 use api_types::images::StaleTag;
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository, Served};
-use content::{ANY_PLATFORM, ArtifactError, ImageFetch, ImageParts, ManifestError};
+use content::{ANY_PLATFORM, ArtifactError, ImageFetch, ImageParts, ManifestError, Purpose};
 use gates::RefusalKind;
 use projects::{COMPLETE_PULLS, TAG_FALLBACK};
 use protocol::selection::attachment_subject;
@@ -214,8 +214,8 @@ impl Registry {
         self.tag_fallbacks.inc();
         let completes = !awaits_evidence && !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
-            let (digest, tag, request) = (newest, Some(tag.clone()), None);
-            self.request_completion(Completion { scope, repository, digest, platforms, tag, since, request });
+            let (digest, tag) = (newest, Some(tag.clone()));
+            self.request_completion(Completion { scope, repository, digest, platforms, tag, since, is_pulled: false });
         }
         Some(served)
     }
@@ -268,7 +268,11 @@ impl Registry {
     ) -> bool {
         let known = self
             .content
-            .complete_image(ImageFetch { cache, ..ImageFetch::of(name, image, platforms).manifests() })
+            .complete_image(ImageFetch {
+                cache,
+                purpose: Purpose::Attested,
+                ..ImageFetch::of(name, image, platforms).manifests()
+            })
             .await;
         let Some(parts) = known.ok().filter(|it| it.obstacle.is_none()).map(|it| it.parts) else { return false };
         let blobs: Vec<_> = parts.missing().map(|part| part.digest).collect();
@@ -309,7 +313,7 @@ impl Registry {
             return Ok(None);
         }
         let platforms = self.platforms_here(name).await?;
-        let image = self.content.pull_parts(name, newest, &platforms).await?;
+        let image = self.content.parts_for(name, newest, &platforms, Purpose::Attested).await?;
         if !self.awaits_uplink(name, newest, &image).await? {
             return Ok(None);
         }
@@ -318,22 +322,28 @@ impl Registry {
             None => self.valid_versions(name, tag).await?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
-        let best = Box::pin(self.best_version(name, newest, versions, platforms)).await?;
-        Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
+        for purpose in Purpose::FALLBACKS {
+            if let Some(best) = Box::pin(self.best_version(name, newest, &versions, platforms.clone(), purpose)).await?
+            {
+                return Ok(Some(Fallback { awaits_evidence: image.missing().next().is_none(), ..best }));
+            }
+        }
+        Ok(None)
     }
 
     async fn best_version(
         &self,
         name: &RepositoryName,
         newest: Digest,
-        earlier: Vec<Digest>,
+        earlier: &[Digest],
         mut platforms: BTreeSet<String>,
+        purpose: Purpose,
     ) -> Result<Option<Fallback>, ArtifactError> {
         // The platforms for which the best version so far is whole, and those for which it lacks parts.
         let (mut best, mut state, mut compared) = (None, None::<(BTreeSet<String>, BTreeSet<String>)>, 0);
-        for digest in earlier {
+        for &digest in earlier {
             let mut whole = BTreeSet::new();
-            for (platform, image) in self.content.pull_parts_by_platform(name, digest, &platforms).await? {
+            for (platform, image) in self.content.pull_parts_by_platform(name, digest, &platforms, purpose).await? {
                 whole.extend(self.obstacle(name, &image, 1).await?.is_none().then_some(platform));
             }
             // An index that names a deleted manifest keeps it readable.
@@ -348,7 +358,9 @@ impl Registry {
                 Some(state) => state,
                 None => {
                     let (mut served, mut lacking) = (BTreeSet::new(), BTreeSet::new());
-                    for (platform, image) in self.content.pull_parts_by_platform(name, newest, &platforms).await? {
+                    for (platform, image) in
+                        self.content.pull_parts_by_platform(name, newest, &platforms, purpose).await?
+                    {
                         if self.awaits_uplink(name, newest, &image).await? {
                             lacking.insert(platform);
                         } else if image.is_whole() {

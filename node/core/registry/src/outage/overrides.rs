@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use auth::policy::{Permit, PullRight};
 use cache::Served;
-use content::{ArtifactError, ManifestError};
+use content::{ArtifactError, ManifestError, Purpose};
 use futures::future::BoxFuture;
 use protocol::placement::override_at;
 use protocol::record::ScopeId;
@@ -92,6 +92,13 @@ impl Registry {
         Ok(self.availability(name, &Reference::Digest(digest), &self.platforms_here(name).await?).await?.offline.err())
     }
 
+    /// Whether they can, unless their client also requests attestations or other platforms.
+    async fn runs_here(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
+        let platforms = self.platforms_here(name).await?;
+        let image = self.content.parts_for(name, digest, &platforms, Purpose::Run).await?;
+        Ok(self.obstacle(name, &image, platforms.len()).await?.is_none())
+    }
+
     /// The version that this site would serve without an override and without the uplink, if it has any.
     async fn ordinary_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let Some(newest) = self.newest_version(name, tag).await? else { return Ok(None) };
@@ -117,7 +124,7 @@ impl Registry {
             }
             let current = if last.is_some() { last } else { self.ordinary_version(name, tag).await? };
             Ok(match current {
-                Some(current) if self.obstacle_here(name, current).await?.is_none() => Some(current),
+                Some(current) if self.runs_here(name, current).await? => Some(current),
                 // Every version needs the uplink. A site that has left the tag's course does not return to it.
                 Some(_) | None => (hold || last.is_some()).then_some(wanted),
             })

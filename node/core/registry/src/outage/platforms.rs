@@ -24,8 +24,10 @@ const IN_USE: Duration = DAY.saturating_mul(30);
 /// The values of a repository that nobody pulls are removed after this time.
 const FORGOTTEN: Duration = DAY.saturating_mul(400);
 
-/// Indexes of a manifest that are searched for its platform.
-const MAX_PARENTS: usize = 4;
+/// Indexes of a manifest that are searched for its platform, and stored ones that are read. A rebuild without changes makes
+/// a new index and attestation for the same image.
+const MAX_PARENTS: usize = 64;
+const MAX_STORED_PARENTS: usize = 8;
 
 impl Registry {
     /// The platforms that clients pull here, and those that policies or the cache's settings name. None: not known.
@@ -51,24 +53,26 @@ impl Registry {
         Ok(pulled.into_iter().filter(|(_, at)| last.since(*at) < IN_USE).map(|(platform, _)| platform).collect())
     }
 
-    /// An index that names a manifest, and the manifest's platform in it.
-    pub(super) async fn index_of(
+    /// The stored indexes that name a manifest, each with the manifest's platform in it.
+    pub(super) async fn indexes_of(
         &self,
         name: &RepositoryName,
         child: &Digest,
-    ) -> Result<Option<(Digest, String)>, ArtifactError> {
+    ) -> Result<Vec<(Digest, String)>, ArtifactError> {
         let parents = match self.cache.proxied(name) {
             Some(cache) => self.cache.naming(&cache, child, MAX_PARENTS),
             None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalError::from)?,
         };
+        let (mut found, mut read) = (Vec::new(), 0);
         for parent in parents {
-            if let Some((platform, _)) =
-                self.content.platforms_in(name, &parent).await?.into_iter().find(|it| it.1 == *child)
-            {
-                return Ok(Some((parent, platform)));
+            let listed = self.content.platforms_in(name, &parent).await?;
+            read += usize::from(!listed.is_empty());
+            found.extend(listed.into_iter().find(|it| it.1 == *child).map(|(platform, _)| (parent, platform)));
+            if read == MAX_STORED_PARENTS {
+                break;
             }
         }
-        Ok(None)
+        Ok(found)
     }
 
     /// Records that a client pulled an image of this platform. It writes at most once a day.

@@ -1,5 +1,5 @@
-//! Notices a pull of an image that is not whole here: a client fetches its manifest, and then one of its blobs. A tool that
-//! only reads manifests starts no download, nor does an account whose pulls are ignored.
+//! Notices a pull of an image that is not whole here: a client fetches its manifest, and then one of its layers. A tool that
+//! only reads manifests and configurations starts no download, nor does an account whose pulls are ignored.
 //!
 //! State: [`PullWatches`], in memory.
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use auth::policy::{Permit, PullRight};
 use base::cost::Mutex;
-use content::ArtifactError;
+use content::{ArtifactError, ImageParts};
 use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
 
@@ -22,7 +22,7 @@ const WATCHED_FOR: Duration = Duration::from_secs(600);
 
 const MAX_WATCHES: usize = 1024;
 
-/// The blobs of a manifest that are watched. The first is its configuration, which every runtime fetches.
+/// The layers of a manifest that are watched.
 const MAX_BLOBS: usize = 256;
 
 /// A manifest that one client has fetched.
@@ -34,14 +34,6 @@ struct Watch {
     /// Hashes of the digests.
     blobs: Vec<u64>,
     since: Duration,
-}
-
-/// The request for a blob that made an image count as pulled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BlobRequest {
-    Layer,
-    /// Only the configuration, by this client. `ctr` fetches those of all platforms, whichever it runs.
-    Configuration(u64),
 }
 
 /// The manifests of incomplete images that clients fetched lately, oldest first.
@@ -96,14 +88,21 @@ impl Registry {
     ) -> Result<(), ArtifactError> {
         let image = self.content.pull_parts(name, digest, &BTreeSet::new()).await?;
         if image.is_whole() {
-            if let Some((_, platform)) = self.index_of(name, &digest).await? {
-                self.record_platform(name, &platform).await.map_err(InternalError::from)?;
+            let mut is_whole = true;
+            for (at, (index, platform)) in self.indexes_of(name, &digest).await?.into_iter().enumerate() {
+                if at == 0 {
+                    self.record_platform(name, &platform).await.map_err(InternalError::from)?;
+                }
+                is_whole &= self.parts_to_complete(name, index, &[platform].into()).await?.is_whole();
             }
-            self.outage.settled.insert(for_all);
-            return Ok(());
+            if is_whole {
+                self.outage.settled.insert(for_all);
+                return Ok(());
+            }
         }
         let all = &self.outage.watches;
-        let blobs = image.parts.iter().filter(|part| !part.is_manifest).take(MAX_BLOBS);
+        // The first blob is the configuration.
+        let blobs = image.parts.iter().filter(|part| !part.is_manifest).skip(1).take(MAX_BLOBS);
         let blobs = blobs.map(|part| all.hasher.hash_one(part.digest)).collect();
         let watch = Watch { client: all.client(permit), manifest: digest, blobs, since: self.clock.monotonic() };
         let mut watches = all.watches.lock();
@@ -124,36 +123,38 @@ impl Registry {
         }
         let (client, blob) = (all.client(permit), all.hasher.hash_one(blob));
         let is_pulled = |watch: &&Watch| watch.client == client && watch.blobs.contains(&blob);
-        let request = |watch: &Watch| match watch.blobs.as_slice() {
-            [configuration, _, ..] if *configuration == blob => BlobRequest::Configuration(client),
-            _ => BlobRequest::Layer,
-        };
-        let pulled = all.watches.lock().iter().rev().find(is_pulled).map(|watch| (watch.manifest, request(watch)));
-        if let Some(((digest, request), scope)) = pulled.zip(permit.project()) {
+        let pulled = all.watches.lock().iter().rev().find(is_pulled).map(|watch| watch.manifest);
+        if let Some((digest, scope)) = pulled.zip(permit.project()) {
             let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
-            let (platforms, request) = (BTreeSet::new(), Some(request));
-            self.request_completion(Completion { scope, repository, digest, platforms, tag: None, since, request });
+            let platforms = BTreeSet::new();
+            self.request_completion(Completion {
+                scope,
+                repository,
+                digest,
+                platforms,
+                tag: None,
+                since,
+                is_pulled: true,
+            });
         }
     }
 
-    /// Whether the client runs the image of which it requested a blob. If so, its platform is in use here, and the same
-    /// version is completed for the site's other platforms too: all machines get one version of a tag.
-    pub(super) async fn confirm_pull(&self, image: &Completion, request: BlobRequest) -> Result<bool, ArtifactError> {
-        let name = &image.repository;
-        let Some((index, platform)) = self.index_of(name, &image.digest).await? else { return Ok(true) };
-        let mut platforms = self.platforms_in_use(name).await.map_err(InternalError::from)?;
-        let is_in_use = platforms.remove(&platform);
-        if let (BlobRequest::Configuration(client), false) = (request, is_in_use) {
-            let is_sibling = |watch: &Watch| watch.client == client && watch.manifest != image.digest;
-            if !platforms.is_empty() || self.outage.watches.watches.lock().iter().any(is_sibling) {
-                return Ok(false);
+    /// Records the platform of a pulled image, and queues what its index adds to these `parts`. That includes the site's
+    /// other platforms: all machines get one version of a tag.
+    pub(super) async fn complete_indexes(&self, image: &Completion, parts: &ImageParts) -> Result<(), ArtifactError> {
+        let (name, own) = (&image.repository, BTreeSet::from_iter(parts.parts.iter().map(|part| part.digest)));
+        for (at, (index, platform)) in self.indexes_of(name, &image.digest).await?.into_iter().enumerate() {
+            let mut platforms = BTreeSet::new();
+            if at == 0 {
+                platforms = self.platforms_in_use(name).await.map_err(InternalError::from)?;
+                self.record_platform(name, &platform).await.map_err(InternalError::from)?;
+            }
+            platforms.insert(platform);
+            if self.parts_to_complete(name, index, &platforms).await?.missing().any(|it| !own.contains(&it.digest)) {
+                self.request_completion(Completion { digest: index, platforms, is_pulled: false, ..image.clone() });
             }
         }
-        self.record_platform(name, &platform).await.map_err(InternalError::from)?;
-        if !platforms.is_empty() && self.content.pull_parts(name, index, &platforms).await?.missing().next().is_some() {
-            self.request_completion(Completion { digest: index, platforms, request: None, ..image.clone() });
-        }
-        Ok(true)
+        Ok(())
     }
 
     /// Whether a known image lacks its manifest at this site, or parts for the platforms in use.

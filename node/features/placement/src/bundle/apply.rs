@@ -174,7 +174,7 @@ impl Placement {
         let deltas: BTreeMap<_, _> = statement.deltas.iter().map(|delta| (delta.layer.digest, delta)).collect();
         for part in &statement.manifests {
             let mut places = Vec::new();
-            for name in &part.repositories {
+            for name in part.repositories.union(&part.sibling_in) {
                 match self.place_for(name, &part.digest, &statement.exporter.key).await? {
                     Ok(scope) => places.push((name.clone(), scope)),
                     Err(why) => drop(left.repositories.insert(name.clone(), why)),
@@ -223,7 +223,13 @@ impl Placement {
                     );
                     is_new |= self.store.receive(PublishManifest { project: Some(scope), sparse: true, ..new }).await?;
                 }
-                if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest).await? {
+                if !part.repositories.contains(&name) {
+                    if let Some(cache) = self.cache.proxied(&name) {
+                        let (digest, media_type) = (part.digest, part.media_type.clone());
+                        let stored = StoredManifest { digest, media_type, bytes: bytes.clone() };
+                        self.cache.fill_sibling(&cache, &stored, &manifest).await.map_err(std::io::Error::other)?;
+                    }
+                } else if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest).await? {
                     incomplete.insert(name);
                 }
             }

@@ -104,6 +104,9 @@ pub(super) struct ManifestPart {
     pub(super) size: u64,
     pub(super) media_type: MediaType,
     pub(super) repositories: BTreeSet<RepositoryName>,
+    /// Those that get it as another platform of an index, without its layers. Versions before 0.6 skip these.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) sibling_in: BTreeSet<RepositoryName>,
 }
 
 /// A manifest of a proxy cache, which no record describes. It may have come with an earlier bundle.

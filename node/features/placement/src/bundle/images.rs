@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::workers::yield_now;
 use cache::ProxiedRepository;
-use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PlacementView, Purpose};
+use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PartRole, PlacementView, Purpose};
 use model::ProjectEntry;
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacementRule};
@@ -390,15 +390,16 @@ impl Placement {
         let (meta, Image { scope, name, .. }) = (self.store.meta(), *image);
         let Some(found) = self.gather(order, image, into).await? else { return Ok(()) };
         let cache = self.cache.proxied(name);
+        let own = || found.parts.iter().filter(|part| part.role != PartRole::Sibling);
         if let Some(cache) = &cache {
-            let manifests = found.parts.iter().rev().filter(|part| part.is_manifest);
+            let manifests = own().rev().filter(|part| part.is_manifest);
             into.cached.extend(manifests.map(|it| CachedPart {
                 repository: name.clone(),
                 digest: it.digest,
                 tags: self.cache.tags_of(cache, &it.digest),
             }));
         }
-        if !found.parts.iter().any(|part| image.is_lacking(order, part)) {
+        if !own().any(|part| image.is_lacking(order, part)) {
             return Ok(());
         }
         let mut descriptors = Vec::new();
@@ -426,6 +427,15 @@ impl Placement {
                 )
             };
             into.keys.insert((scope, RecordKey::manifest(name, &digest)));
+            let (repositories, sibling_in) = Default::default();
+            let new = ManifestPart { digest, size, media_type: media_type.clone(), repositories, sibling_in };
+            // The ledger does not learn of a sibling, since it takes a manifest as proof of its layers.
+            if part.role == PartRole::Sibling {
+                if is_lacking {
+                    into.manifests.entry(digest).or_insert(new).sibling_in.insert(name.clone());
+                }
+                continue;
+            }
             into.keys.extend(tags.iter().map(|tag| (scope, RecordKey::tag(name, tag))));
             let plain = json!({ "mediaType": media_type, "digest": digest, "size": size });
             if tags.is_empty() && (digest == image.digest || is_referrer) {
@@ -438,12 +448,11 @@ impl Placement {
                 descriptors.push(named);
             }
             if is_lacking {
-                let new = ManifestPart { digest, size, media_type, repositories: BTreeSet::new() };
                 into.manifests.entry(digest).or_insert(new).repositories.insert(name.clone());
                 into.sent.insert(manifest_mark(&scope, name, &digest));
             }
         }
-        into.listed.push(Listed { descriptors, parts: found.parts.iter().map(|part| part.digest).collect() });
+        into.listed.push(Listed { descriptors, parts: own().map(|part| part.digest).collect() });
         into.scopes.insert(scope);
         into.images += 1;
         if into.manifests.len() + into.blobs.len() > MAX_PARTS {
@@ -485,6 +494,7 @@ impl Placement {
         if !found.fetched.is_empty() {
             into.unreachable = 0;
         }
+        found.parts.parts.retain(|part| part.is_here || part.role != PartRole::Sibling);
         if !found.parts.missing().any(is_needed) {
             return Ok(Some(found.parts));
         }

@@ -115,7 +115,7 @@ impl Placement {
                 None => Box::pin(self.fetch_pulled_image(name, digest, platforms)).await?,
             }
             for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
-                if part.is_manifest {
+                if part.is_manifest && part.is_judged() {
                     let prepared = Box::pin(self.gates.prepare_pull(*scope, name, &part.digest)).await;
                     prepared.map_err(|error| error.summary())?;
                 }

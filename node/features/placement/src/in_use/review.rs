@@ -203,7 +203,8 @@ impl Placement {
             for part in stored {
                 let size = (!part.is_manifest).then_some(part.size);
                 self.cache.index_stored(&cache, &part.digest, size).await.map_err(ManifestError::from)?;
-                verdict.needs_fetch |= part.is_manifest && !self.cache.knows_attachments(&cache, &part.digest);
+                verdict.needs_fetch |=
+                    part.is_manifest && part.is_judged() && !self.cache.knows_attachments(&cache, &part.digest);
             }
         }
         let when =

@@ -190,8 +190,14 @@ mod tests {
                 for (layers, demand) in some {
                     let parts = layers.bytes().map(|letter| {
                         let digest = Digest::sha256(&[letter]);
-                        let part =
-                            ImagePart { digest, size: SIZE, is_manifest: false, is_accessory: false, is_here: true };
+                        let part = ImagePart {
+                            digest,
+                            size: SIZE,
+                            is_manifest: false,
+                            is_accessory: false,
+                            role: content::PartRole::Runtime,
+                            is_here: true,
+                        };
                         let id = batch.ledger.number(ScopeId([0; 32]), part);
                         held.extend(letter.is_ascii_uppercase().then_some(id));
                         id

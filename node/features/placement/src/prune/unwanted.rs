@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::workers::yield_now;
-use content::{ArtifactError, ImagePart, KeepReason, PlacementView, SMALL_BLOB};
+use content::{ArtifactError, ImagePart, KeepReason, PartRole, PlacementView, SMALL_BLOB};
 use gates::{EvidenceSource, RefusalKind};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
@@ -303,7 +303,7 @@ impl Placement {
         for (_, at, digest) in others {
             let Some(platforms) = awaited.last().copied() else { break };
             let mut parts: Vec<ImagePart> = self.content.image_parts(name, digest, platforms).await?.parts;
-            parts.retain(|part| !part.is_accessory);
+            parts.retain(|part| !part.is_accessory && part.role == PartRole::Runtime);
             // An image of small blobs alone stays anyway, and must not take the place of another.
             if parts.iter().all(|part| part.is_here)
                 && parts.iter().any(|part| part.size > SMALL_BLOB)
