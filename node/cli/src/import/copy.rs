@@ -266,7 +266,7 @@ impl<'a> Copier<'a> {
             if here.is_none() {
                 copy.lacked.borrow_mut().insert(digest);
             }
-            // The node never has an image without its blobs, but an index may lack children.
+            // The node never confirms an image without its blobs, but an index may lack children.
             let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
             let (mut found, mut absent, mut has_grown) = (None, 0, false);
             if !whole || !tags.is_empty() {

@@ -147,7 +147,10 @@ impl<'a> Target<'a> {
         if self.is_cache.get() {
             return Ok(None);
         }
-        let answer = self.ask(Method::HEAD, path, &HeaderMap::new(), &Bytes::new()).await?;
+        let mut headers = HeaderMap::new();
+        // The node then confirms only what it stores whole.
+        headers.insert("portolan-import", http::HeaderValue::from_static("true"));
+        let answer = self.ask(Method::HEAD, path, &headers, &Bytes::new()).await?;
         // If the caller may not push, the push itself reports that.
         Ok((answer.status() == StatusCode::OK).then_some(answer))
     }

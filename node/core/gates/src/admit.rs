@@ -117,6 +117,27 @@ impl Gates {
         Ok(self.guarded(permit).map_or(Ok(()), |at| Self::check_denial(&at, digest))?)
     }
 
+    /// Refuses the push of a manifest that a block would keep from every pull: its own, that of an index above it, or that
+    /// of one of its blobs. Gates do not bind a push.
+    pub async fn admit_push(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        blobs: &[Digest],
+    ) -> Result<(), ManifestError> {
+        let rules = self.guarded_scope(name).and_then(|scope| self.guarding_rules(scope));
+        let Some(rules) = rules.filter(|rules| !rules.denied.is_empty()) else { return Ok(()) };
+        let at = GuardedRepository::new(rules, name, None);
+        for blob in blobs.iter().filter(|blob| at.rules.denied.contains_key(blob)) {
+            // Naming a digest must not reveal its block to a caller who lacks the bytes.
+            if self.content.blob_size(name, blob).await.map_err(InternalError::from)?.is_some() {
+                Self::check_denial(&at, blob)?;
+            }
+        }
+        let (_, indexes) = self.indexes_above(&at, digest, false).await?;
+        Ok(indexes.iter().try_for_each(|digest| Self::check_denial(&at, digest))?)
+    }
+
     /// Admits a manifest for the permit's holder, with a warning if an objecting gate does not bind the holder. Returns
     /// false if `reserve` grants no memory for evaluating it.
     pub async fn admit_manifest<Share>(

@@ -137,8 +137,7 @@ impl Registry {
     /// Whether a `HEAD` with this permit may concern an image that lacks copies. Cheap enough for every pull.
     #[must_use]
     pub fn may_lack_copies(&self, permit: &Permit<PullRight>) -> bool {
-        (permit.is_for_push() || self.owed.is_used.load(Ordering::Relaxed))
-            && self.copies_needed(permit.repository()).is_some()
+        self.owed.is_used.load(Ordering::Relaxed) && self.copies_needed(permit.repository()).is_some()
     }
 
     /// Whether a `HEAD` of an image at a follower depends on its copies at other sites.

@@ -14,6 +14,7 @@ mod outage;
 mod pull;
 mod pull_counts;
 mod push;
+mod push_check;
 mod referrers;
 mod repeated_pulls;
 pub mod replication_origin;

@@ -16,7 +16,6 @@ use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::json;
 use storage::audit::{AuditDraft, AuditEvent};
 use storage::error::InternalError;
-use transfer::FetchError;
 
 use crate::Registry;
 use crate::outage::fallback::{TagAnswer, TagRequest};
@@ -58,9 +57,6 @@ pub struct WhyPull {
 impl Registry {
     /// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
     ///
-    /// A client that is about to push skips the push if the tag has its digest, so its `HEAD` gets no earlier version.
-    /// A failure would abort its push, so an unreachable manifest is reported as unknown.
-    ///
     /// A gate may wait with the manifest in memory, so `reserve` is called for that many bytes first. `None`: it
     /// refused.
     pub async fn pull_manifest<Share>(
@@ -73,10 +69,9 @@ impl Registry {
         let proxied = self.content.proxied_for(permit);
         let may_lack_parts = proxied.is_some() || self.site.member().is_some();
         let needs_no_bytes = head && (proxied.is_none() || !self.gates.is_gated(permit));
-        let is_before_push = head && permit.is_for_push();
         let request = match reference {
-            Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
-            Reference::Tag(_) | Reference::Digest(_) => None,
+            Reference::Tag(tag) => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
+            Reference::Digest(_) => None,
         };
         if permit.has_overrides()
             && let Some(request) = &request
@@ -105,10 +100,7 @@ impl Registry {
         {
             self.gates.admit_digest(permit, &digest)?;
         }
-        let mut served = match newest {
-            Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
-            newest => newest,
-        }?;
+        let mut served = newest?;
         match (self.gates.admit_manifest(permit, &mut served, &reserve).await, &request) {
             (Ok(true), _) => {}
             (Err(ManifestError::Refused(refusal)), Some(request)) => {

@@ -33,6 +33,10 @@ pub struct ManifestPush {
     pub body: Bytes,
     /// For a copy from another registry: its age there.
     pub source_time: Option<SourceTime>,
+    /// Whether an index may lack some of its children.
+    pub is_partial: bool,
+    /// Whether a blocked image is refused. A replication rule stores it, so that its runs do not keep failing.
+    pub refuses_blocked: bool,
 }
 
 /// A manifest that is durably stored in the repository.
@@ -63,17 +67,6 @@ impl Registry {
         push: ManifestPush,
         request: &Arc<str>,
     ) -> Result<PushedManifest, ManifestError> {
-        self.push_manifest_as(permit, push, false, request).await
-    }
-
-    /// Like [`Registry::push_manifest`]. `is_partial`: whether an index may lack some of its children.
-    pub async fn push_manifest_as(
-        &self,
-        permit: &Permit<PushRight>,
-        push: ManifestPush,
-        is_partial: bool,
-        request: &Arc<str>,
-    ) -> Result<PushedManifest, ManifestError> {
         self.projects.check_region(permit.repository())?;
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
@@ -95,6 +88,10 @@ impl Registry {
             );
             return Ok(PushedManifest { digest, subject: parsed.subject().map(|it| it.digest), tags, is_held: false });
         }
+        if push.refuses_blocked {
+            let blobs = Vec::from_iter(parsed.blobs().map(|blob| blob.digest));
+            self.gates.admit_push(permit.repository(), &digest, &blobs).await?;
+        }
         let act = self.audit.act(permit.actor(), request);
         let project = self.project_for_push(&permit.repository().project(), &act).await?;
         let project = project.ok_or(ManifestError::NoProject)?;
@@ -103,7 +100,7 @@ impl Registry {
             let dated = Box::pin(self.content.time_of_copy((permit.repository(), &digest), &parsed, source));
             publish.source_pushed = Some(dated.await?);
         }
-        if is_partial && !project.sparse {
+        if push.is_partial && !project.sparse {
             Box::pin(self.content.omit_absent_children(&mut publish, true)).await?;
         }
         let publish = PublishManifest {

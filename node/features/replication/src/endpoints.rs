@@ -353,10 +353,17 @@ impl Attempt<'_> {
         if of.run.rule.pulls {
             let tags = if let Reference::Tag(tag) = reference { vec![tag.clone()] } else { Vec::new() };
             let (media_type, body) = (Some(manifest.media_type.clone()), manifest.bytes.clone());
-            let push =
-                ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body, source_time };
             let (registry, is_partial) = (&of.run.replication.registry, !of.run.rule.platforms.is_empty());
-            if registry.push_manifest_as(&of.permit(&of.here), push, is_partial, &of.request()).await?.is_held {
+            let push = ManifestPush {
+                reference: Reference::Digest(manifest.digest),
+                tags,
+                media_type,
+                body,
+                source_time,
+                is_partial,
+                refuses_blocked: false,
+            };
+            if registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
                 of.record(&format!("{reference}: the tag is held until the image passes the project's gates"));
             }
             return Ok(true);

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use auth::RepositoryAction;
 use auth::policy::{DeleteRight, PullRight, PushRight};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, IF_RANGE, LOCATION, RANGE, USER_AGENT};
@@ -14,10 +15,12 @@ use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
+use super::push_check::{self, Intent};
 use super::{bare, location, matches_if_none_match, not_modified, prepared, ranges, set, set_digest};
 use crate::Response;
 use crate::body::{Body, Chunk, read_whole};
 use crate::buffer_pool::{Block, SMALL};
+use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::sendfile::CachedPart;
@@ -40,6 +43,7 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
         found = Box::pin(call.registry().read_blob(&permit, digest)).await;
     }
     if let Err(BlobError::Refused(why)) = &found {
+        push_check::challenge_refused(call, name, why)?;
         super::record_refusal(call, &permit, &Reference::Digest(*digest), why);
     }
     let found = found.map_err(|error| refusal(call, error))?;
@@ -152,14 +156,26 @@ fn boundary(call: &RequestContext) -> String {
 
 /// Handles HEAD. A caller with push rights relies on the response, so the blob is then retained for a while.
 pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
-    let permit = call.permit::<PullRight>(name)?;
+    let permit = call.permit_or::<PullRight>(name, || {
+        // oras-py uploads with the token of its first challenge.
+        let may_be_push = !call.has_credentials && !push_check::is_resolving(call.headers(), false);
+        Challenge::repository(name, if may_be_push { RepositoryAction::Push } else { RepositoryAction::Pull })
+    })?;
+    let intent = push_check::intent(call, &permit, &Reference::Digest(*digest));
+    if intent == Intent::Undeclared && !Box::pin(call.registry().is_blob_same_for_all(&permit, digest)).await {
+        return Err(push_check::challenge(name, RepositoryAction::Push));
+    }
     let blob = match call.may::<PushRight>(name) {
         Some(push) => match call.registry().blob_for_push(&push, digest).await {
             Err(error) if is_read_only(&error) => call.registry().blob(&permit, digest).await,
             answered => answered,
         },
         None => call.registry().blob(&permit, digest).await,
-    }?;
+    }
+    .map_err(|error| {
+        let is_refusal = intent == Intent::Push && !matches!(error, BlobError::Internal(_));
+        if is_refusal { BlobError::Unknown } else { error }
+    })?;
     if matches_if_none_match(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }

@@ -12,12 +12,12 @@ use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use registry::{CopiesError, ManifestError, PushedManifest};
 use transfer::FetchError;
 
+use super::push_check::{self, Intent};
 use super::{bare, location, matches_if_none_match, not_modified, prepared, set, set_digest};
 use crate::body::{Body, Receiving};
-use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
-use crate::{Response, Surface, budget, list_queries};
+use crate::{Response, budget, list_queries};
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -35,6 +35,12 @@ pub(super) async fn get(
     reference: &Reference,
 ) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), call.is_head());
+    let intent = push_check::intent(call, &permit, reference);
+    if intent != Intent::Pull
+        && let Some(response) = Box::pin(head_before_push(call, &permit, reference, intent)).await?
+    {
+        return Ok(response);
+    }
     let reserve = |bytes: u64| match bytes {
         0..=budget::SMALL => Some(None),
         // One copy is held for the response, and one waits to be parsed.
@@ -44,9 +50,7 @@ pub(super) async fn get(
         call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
     let served = served.ok_or_else(|| Error::too_many(1, "too many large manifests wait for the gates: try again"))?;
     if let Err(ManifestError::Refused(why)) = &served {
-        if !call.has_credentials && logs_in_only_when_asked(call) {
-            return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));
-        }
+        push_check::challenge_refused(call, name, why)?;
         super::record_refusal(call, &permit, reference, why);
     }
     if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
@@ -66,17 +70,8 @@ pub(super) async fn get(
         CachedManifest::Here(manifest) => manifest,
         CachedManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
-    // A client that took an override's version for the tag's own would skip its push, and the tag would not move.
-    if permit.has_overrides()
-        && !call.has_credentials
-        && may_precede_push(call, &permit)
-        && pushes_before_login(call)
-        && matches!(reference, Reference::Tag(tag) if call.registry().override_here(name, tag).is_some())
-    {
-        return Err(needs_token(name));
-    }
-    if checks_copies(call, &permit) {
-        Box::pin(check_copies(call, &permit, reference, manifest.digest)).await?;
+    if push_check::checks_copies(call, &permit) {
+        Box::pin(push_check::check_copies(call, &permit, reference, manifest.digest)).await?;
     }
     if matches_if_none_match(call, &manifest.digest) {
         let mut response = not_modified(&manifest.digest, CACHE);
@@ -117,57 +112,32 @@ pub(super) fn count(
     call.app.metrics().manifests_served.inc();
 }
 
-/// Whether the answer depends on the image's copies at other sites.
-pub(super) fn checks_copies(call: &RequestContext, permit: &Permit<PullRight>) -> bool {
-    may_precede_push(call, permit) && call.registry().may_lack_copies(permit)
-}
-
-/// Whether the client may skip its push if this request succeeds. Runtimes name a registry in the query, use the mirror's
-/// listener, or have a token for pulls only.
-fn may_precede_push(call: &RequestContext, permit: &Permit<PullRight>) -> bool {
-    let is_direct = call.head.uri.query().is_none() && !matches!(call.origin.surface, Surface::Mirror(_));
-    let has_no_token = !call.has_credentials || call.principal.is_interactive();
-    call.is_head() && (permit.is_for_push() || (is_direct && has_no_token))
-}
-
-/// In a public project, containerd and ORAS reveal a push only by the token that they fetch after this challenge.
-fn needs_token(name: &RepositoryName) -> Error {
-    Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), "a token is needed")
-}
-
-/// Hides a manifest that lacks copies from a client that would take it as pushed. Its `PUT` then waits for them.
-async fn check_copies(
+/// Answers a `HEAD` that may precede a push; `None` if the answer to a pull is right for both.
+async fn head_before_push(
     call: &RequestContext,
     permit: &Permit<PullRight>,
     reference: &Reference,
-    digest: Digest,
-) -> Result<(), Error> {
-    let (registry, name) = (call.registry(), permit.repository());
-    if !permit.is_for_push() && !registry.owes_copies(permit, &digest).await.map_err(Error::internal)? {
-        return Ok(());
+    intent: Intent,
+) -> Result<Option<Response>, Error> {
+    if intent == Intent::Undeclared {
+        let is_same = call.registry().is_manifest_same_for_all(permit, reference).await?;
+        return if is_same {
+            Ok(None)
+        } else {
+            Err(push_check::challenge(permit.repository(), RepositoryAction::Pull))
+        };
     }
-    if !call.has_credentials {
-        return Err(needs_token(name));
+    let manifest = push_check::skippable(call, permit, reference).await?;
+    if matches_if_none_match(call, &manifest.digest) {
+        return Ok(Some(not_modified(&manifest.digest, CACHE)));
     }
-    let Ok(permit) = call.authorizer().permit::<PushRight>(&call.principal, name) else { return Ok(()) };
-    if registry.has_copies(&permit, reference, digest).await { Ok(()) } else { Err(ManifestError::Unknown.into()) }
+    count(call, permit, (reference, &manifest.digest), None);
+    Ok(Some(described(&manifest.digest, &manifest.media_type, manifest.bytes.len() as u64)))
 }
 
 /// Returns true for the clients that Harbor's switches let read a refused manifest, if their account may push.
 fn is_signer(call: &RequestContext) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| agent.contains("cosign") || agent.contains("notation"))
-}
-
-/// Clients built on ORAS send their credentials only after a challenge. In a public project, a gate would take a signer
-/// among them for an anonymous puller.
-fn logs_in_only_when_asked(call: &RequestContext) -> bool {
-    call.header(USER_AGENT).is_some_and(|agent| ["oras", "notation", "Helm"].iter().any(|name| agent.starts_with(name)))
-}
-
-/// Clients built on containerd or ORAS begin a push without a token.
-fn pushes_before_login(call: &RequestContext) -> bool {
-    let is_containerd = |agent: &str| agent.contains("containerd") || agent.starts_with("buildkit");
-    call.header(USER_AGENT).is_some_and(is_containerd) || logs_in_only_when_asked(call)
 }
 
 /// Docker hides the text of a 503, and prints that of an error with the code `UNSUPPORTED`.
@@ -179,7 +149,7 @@ fn refusal(call: &RequestContext, error: ManifestError) -> Error {
     error.into()
 }
 
-/// Builds a headers-only response from another registry's description of a manifest.
+/// Builds a headers-only response from the description of a manifest.
 fn described(digest: &Digest, media_type: &MediaType, size: u64) -> Response {
     let mut response = bare(StatusCode::OK);
     set_digest(&mut response, digest);
@@ -213,7 +183,15 @@ pub(super) async fn put(
     }
     let tenant = list_queries::tenant(call);
     let body = body.collect(length, "a manifest", (&call.app.collected, tenant)).await?;
-    let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body, source_time };
+    let push = registry::ManifestPush {
+        reference: reference.clone(),
+        tags,
+        media_type,
+        body,
+        source_time,
+        is_partial: is_partial(call),
+        refuses_blocked: true,
+    };
     let (permit, pushed) = publish_in_turn(call, name, push).await?;
     call.registry().await_copies(&permit, &pushed).await.map_err(|error| match &error {
         // Docker hides the text of a 503, and does not repeat the request.
@@ -250,7 +228,7 @@ async fn publish(
     push: registry::ManifestPush,
 ) -> Result<(Permit<PushRight>, PushedManifest), Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
-    let pushed = call.registry().push_manifest_as(&permit, push, is_partial(call), &call.id).await?;
+    let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok((permit, pushed))
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod location;
 mod manifests;
 mod mirror_routes;
 mod prepared;
+mod push_check;
 mod ranges;
 mod referrers;
 pub mod route;

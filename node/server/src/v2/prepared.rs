@@ -12,6 +12,7 @@ use http::header::{IF_NONE_MATCH, RANGE};
 use http::{HeaderMap, Method};
 use registry::{PullDecision, PullGeneration};
 
+use super::push_check::{self, Intent};
 use super::route::Route;
 use super::{blobs, manifests, ranges};
 use crate::Response;
@@ -84,7 +85,10 @@ impl PreparedAnswer {
         call.generation.filter(|current| *current == self.generation)?;
         let (registry, permit) = (call.registry(), call.permit::<PullRight>(self.route.repository()?).ok()?);
         let body = if let Route::Manifest { reference, .. } = &self.route {
-            if manifests::checks_copies(call, &permit) || !registry.repeats_manifest(&permit, &self.decision).await {
+            if push_check::intent(call, &permit, reference) != Intent::Pull
+                || push_check::checks_copies(call, &permit)
+                || !registry.repeats_manifest(&permit, &self.decision).await
+            {
                 return None;
             }
             manifests::count(call, &permit, (reference, &self.decision.digest), None);

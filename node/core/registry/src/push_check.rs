@@ -1,0 +1,86 @@
+//! Decides whether a client may skip an upload: only if the content is whole and sound at this site, and not blocked.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use auth::policy::{Permit, PullRight};
+use content::{ImageFetch, ManifestError};
+use futures::future::BoxFuture;
+use protocol::{Digest, Reference};
+use storage::error::InternalError;
+use storage::meta::StoredManifest;
+
+use crate::Registry;
+
+/// Some clients give up after 30 seconds without a response.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl Registry {
+    /// The manifest of a reference, if pushing it again would change nothing here. It asks no other site.
+    /// `may_be_partial`: whether an index may name children that nobody has pushed.
+    pub fn whole_manifest<'a>(
+        &'a self,
+        permit: &'a Permit<PullRight>,
+        reference: &'a Reference,
+        may_be_partial: bool,
+    ) -> BoxFuture<'a, Result<Option<StoredManifest>, ManifestError>> {
+        Box::pin(async move {
+            let (meta, name) = (self.store.meta(), permit.repository());
+            let Some(stored) = meta.manifest(name, reference).await.map_err(InternalError::from)? else {
+                return Ok(None);
+            };
+            let Ok(mut image) = self.content.pull_parts(name, stored.digest, &BTreeSet::new()).await else {
+                return Ok(None);
+            };
+            image.parts.retain(|part| !part.is_accessory);
+            for part in image.parts.iter().filter(|part| part.is_manifest) {
+                // Pulls read a manifest from the metadata, and other sites from its file.
+                if meta
+                    .held(&part.digest)
+                    .await
+                    .map_err(InternalError::from)?
+                    .is_some_and(|it| it.quarantined.is_some())
+                {
+                    return Ok(None);
+                }
+            }
+            let blobs = Vec::from_iter(image.parts.iter().map(|part| part.digest));
+            let is_skippable = image.is_whole()
+                && (may_be_partial || image.unpushed.is_empty() && image.omitted.is_empty())
+                && self.projects.check_region(name).is_ok()
+                && !matches!(reference, Reference::Tag(tag) if self.is_tag_held(permit, tag))
+                // An index keeps a deleted child readable.
+                && meta.deleted_manifest(name, &stored.digest).await.map_err(InternalError::from)?.is_none()
+                && self.gates.admit_push(name, &stored.digest, &blobs).await.is_ok();
+            Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
+        })
+    }
+
+    /// Whether a pusher and a puller get the same answer to the `HEAD` of a manifest.
+    pub async fn is_manifest_same_for_all(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<bool, ManifestError> {
+        let Some(stored) = self.whole_manifest(permit, reference, false).await? else { return Ok(false) };
+        Ok(!matches!(reference, Reference::Tag(tag) if self.override_here(permit.repository(), tag).is_some())
+            && !self.gates.objects_to(permit, &stored.digest).await?)
+    }
+
+    /// The same for a blob. Unless a manifest needs it, only a pusher's `HEAD` keeps it from the garbage collector.
+    pub async fn is_blob_same_for_all(&self, permit: &Permit<PullRight>, digest: &Digest) -> bool {
+        let name = permit.repository();
+        matches!(self.content.blob_size(name, digest).await, Ok(Some(_)))
+            && matches!(self.store.meta().pinned_by(name, digest).await, Ok(Some(_)))
+            && self.gates.admit_blob(permit, digest).await.is_ok()
+    }
+
+    /// Fetches the missing parts of a listed image for a short time, unless this site is metered or has no link.
+    pub async fn try_to_complete(&self, permit: &Permit<PullRight>, digest: Digest) {
+        let (Some(member), all) = (self.site.member(), BTreeSet::new()) else { return };
+        if !self.site.is_metered_here() && !self.gates.is_denied(&digest) && !member.neighbours().await.is_empty() {
+            let fetch = self.content.complete_image(ImageFetch::of(permit.repository(), digest, &all));
+            self.clock.within(COMPLETION_TIMEOUT, fetch).await;
+        }
+    }
+}
