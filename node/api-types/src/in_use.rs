@@ -77,6 +77,8 @@ pub struct ImageInUse {
     pub state: InUseState,
     /// Null if it can be pulled.
     pub reason: Option<String>,
+    /// Names the clients that can't pull it although others can; otherwise null.
+    pub warning: Option<String>,
 }
 
 /// The outcome of a pull without the uplink.

@@ -46,7 +46,7 @@ const IMAGES: [Field<ImageInUse>; 3] = [
         InUseState::Fetching => "fetching".into(),
         InUseState::Pullable => "pullable".into(),
     }),
-    ("REASON", |image| or_empty(image.reason.as_ref())),
+    ("REASON", |image| or_empty(image.reason.as_ref().or(image.warning.as_ref()))),
 ];
 
 const REPORTED: [Field<ReportedImage>; 2] =

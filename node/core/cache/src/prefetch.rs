@@ -9,7 +9,8 @@ use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 impl ProxyCache {
     /// Whether the source of an image lacks one of its manifests: the image came from a file, or the upstream's last answer
-    /// was 404. For another platform 403 counts too, which a gate answers.
+    /// was 404. For another platform 403 counts too, which a gate answers, and so does a pull limit that is half used: the
+    /// rest is for clients.
     #[must_use]
     pub fn source_lacks(
         &self,
@@ -19,24 +20,19 @@ impl ProxyCache {
         is_sibling: bool,
     ) -> bool {
         let is_filled = self.0.index().is_filled(&proxied.scope, image);
+        if is_filled || is_sibling && self.is_short_of_pulls(proxied) {
+            return true;
+        }
         match self.0.absent.lock().get(&proxied.key(&Reference::Digest(*manifest))) {
             Some((_, CacheError::Absent(_))) => true,
             Some((_, CacheError::Upstream(UpstreamError::Denied { status: 403, .. }))) if is_sibling => true,
-            Some(_) | None => is_filled,
+            Some(_) | None => false,
         }
     }
 
-    /// Refuses a manifest that few clients need while half of an upstream's pull limit is used. The rest is for pulls.
-    pub async fn check_pull_reserve(&self, proxied: &ProxiedRepository, manifest: &Digest) -> Result<(), CacheError> {
-        let is_low = || {
-            let mut own = self.standings().into_iter().filter(|(it, _)| proxied.settings.upstreams.contains(&it.id));
-            own.any(|(_, statistics)| statistics.allowance.is_some_and(|it| it.remaining < it.limit / 2))
-        };
-        if is_low() {
-            // A `HEAD` is free, and brings the current count.
-            self.manifest(proxied, &Reference::Digest(*manifest), true).await?;
-        }
-        if is_low() { Err(UpstreamError::Limited { host: proxied.names().into(), after: None }.into()) } else { Ok(()) }
+    fn is_short_of_pulls(&self, proxied: &ProxiedRepository) -> bool {
+        let mut own = self.standings().into_iter().filter(|(it, _)| proxied.settings.upstreams.contains(&it.id));
+        own.any(|(_, statistics)| statistics.allowance.is_some_and(|it| it.remaining < it.limit / 2))
     }
 
     /// Fetches a blob to its end, and returns its size; `None` if it was cached.

@@ -125,6 +125,10 @@ pub struct FetchedImage {
 impl FetchedImage {
     fn fail(&mut self, obstacle: FetchObstacle) {
         self.failures += obstacle.weight();
+        self.record(obstacle);
+    }
+
+    fn record(&mut self, obstacle: FetchObstacle) {
         self.obstacle = self.obstacle.take().filter(|known| known.weight() >= obstacle.weight()).or(Some(obstacle));
     }
 
@@ -156,10 +160,11 @@ impl Content {
                         self.store.await_room(bytes);
                     }
                 }
-                // Manifests first, since they name further parts. An upstream's refusal ends the attempt, so there the parts
-                // that every client needs come before all others.
+                // Manifests first, since they name further parts. Attestations come before the layers, which end a tag's
+                // fallback. Siblings come last, since few clients need them.
                 let stage = |part: &ImagePart| {
-                    (image.cache.map(|_| part.role), !part.is_manifest, part.is_manifest && part.is_accessory)
+                    let is_later = if part.is_manifest { part.is_accessory } else { part.role == PartRole::Runtime };
+                    (part.role == PartRole::Sibling, !part.is_manifest, is_later)
                 };
                 let Some(first) = missing.iter().map(stage).min().filter(|_| attempt.failures < MAX_FAILURES) else {
                     attempt.obstacle.get_or_insert_with(|| {
@@ -212,15 +217,16 @@ impl Content {
                     attempt.lock().fetched.extend(was_downloaded.then_some(part));
                     (image.progress)(&part);
                 }
+                // An upstream's failure with an attestation must not hold back the layers.
+                Err(obstacle @ FetchObstacle::Upstream(_)) if part.role == PartRole::Attestation => {
+                    attempt.lock().record(obstacle)
+                }
                 Err(obstacle) => attempt.lock().fail(obstacle),
             }
         }
     }
 
     async fn fetch_cached_manifest(&self, cache: &ProxiedRepository, part: &ImagePart) -> Result<(), CacheError> {
-        if part.role == PartRole::Sibling {
-            self.cache.check_pull_reserve(cache, &part.digest).await?;
-        }
         self.cache.manifest(cache, &Reference::Digest(part.digest), false).await?;
         if part.role == PartRole::Attestation && !part.is_accessory {
             self.cache.referrers(cache, &part.digest).await?;
@@ -236,14 +242,15 @@ impl Content {
         }
         match (image.cache, image.pace.clone(), part.is_manifest) {
             (Some(cache), _, true) => {
-                let fetched = Box::pin(self.fetch_cached_manifest(cache, part)).await;
-                if fetched.is_err()
-                    && part.role != PartRole::Runtime
-                    && self.cache.source_lacks(cache, &image.digest, digest, part.role == PartRole::Sibling)
-                {
+                let is_sibling = part.role == PartRole::Sibling;
+                let is_omitted = || {
+                    part.role != PartRole::Runtime && self.cache.source_lacks(cache, &image.digest, digest, is_sibling)
+                };
+                if is_sibling && is_omitted() {
                     return Ok(false);
+                } else if let Err(error) = Box::pin(self.fetch_cached_manifest(cache, part)).await {
+                    return if is_omitted() { Ok(false) } else { Err(error.into()) };
                 }
-                fetched?;
             }
             (Some(cache), pace, false) => {
                 if let Some(pace) = &pace {

@@ -77,7 +77,7 @@ pub struct ImageParts {
     pub parts: Vec<ImagePart>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
-    /// Attestations and siblings that the image's source lacks. They can't be fetched, and most clients do without them.
+    /// Attestations and siblings that the image's source lacks or withholds. Most clients do without them.
     pub omitted: Vec<(Digest, PartRole)>,
     /// The requested platforms for which the index has no image.
     pub unmatched: BTreeSet<String>,
@@ -113,7 +113,11 @@ impl ImageParts {
             PartRole::Attestation => ("its attestation", "Docker from 29.1 on and `ctr` request"),
             PartRole::Sibling => ("the manifests of other platforms", "only `ctr` requests"),
         };
-        let advice = if missing == Some(role) { "Run `portolan prefetch`" } else { "Its source is incomplete too" };
+        let advice = if missing == Some(role) {
+            "Run `portolan prefetch`"
+        } else {
+            "Its source is incomplete too, or limits pulls"
+        };
         Some(format!(
             "the image lacks {parts}, which {clients}: other clients can pull it without the uplink. {advice}"
         ))
@@ -162,7 +166,7 @@ impl PlatformParts {
 /// The purpose of a walk over an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Only what every runtime requests.
+    /// Only what every runtime requests. Fallbacks go by it, so that no tag goes back from a version that machines run.
     Run,
     /// Also the attestation.
     Attested,
@@ -173,9 +177,6 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// A tag falls back to a version with its attestation, or else to one that most clients can run.
-    pub const FALLBACKS: [Self; 2] = [Self::Attested, Self::Run];
-
     fn includes(self, role: PartRole) -> bool {
         match self {
             Self::Run => role == PartRole::Runtime,
@@ -257,6 +258,13 @@ impl Content {
         platforms: &BTreeSet<String>,
     ) -> Result<ImageParts, ArtifactError> {
         self.parts_for(name, digest, platforms, Purpose::Pull).await
+    }
+
+    /// The parts that a push of an image brings. Each referrer is a push of its own.
+    pub async fn pushed_parts(&self, name: &RepositoryName, digest: Digest) -> Result<ImageParts, ArtifactError> {
+        let mut image = self.pull_parts(name, digest, &BTreeSet::new()).await?;
+        image.parts.retain(|part| !part.is_accessory);
+        Ok(image)
     }
 
     /// The parts of an image for these platforms (none: all) and a purpose.

@@ -287,7 +287,7 @@ impl Copying<'_> {
     }
 
     async fn parts(&self) -> Result<ImageParts, ArtifactError> {
-        self.registry.content.pull_parts(self.repository, self.image, &BTreeSet::new()).await
+        self.registry.content.pushed_parts(self.repository, self.image).await
     }
 
     /// Asks each site at most once. Returns whether the image has its copies, or has been deleted.
@@ -368,6 +368,6 @@ impl Copying<'_> {
         self.states.insert(site.name(), "receiving".into());
         let image = content.complete_image(ImageFetch::of(self.repository, self.image, &BTreeSet::new())).await?;
         self.states.extend(image.obstacle.map(|obstacle| (site.name(), obstacle.summary())));
-        Ok(image.parts.is_whole())
+        Ok(self.parts().await?.is_whole())
     }
 }

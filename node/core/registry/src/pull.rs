@@ -57,6 +57,8 @@ pub struct WhyPull {
 impl Registry {
     /// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
     ///
+    /// A client that resolves a tag to attach something gets the tag's own version: no override, and no fallback.
+    ///
     /// A gate may wait with the manifest in memory, so `reserve` is called for that many bytes first. `None`: it
     /// refused.
     pub async fn pull_manifest<Share>(
@@ -70,8 +72,10 @@ impl Registry {
         let may_lack_parts = proxied.is_some() || self.site.member().is_some();
         let needs_no_bytes = head && (proxied.is_none() || !self.gates.is_gated(permit));
         let request = match reference {
-            Reference::Tag(tag) => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
-            Reference::Digest(_) => None,
+            Reference::Tag(tag) if !(head && permit.is_for_push()) => {
+                Some(TagRequest { permit, tag, id: request, reserve: &reserve })
+            }
+            Reference::Tag(_) | Reference::Digest(_) => None,
         };
         if permit.has_overrides()
             && let Some(request) = &request

@@ -29,10 +29,9 @@ impl Registry {
             let Some(stored) = meta.manifest(name, reference).await.map_err(InternalError::from)? else {
                 return Ok(None);
             };
-            let Ok(mut image) = self.content.pull_parts(name, stored.digest, &BTreeSet::new()).await else {
+            let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
                 return Ok(None);
             };
-            image.parts.retain(|part| !part.is_accessory);
             for part in image.parts.iter().filter(|part| part.is_manifest) {
                 // Pulls read a manifest from the metadata, and other sites from its file.
                 if meta
@@ -75,12 +74,19 @@ impl Registry {
             && self.gates.admit_blob(permit, digest).await.is_ok()
     }
 
-    /// Fetches the missing parts of a listed image for a short time, unless this site is metered or has no link.
+    /// Fetches the missing parts of a listed image for a short time, if this site has the link and the room to spare.
     pub async fn try_to_complete(&self, permit: &Permit<PullRight>, digest: Digest) {
-        let (Some(member), all) = (self.site.member(), BTreeSet::new()) else { return };
-        if !self.site.is_metered_here() && !self.gates.is_denied(&digest) && !member.neighbours().await.is_empty() {
-            let fetch = self.content.complete_image(ImageFetch::of(permit.repository(), digest, &all));
-            self.clock.within(COMPLETION_TIMEOUT, fetch).await;
+        let (Some(member), name, all) = (self.site.member(), permit.repository(), BTreeSet::new()) else { return };
+        let image = self.content.pushed_parts(name, digest).await.unwrap_or_default();
+        let bytes = image.missing().map(|part| part.size).fold(0, u64::saturating_add);
+        if (1..self.disk.spare() / 2).contains(&bytes)
+            && self.is_switched_on(name, projects::COMPLETE_PULLS)
+            && !self.site.is_metered_here()
+            && !self.gates.is_denied(&digest)
+            && !member.neighbours().await.is_empty()
+        {
+            let fetch = ImageFetch { is_background: true, ..ImageFetch::of(name, digest, &all) };
+            self.clock.within(COMPLETION_TIMEOUT, self.content.complete_image(fetch)).await;
         }
     }
 }

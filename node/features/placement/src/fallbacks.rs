@@ -31,10 +31,10 @@ struct Version {
 }
 
 /// The earlier versions that are the newest whole one for some platform at a site. `versions` begins with the newest.
-fn needed_by(versions: &[Version], purpose: Purpose, has: impl Fn(&Digest) -> bool) -> Vec<Digest> {
+fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest> {
     let (mut needed, mut served) = (Vec::new(), BTreeSet::new());
     for (age, version) in versions.iter().enumerate() {
-        let whole = version.parts.whole_platforms(purpose, &has);
+        let whole = version.parts.whole_platforms(Purpose::Run, &has);
         let adds = whole.iter().any(|it| !served.contains(it) && (it != ANY_PLATFORM || served.is_empty()));
         needed.extend((adds && age > 0 && version.refusal <= Some(RefusalKind::Unchecked)).then_some(version.digest));
         if version.refusal.is_some() {
@@ -84,8 +84,7 @@ impl Placement {
         let mut needed = BTreeSet::new();
         for versions in &histories {
             for held in answers.values() {
-                let has = |part: &Digest| ledger.includes(held, project.scope, part);
-                needed.extend(Purpose::FALLBACKS.into_iter().flat_map(|purpose| needed_by(versions, purpose, has)));
+                needed.extend(needed_by(versions, |part| ledger.includes(held, project.scope, part)));
             }
             for (successor, version) in versions.iter().zip(versions.iter().skip(1)) {
                 let is_recent = now.since(successor.written) < self.store.hold_period();

@@ -131,6 +131,7 @@ impl Placement {
         let platforms = cache.iter().flat_map(|cache| &cache.settings.platforms).cloned().collect();
         let arrived = AtomicU64::new(0);
         let progress = &|_: &ImagePart| job.progress(arrived.fetch_add(1, Ordering::Relaxed) + 1, None, "parts");
+        let mut asked = BTreeSet::new();
         let (mut report, mut seen, mut waiting) = (Prefetched::default(), BTreeSet::new(), vec![first]);
         while let Some(digest) = waiting.pop().filter(|_| seen.len() < MAX_MANIFESTS) {
             let fetch = ImageFetch {
@@ -146,8 +147,17 @@ impl Placement {
                 }
                 FetchError::Unreachable(error.to_string()).into()
             })?;
-            // An upstream's pull limit may hold back the manifests of platforms that nobody asked for.
-            match image.obstacle.filter(|_| image.parts.missing().any(ImagePart::is_judged)) {
+            // The upstream may have an attestation that a file came without.
+            let omitted =
+                image.parts.omitted.iter().filter(|(it, role)| *role == PartRole::Attestation && asked.insert(*it));
+            if let (Some(cache), omitted @ [_, ..]) = (&cache, &Vec::from_iter(omitted)[..]) {
+                for (attestation, _) in omitted {
+                    drop(Box::pin(self.cache.manifest(cache, &Reference::Digest(*attestation), false)).await);
+                }
+                waiting.push(digest);
+                continue;
+            }
+            match image.obstacle.filter(|_| image.parts.missing().any(|part| !part.is_accessory)) {
                 None => {}
                 Some(FetchObstacle::Sites(error)) => return Err(error.into()),
                 Some(FetchObstacle::Upstream(error)) => return Err(error.into()),

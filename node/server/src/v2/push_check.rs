@@ -63,7 +63,16 @@ fn may_log_in(call: &RequestContext, name: &RepositoryName) -> bool {
 
 pub(super) fn intent(call: &RequestContext, permit: &Permit<PullRight>, reference: &Reference) -> Intent {
     let name = permit.repository();
-    if !call.is_head() || is_resolving(call.headers(), matches!(reference, Reference::Tag(_))) {
+    if !call.is_head() || is_resolving(call.headers(), false) {
+        Intent::Pull
+    } else if is_resolving(call.headers(), matches!(reference, Reference::Tag(_))) {
+        // ORAS may attach to the tag, and must not get an override's version then.
+        if permit.has_overrides() && may_log_in(call, name) { Intent::Undeclared } else { Intent::Pull }
+    } else if permit.is_for_push()
+        && is_lazy(call.headers())
+        && call.principal.scope_allows(RepositoryAction::Delete, name)
+    {
+        // `oras manifest delete` would take 404 for success.
         Intent::Pull
     } else if permit.is_for_push() || (call.headers().contains_key(IMPORT) && call.may::<PushRight>(name).is_some()) {
         Intent::Push

@@ -157,7 +157,9 @@ impl Content {
         let mut links = Vec::from_iter(neighbours.values().filter(|it| !has_hub || it.1 == Role::Hub).map(|it| &it.0));
         links.sort_by_key(|link| !roster.administers(&link.peer()));
         let is_metered = self.site.is_metered_here();
-        links.truncate(if is_metered { 1 } else { MAX_ASKED });
+        // Verifiers probe for cosign's tags, which mostly do not exist.
+        let is_probe = protocol::selection::attachment_subject(&lookup.reference).is_some();
+        links.truncate(if is_metered { usize::from(!is_probe) } else { MAX_ASKED });
         if links.is_empty() || !self.lookups.limits.lock().admit(&lookup, is_metered, self.clock.monotonic()) {
             return Vec::new();
         }

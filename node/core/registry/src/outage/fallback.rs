@@ -270,7 +270,7 @@ impl Registry {
             .content
             .complete_image(ImageFetch {
                 cache,
-                purpose: Purpose::Attested,
+                purpose: Purpose::Run,
                 ..ImageFetch::of(name, image, platforms).manifests()
             })
             .await;
@@ -313,7 +313,7 @@ impl Registry {
             return Ok(None);
         }
         let platforms = self.platforms_here(name).await?;
-        let image = self.content.parts_for(name, newest, &platforms, Purpose::Attested).await?;
+        let image = self.content.parts_for(name, newest, &platforms, Purpose::Run).await?;
         if !self.awaits_uplink(name, newest, &image).await? {
             return Ok(None);
         }
@@ -322,28 +322,23 @@ impl Registry {
             None => self.valid_versions(name, tag).await?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
-        for purpose in Purpose::FALLBACKS {
-            if let Some(best) = Box::pin(self.best_version(name, newest, &versions, platforms.clone(), purpose)).await?
-            {
-                return Ok(Some(Fallback { awaits_evidence: image.missing().next().is_none(), ..best }));
-            }
-        }
-        Ok(None)
+        let best = Box::pin(self.best_version(name, newest, versions, platforms)).await?;
+        Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
     }
 
     async fn best_version(
         &self,
         name: &RepositoryName,
         newest: Digest,
-        earlier: &[Digest],
+        earlier: Vec<Digest>,
         mut platforms: BTreeSet<String>,
-        purpose: Purpose,
     ) -> Result<Option<Fallback>, ArtifactError> {
         // The platforms for which the best version so far is whole, and those for which it lacks parts.
         let (mut best, mut state, mut compared) = (None, None::<(BTreeSet<String>, BTreeSet<String>)>, 0);
-        for &digest in earlier {
+        for digest in earlier {
             let mut whole = BTreeSet::new();
-            for (platform, image) in self.content.pull_parts_by_platform(name, digest, &platforms, purpose).await? {
+            for (platform, image) in self.content.pull_parts_by_platform(name, digest, &platforms, Purpose::Run).await?
+            {
                 whole.extend(self.obstacle(name, &image, 1).await?.is_none().then_some(platform));
             }
             // An index that names a deleted manifest keeps it readable.
@@ -359,7 +354,7 @@ impl Registry {
                 None => {
                     let (mut served, mut lacking) = (BTreeSet::new(), BTreeSet::new());
                     for (platform, image) in
-                        self.content.pull_parts_by_platform(name, newest, &platforms, purpose).await?
+                        self.content.pull_parts_by_platform(name, newest, &platforms, Purpose::Run).await?
                     {
                         if self.awaits_uplink(name, newest, &image).await? {
                             lacking.insert(platform);

@@ -109,7 +109,7 @@ impl Registry {
     }
 
     /// Whether a switch of the repository's project is on, as it is by default.
-    fn is_switched_on(&self, name: &RepositoryName, switch: &str) -> bool {
+    pub(crate) fn is_switched_on(&self, name: &RepositoryName, switch: &str) -> bool {
         self.model.read(|snapshot| {
             let project = snapshot.project(&name.project());
             project.is_some_and(|project| project.settings.metadata.get(switch).is_none_or(|value| value != "false"))

@@ -92,11 +92,11 @@ impl Registry {
         Ok(self.availability(name, &Reference::Digest(digest), &self.platforms_here(name).await?).await?.offline.err())
     }
 
-    /// Whether they can, unless their client also requests attestations or other platforms.
-    async fn runs_here(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
+    /// Whether they can, counting only the parts for a purpose.
+    async fn runs_here(&self, name: &RepositoryName, digest: Digest, purpose: Purpose) -> Result<bool, ArtifactError> {
         let platforms = self.platforms_here(name).await?;
-        let image = self.content.parts_for(name, digest, &platforms, Purpose::Run).await?;
-        Ok(self.obstacle(name, &image, platforms.len()).await?.is_none())
+        let image = self.content.parts_for(name, digest, &platforms, purpose).await?;
+        Ok(self.projects.check_region(name).is_ok() && self.obstacle(name, &image, platforms.len()).await?.is_none())
     }
 
     /// The version that this site would serve without an override and without the uplink, if it has any.
@@ -119,12 +119,12 @@ impl Registry {
             let key = key(scope.ok_or(ArtifactError::UnknownRepository)?, name, tag);
             let last = CHANGEOVERS.get(self.store.meta(), &key).await.map_err(InternalError::from)?;
             let last = last.filter(|it| it.ended.is_none()).and_then(|it| it.served);
-            if last == Some(wanted) || self.obstacle_here(name, wanted).await?.is_none() {
+            if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
                 return Ok(Some(wanted));
             }
             let current = if last.is_some() { last } else { self.ordinary_version(name, tag).await? };
             Ok(match current {
-                Some(current) if self.runs_here(name, current).await? => Some(current),
+                Some(current) if self.runs_here(name, current, Purpose::Run).await? => Some(current),
                 // Every version needs the uplink. A site that has left the tag's course does not return to it.
                 Some(_) | None => (hold || last.is_some()).then_some(wanted),
             })

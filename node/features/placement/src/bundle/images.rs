@@ -494,8 +494,12 @@ impl Placement {
         if !found.fetched.is_empty() {
             into.unreachable = 0;
         }
-        found.parts.parts.retain(|part| part.is_here || part.role != PartRole::Sibling);
-        if !found.parts.missing().any(is_needed) {
+        if !found.parts.missing().any(|part| part.role != PartRole::Sibling && is_needed(part)) {
+            if found.parts.missing().any(is_needed) {
+                let lack = "goes without the manifests of other platforms, which can't be fetched: export it with --full later";
+                into.problems.push(format!("{}@{} {lack}", image.name, image.digest));
+            }
+            found.parts.parts.retain(|part| part.is_here || part.role != PartRole::Sibling);
             return Ok(Some(found.parts));
         }
         let why = found.obstacle.unwrap_or_else(|| FetchError::Unreachable("other sites do not answer".into()).into());

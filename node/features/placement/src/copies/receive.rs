@@ -126,7 +126,7 @@ impl Placement {
         let parts = if request.records.is_empty() {
             self.content.image_parts(name, request.image, &BTreeSet::new()).await
         } else if held == request.records.len() {
-            self.content.pull_parts(name, request.image, &BTreeSet::new()).await
+            self.content.pushed_parts(name, request.image).await
         } else {
             Ok(ImageParts::default())
         };

@@ -93,7 +93,7 @@ impl Placement {
         let (images, used, to_fetch) = Default::default();
         let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
         for (full, (image, running)) in named {
-            let (repository, (state, reason)) = match self.target_of(&image, &set.stored) {
+            let (repository, (state, reason, warning)) = match self.target_of(&image, &set.stored) {
                 Ok(target) => {
                     let outcome = self.review_image(&target, &running, &mut set, &mut in_use).await;
                     (Some(target.repository.to_string()), outcome)
@@ -104,10 +104,10 @@ impl Placement {
                     let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
                     in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
                     set.used.entry(None).or_default().manifests.extend(running);
-                    (None, (InUseState::Unavailable, Some(reason)))
+                    (None, (InUseState::Unavailable, Some(reason), None))
                 }
             };
-            set.images.insert(full, ImageInUse { image, repository, state, reason });
+            set.images.insert(full, ImageInUse { image, repository, state, reason, warning });
             tokio::task::coop::consume_budget().await;
         }
         let kept = with_rollbacks(in_use, &set.stored.kept, self.clock.now());
@@ -127,17 +127,18 @@ impl Placement {
         Ok(Target { scope, repository, version: name.version, platforms })
     }
 
-    /// Adds the versions of one name to the set and to `in_use`. Returns its state, with the reason.
+    /// Adds the versions of one name to the set and to `in_use`. Returns its state, with the reason and a warning.
     async fn review_image(
         &self,
         target: &Target,
         running: &BTreeSet<Digest>,
         set: &mut ReviewedSet,
         in_use: &mut BTreeSet<KeptVersion>,
-    ) -> (InUseState, Option<String>) {
+    ) -> (InUseState, Option<String>, Option<String>) {
         // Read first, so that a download that ends meanwhile does not look like a failed one.
         let attempt = self.in_use.fetches.lock().outcome(target);
         let Verdict { mut versions, obstacle, needs_fetch } = self.judge(target).await;
+        let warning = versions.last().filter(|_| obstacle.is_none()).and_then(|(_, parts)| parts.client_warning());
         set.to_fetch.extend(needs_fetch.then(|| target.clone()));
         for digest in running {
             if versions.iter().all(|(known, _)| known != digest) {
@@ -163,14 +164,15 @@ impl Placement {
                 }
             }
         }
-        match (obstacle, attempt) {
+        let (state, reason) = match (obstacle, attempt) {
             (None, _) => (InUseState::Pullable, None),
             (Some(obstacle), None) if needs_fetch => (InUseState::Fetching, Some(obstacle)),
             (Some(obstacle), Some(Err(why))) if needs_fetch => {
                 (InUseState::Unavailable, Some(format!("{obstacle}: {why}")))
             }
             (obstacle, _) => (InUseState::Unavailable, obstacle),
-        }
+        };
+        (state, reason, warning)
     }
 
     pub(super) async fn availability(&self, target: &Target) -> Result<Availability, ArtifactError> {
