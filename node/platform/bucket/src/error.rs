@@ -76,7 +76,7 @@ fn find<E: Error + 'static>(error: &object_store::Error) -> Option<&E> {
     chain(error).find_map(|error| error.downcast_ref())
 }
 
-fn error_code(body: &str) -> Option<&str> {
+pub(crate) fn error_code(body: &str) -> Option<&str> {
     let (code, _) = body.split_once("<Code>")?.1.split_once('<')?;
     (code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric())).then_some(code)
 }

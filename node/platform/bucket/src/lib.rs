@@ -7,6 +7,7 @@ mod clouds;
 mod error;
 mod health;
 mod read;
+mod retry;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -77,6 +78,7 @@ impl Bucket {
         let variables = &Variables::of(url.cloud, variables)?;
         let health = Arc::new(Health::new(io.clock));
         let transport = transport::Transport::new(variables.roots()?, io.proxy, Arc::clone(&health));
+        let transport = retry::Retrying { transport, clock: Arc::clone(&health.clock) };
         Ok(Self::new(url.clone(), Backend::open(url, variables, transport)?, health, io.scope))
     }
 

@@ -117,7 +117,8 @@ impl ObjectReader {
             };
             // The library resumes only during the first seconds of a request.
             self.resumes += 1;
-            if !std::mem::take(&mut self.has_advanced) || self.resumes > RESUMES {
+            let is_stuck = !std::mem::take(&mut self.has_advanced) && self.resumes > 1;
+            if is_stuck || self.resumes > RESUMES {
                 return self.bucket.0.health.record(Access::Read, Err(error));
             }
             let (range, if_match) = (Some(self.left.clone().into()), self.e_tag.clone());

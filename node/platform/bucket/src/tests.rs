@@ -4,17 +4,20 @@ use base::cost::Mutex;
 use base::os::RealDisk;
 use base::os::scratch::Scratch;
 use base::os::stepped::Stepped;
-use object_store::ClientOptions;
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
 use protocol::io::FileSystem;
 
 use super::*;
 
 const S3: &str = "AWS_ACCESS_KEY_ID=id\n AWS_SECRET_ACCESS_KEY=pa55 AWS_ENDPOINT_URL=https://s3.test";
 
+/// In place of a status: the request fails after a long wait.
+const STALL: u16 = 0;
+
 /// Gives its answers in order, and records the requests. Every object has ten bytes.
 #[derive(Clone, Debug, Default)]
 struct Canned {
+    clock: Stepped,
     answers: Arc<Mutex<Vec<(u16, &'static str)>>>,
     requests: Arc<Mutex<Vec<HttpRequest>>>,
 }
@@ -24,6 +27,10 @@ impl HttpService for Canned {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.requests.lock().push(request);
         let (status, body) = self.answers.lock().remove(0);
+        if status == STALL {
+            self.clock.step(Duration::from_secs(20));
+            return Err(HttpError::new_boxed(HttpErrorKind::Request, "stalled".into()));
+        }
         let mut answer = http::Response::builder().status(status).header("etag", "\"1\"").header("content-length", 10);
         if status == 206 {
             answer = answer.header("content-range", format!("bytes {}-9/10", 10 - body.len()));
@@ -32,9 +39,9 @@ impl HttpService for Canned {
     }
 }
 
-impl HttpConnector for Canned {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
+impl Canned {
+    fn retrying(&self) -> retry::Retrying<Self> {
+        retry::Retrying { transport: self.clone(), clock: Arc::new(self.clock.clone()) }
     }
 }
 
@@ -43,7 +50,7 @@ fn open(url: &str, variables: &str, answers: &[(u16, &'static str)]) -> Result<(
     server.answers.lock().extend(answers);
     let variables = variables.split(' ').filter_map(|pair| pair.split_once('='));
     let variables = Variables::of(url.cloud, variables.map(|(name, value)| (name.into(), value.into())))?;
-    let backend = Backend::open(&url, &variables, server.clone())?;
+    let backend = Backend::open(&url, &variables, server.retrying())?;
     Ok((Bucket::new(url, backend, Arc::new(Health::new(Arc::new(Stepped::default()))), TaskScope::new()), server))
 }
 
@@ -110,10 +117,12 @@ async fn an_error_has_status_and_code_and_only_an_absent_object_is_not_found() {
 
 #[tokio::test]
 async fn a_download_that_ends_early_is_resumed_for_the_same_version() {
-    let (bucket, server) = open("s3://b", S3, &[(200, "0123"), (206, "456789"), (200, ""), (200, "")]).unwrap();
+    let answers = [(200, "0123"), (206, "456789"), (200, ""), (206, "0123456789"), (200, ""), (400, ""), (200, "")];
+    let (bucket, server) = open("s3://b", S3, &answers).unwrap();
     assert_eq!(bucket.get("x", 10).await.unwrap(), "0123456789");
     let second = server.requests.lock().remove(1);
     assert!(second.headers()["range"] == "bytes=4-9" && second.headers()["if-match"] == "\"1\"");
+    assert_eq!(bucket.get("x", 10).await.unwrap(), "0123456789", "also before its first byte");
     assert!(matches!(bucket.get("x", 10).await, Err(BucketError::Unavailable(_))));
     assert!(matches!(bucket.get("x", 9).await, Err(BucketError::Invalid(_))));
 }
@@ -144,4 +153,22 @@ async fn files_of_any_length_arrive_whole() {
     }
     assert!(matches!(bucket.put_file("y", file, bytes.len() as u64 + 1).await, Err(BucketError::Disk(_))));
     assert_eq!(bucket.head("y").await, Ok(None));
+}
+
+#[tokio::test]
+async fn stalled_reads_and_timed_out_writes_are_repeated() {
+    let (stall, timeout, done) = ((STALL, ""), (400, "<Code>RequestTimeout</Code>"), (200, ""));
+    for (method, answers, expected) in [
+        ("GET", vec![stall, done], Some(200)),
+        ("HEAD", vec![stall, stall], None),
+        ("PUT", vec![stall], None),
+        ("PUT", vec![timeout, timeout, done], Some(200)),
+        ("PUT", vec![timeout; 3], Some(400)),
+        ("PUT", vec![(400, "<Code>InvalidPart</Code>")], Some(400)),
+    ] {
+        let (_, server) = open("s3://b", S3, &answers).unwrap();
+        let request = http::Request::builder().method(method).body(Bytes::new().into()).unwrap();
+        let status = server.retrying().call(request).await.ok().map(|response| response.status().as_u16());
+        assert_eq!((status, server.requests.lock().len()), (expected, answers.len()), "{method} {answers:?}");
+    }
 }

@@ -19,10 +19,7 @@ use http::{HeaderValue, Method, Response, StatusCode, Uri};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use object_store::ClientOptions;
-use object_store::client::{
-    self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
-};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -101,12 +98,6 @@ impl HttpService for Transport {
             self.health.count(|status| status.failed_requests += 1);
         }
         outcome.map_err(|failure| http_error(&server, &failure))
-    }
-}
-
-impl HttpConnector for Transport {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<client::HttpClient> {
-        Ok(client::HttpClient::new(self.clone()))
     }
 }
 
