@@ -47,6 +47,8 @@ impl File for RealFile {
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let flags = rustix::io::ReadWriteFlags::NOWAIT;
         match rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], offset, flags) {
+            // Linux 5.9 and 5.10 may return 0 before the end of the file (readv(2)), so only an ordinary read finds the end.
+            Ok(0) if !buf.is_empty() => Err(io::ErrorKind::WouldBlock.into()),
             Ok(read) => {
                 spend(CostUnit::FileByte, read);
                 Ok(read)
@@ -226,6 +228,8 @@ mod tests {
             Ok(read) => assert_eq!((read, buf), (4096, [7; 4096])),
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
         }
+        let at_end = file.read_cached_at(&mut buf, 100_000).map_err(|error| error.kind());
+        assert_eq!(at_end, Err(io::ErrorKind::WouldBlock), "an empty read proves nothing");
     }
 
     #[test]
