@@ -156,6 +156,29 @@ async fn whoever_is_not_the_peer_that_was_meant_hears_nothing_over_tcp_either() 
     until(|| two.strangers() == 0).await;
 }
 
+#[tokio::test]
+async fn a_foreign_certificate_is_reported_although_udp_stays_silent() {
+    use rustls::crypto::ring;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+    // An Ed25519 key in PKCS #8.
+    let key = [&b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20"[..], &[7; 32]].concat();
+    let shown = CertifiedKey::new(vec![b"company".to_vec().into()], ring::sign::any_eddsa_type(&key.into()).unwrap());
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls =
+        tokio_rustls::TlsAcceptor::from(Arc::new(config.with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)))));
+    let (hole, proxy) = (UdpSocket::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let addresses = [PeerAddress::Quic(hole.local_addr().unwrap()), PeerAddress::Tcp(proxy.local_addr().unwrap())];
+    let one = site(2, Guards::default());
+    let inspection = async {
+        assert!(tls.accept(proxy.accept().await.unwrap().0).await.is_err());
+        one.clock.advance(HELLO_TIME);
+    };
+    let (met, ()) = tokio::join!(dial(&one, secret(9).key(), &addresses, Lane::Control), inspection);
+    assert_eq!(met.map(drop), Err(HelloError::ForeignCertificate));
+}
+
 /// Starts another listener of the node, which hands over peer connections.
 async fn other_listener(site: &Site, connections: usize) -> (PeerAddress, impl Future<Output = ()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,17 +1,17 @@
 //! Dialling a peer: races its addresses, UDP first, and keeps the first connection that proves the peer's key. Owns the
 //! attempts and closes the losers.
 
-use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::task::Poll;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
 
+use dialler::{Race, STAGGER};
 use protocol::io::Sleep;
 use quinn::ConnectionError;
+use rustls::CertificateError;
 use rustls_pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::{TlsConnector, TlsStream};
@@ -21,11 +21,8 @@ use crate::certificate::ExpectedPeer;
 use crate::hello::HelloError;
 use crate::link::{CloseCode, Lane, Link, LinkContext, quic, tcp};
 
-/// The maximum number of addresses tried for a peer.
-pub const MAX_TRIED: usize = 8;
-
-/// The delay before the next address is tried in parallel.
-pub const STAGGER: Duration = Duration::from_millis(250);
+/// The shortest time between two warnings about a foreign certificate.
+const WARN_EVERY: Duration = Duration::from_secs(600);
 
 /// The head start of UDP before TCP is tried in parallel.
 pub const TCP_AFTER: Duration = Duration::from_secs(1);
@@ -84,67 +81,50 @@ impl Inner {
         let by_quic = quic::client(&inner.tls, whom, lane, limits, *guards).map_err(|_| HelloError::NotProven)?;
         let by_tcp = inner.tls.client(whom, lane.alpn()).map_err(|_| HelloError::NotProven)?;
         let by_tcp = TlsConnector::from(Arc::new(by_tcp));
-        let mut tries: Vec<Try<'_>> = Vec::new();
-        for (address, number) in addresses.iter().take(MAX_TRIED).zip(0_u32..) {
-            match *address {
+        let mut race = Race::new(&**clock);
+        let addresses =
+            dialler::interleave(addresses.to_vec(), |(PeerAddress::Quic(at) | PeerAddress::Tcp(at))| at.is_ipv6());
+        for (address, number) in addresses.into_iter().zip(0_u32..) {
+            match address {
                 PeerAddress::Quic(address) => {
-                    let (turn, config) = (clock.sleep(STAGGER * number), by_quic.clone());
-                    tries.push(Box::pin(async move {
-                        turn.await;
+                    let config = by_quic.clone();
+                    race.add_after(STAGGER * number, async move {
                         let dialled =
                             inner.quic.connect_with(config, address, NAME).map_err(|_| HelloError::NotReached)?;
                         let connection = dialled.await.map_err(|error| not_reached(&error))?;
                         quic::link(connection, true, &inner.setting).ok_or(HelloError::NotProven)
-                    }));
+                    });
                 }
                 PeerAddress::Tcp(address) => {
                     for (way, rank) in inner.tcp_ways(address).zip(1_u32..) {
                         let (turn, tls) = (clock.sleep(TCP_AFTER * rank + STAGGER * number), by_tcp.clone());
-                        tries.push(Box::pin(async move {
+                        // It waits by itself, so that a failure elsewhere does not shorten the head start of UDP.
+                        race.add_after(Duration::ZERO, async move {
                             turn.await;
                             let stream = way.connect().await.map_err(|_| HelloError::NotReached)?;
                             let name = ServerName::try_from(NAME).map_err(|_| HelloError::NotReached)?;
                             let tls = tls.connect(name, stream).await.map_err(|error| not_proven(&error))?;
                             tcp::dialled(TlsStream::Client(tls), &inner.setting).await.ok_or(HelloError::NotProven)
-                        }));
+                        });
                     }
                 }
             }
         }
-        tokio::select! {
-            reached = first(tries) => reached,
-            () = late => Err(HelloError::NotReached),
-        }
+        race.run(late).await.map_err(|errors| {
+            let error = errors.into_iter().max_by_key(error_rank).unwrap_or(HelloError::NotReached);
+            let now = clock.monotonic().as_secs();
+            if error == HelloError::ForeignCertificate && now >= self.next_warning.load(Ordering::Relaxed) {
+                self.next_warning.store(now + WARN_EVERY.as_secs(), Ordering::Relaxed);
+                tracing::warn!(%error, "another site was not reached");
+            }
+            error
+        })
     }
 }
 
-type Try<'a> = Pin<Box<dyn Future<Output = Result<Link, HelloError>> + Send + 'a>>;
-
-/// Returns the first attempt that succeeds, or the last error if none does.
-async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, HelloError> {
-    let mut last = HelloError::NotReached;
-    poll_fn(move |cx| {
-        let mut won = None;
-        tries.retain_mut(|one| match (&won, one.as_mut().poll(cx)) {
-            (None, Poll::Ready(Ok(link))) => {
-                won = Some(link);
-                false
-            }
-            (Some(_), Poll::Ready(Ok(_))) => false,
-            (_, Poll::Ready(Err(why))) => {
-                // An answer from the wrong node is more informative than silence at other addresses.
-                last = if last == HelloError::NotProven { last } else { why };
-                false
-            }
-            (_, Poll::Pending) => true,
-        });
-        match won {
-            Some(link) => Poll::Ready(Ok(link)),
-            None if tries.is_empty() => Poll::Ready(Err(last)),
-            None => Poll::Pending,
-        }
-    })
-    .await
+/// Any response says more than silence at other addresses, and a certificate says most.
+fn error_rank(error: &HelloError) -> impl Ord + use<> {
+    (*error == HelloError::ForeignCertificate, error.is_handshake(), *error != HelloError::NotReached)
 }
 
 fn not_reached(error: &ConnectionError) -> HelloError {
@@ -165,8 +145,12 @@ fn not_reached(error: &ConnectionError) -> HelloError {
 
 /// Classifies an I/O error; rustls reports its failures as the cause of one.
 fn not_proven(error: &io::Error) -> HelloError {
-    match error.kind() == io::ErrorKind::InvalidData {
-        true => HelloError::NotProven,
-        false => HelloError::NotReached,
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // The certificate of another node is sound, but for the wrong name.
+        Some(rustls::Error::InvalidCertificate(why)) if *why != CertificateError::NotValidForName => {
+            HelloError::ForeignCertificate
+        }
+        _ if error.kind() == io::ErrorKind::InvalidData => HelloError::NotProven,
+        _ => HelloError::NotReached,
     }
 }

@@ -26,6 +26,7 @@ mod tunnel;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
@@ -45,7 +46,8 @@ use caps::{Pass, Place, Places};
 
 pub use caps::Caps;
 pub(crate) use circuit::Circuit;
-pub use dial::{MAX_TRIED, PeerAddress, PeerAddressError, STAGGER, TCP_AFTER};
+pub use dial::{PeerAddress, PeerAddressError, TCP_AFTER};
+pub use dialler::{MAX_TRIED, STAGGER};
 pub use listener::Begun;
 pub(crate) use probe::ProbeKind;
 pub use routes::LOOK_EVERY;
@@ -133,6 +135,8 @@ struct Inner {
     tasks: Tasks,
     tcp: Option<SocketAddr>,
     tunnels: OnceLock<Arc<dyn TunnelDialer>>,
+    /// The monotonic second from which a foreign certificate is logged again.
+    next_warning: AtomicU64,
     dials: Semaphore,
     places: Places,
     peers: Mutex<BTreeMap<(NodeKey, Lane), Vec<WeakLink>>>,
@@ -204,6 +208,7 @@ impl Endpoint {
             tasks: Tasks::default(),
             tcp: listener.as_ref().and_then(|listener| listener.local_addr().ok()),
             tunnels: OnceLock::new(),
+            next_warning: AtomicU64::new(0),
             dials: Semaphore::new(MAX_DIALS),
             places: Places::new(config.caps, guards),
             peers: Mutex::default(),

@@ -159,6 +159,11 @@ pub enum HelloError {
     /// The wrong node answered, or it rejected our certificate.
     #[error("the TLS handshake failed")]
     NotProven,
+    /// The certificate is not that of any node.
+    #[error(
+        "the TLS handshake failed: the certificate is not a site's, so a proxy inspects TLS or another server has the address"
+    )]
+    ForeignCertificate,
     /// The peer closed the link and gave only this [`CloseCode`].
     #[error("refused by the peer: {0:?}")]
     RefusedByPeer(CloseCode),
@@ -195,6 +200,12 @@ pub enum HelloError {
 }
 
 impl HelloError {
+    /// Whether something answered, and the TLS handshake with it failed.
+    #[must_use]
+    pub const fn is_handshake(&self) -> bool {
+        matches!(self, Self::NotProven | Self::ForeignCertificate)
+    }
+
     /// Whether the peer is at fault, rather than the network or this site.
     #[must_use]
     pub const fn is_wrong(&self) -> bool {
@@ -207,6 +218,7 @@ impl HelloError {
             | Self::NotAdmitted(_) => true,
             Self::NotReached
             | Self::NotProven
+            | Self::ForeignCertificate
             | Self::RefusedByPeer(_)
             | Self::Broken(_)
             | Self::TooSlow
@@ -226,9 +238,12 @@ impl HelloError {
             Self::Chain(_) | Self::NotAdmitted(_) => CloseCode::NOT_ADMITTED,
             Self::TooSlow => CloseCode::TOO_SLOW,
             Self::Broken(broken) => broken.code(),
-            Self::NotReached | Self::NotProven | Self::RefusedByPeer(_) | Self::OwnChain | Self::Busy => {
-                CloseCode::DONE
-            }
+            Self::NotReached
+            | Self::NotProven
+            | Self::ForeignCertificate
+            | Self::RefusedByPeer(_)
+            | Self::OwnChain
+            | Self::Busy => CloseCode::DONE,
         }
     }
 }

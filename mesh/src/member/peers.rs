@@ -156,9 +156,9 @@ impl Actor {
                 self.absences.dial_failed(peer, why, self.address_book.of(&peer), now);
                 self.receive_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
-                    self.probes.entry(peer).or_default().false_answers += usize::from(why == HelloError::NotProven);
+                    self.probes.entry(peer).or_default().false_answers += usize::from(why.is_handshake());
                     // A busy hub also ends the TLS handshake, so that delays no other address.
-                    let is_cheap = matches!(why, HelloError::NotReached | HelloError::NotProven | HelloError::Busy);
+                    let is_cheap = why.is_handshake() || matches!(why, HelloError::NotReached | HelloError::Busy);
                     self.drive(if is_cheap { SiteInput::DialFailed(peer) } else { SiteInput::DialRejected(peer) }, now);
                 }
             }

@@ -69,8 +69,7 @@ pub enum MeshStart {
     Endpoint(#[from] EndpointError),
     /// The inviting site was not reached.
     #[error(
-        "the inviting site was not reached: {0}. Check the UDP or TCP route to it, and that the invitation has \
-         not expired"
+"the inviting site was not reached: {0}. {advice}", advice = join_advice(.0)
     )]
     NotMet(#[from] HelloError),
     /// The inviting site did not admit this node.
@@ -273,6 +272,14 @@ async fn current_addresses(token: &InvitationToken, env: &Environment) -> Vec<Pe
         all.insert(all.len().min(2 * number), address);
     }
     all
+}
+
+fn join_advice(error: &HelloError) -> &'static str {
+    if *error == HelloError::ForeignCertificate {
+        "Check the site's address, and exempt it from TLS inspection"
+    } else {
+        "Check the UDP or TCP route to it, and that the invitation has not expired"
+    }
 }
 
 /// Whether to retry: a user has to approve this machine, or the approving site is temporarily unreachable.

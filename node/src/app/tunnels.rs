@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::config::Config;
 use base::cost::Mutex;
 use base::egress::{EgressTarget, OutboundProxy};
-use base::os::connect_to_host;
+use base::os::{RealNetwork, socket_addresses};
 use mesh::endpoint::{Endpoint, OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
 use protocol::io::Clock;
 
@@ -52,7 +52,9 @@ impl TunnelDialer for ProxyTunnels {
         Some(Box::pin(async move {
             let opening = async {
                 let at = server.address();
-                let socket = connect_to_host(at.host, at.port, mesh::connect_tcp)
+                let addresses =
+                    socket_addresses(&RealNetwork, at.host, at.port).await.map_err(|why| server.unreachable(why))?;
+                let socket = dialler::connect(&*self.clock, addresses, mesh::connect_tcp)
                     .await
                     .map_err(|why| server.unreachable(why))?;
                 tune(&socket)?;

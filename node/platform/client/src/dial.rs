@@ -2,13 +2,13 @@
 //! connection goes to one of those same addresses, or through a proxy if there is one. State: only the configuration.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::egress::cidr::{AddressBlock, is_open};
 use base::egress::{EgressTarget, ProxyServer};
-use base::os::Network;
+use base::os::{Network, socket_addresses};
 use metering::{CountedStream, Meter};
 use protocol::io::Clock;
 use rustls::ClientConfig;
@@ -25,8 +25,6 @@ use crate::timeout::within;
 
 pub(super) use base::egress::Duplex as Stream;
 
-/// Addresses of one name that are tried.
-const MAX_ADDRESSES: usize = 4;
 /// The wait for the addresses of a proxied name. It is short, because resolvers behind a proxy often ignore public names.
 const CHECK_LOOKUP: Duration = Duration::from_secs(1);
 /// The same wait where private hosts bypass the proxy, and so depend on the answer.
@@ -116,26 +114,17 @@ impl Dial {
         meter: fn(IpAddr) -> Meter,
         is_allowed: impl Fn(IpAddr) -> bool,
     ) -> Result<CountedStream<TcpStream>, UpstreamError> {
-        let found = match at.host.parse() {
-            Ok(address) => vec![address],
-            Err(_) => self.network.resolve(at.host).await.map_err(|error| unreachable(to, error))?,
-        };
-        let addresses: Vec<IpAddr> = found.iter().copied().filter(|one| is_allowed(*one)).take(MAX_ADDRESSES).collect();
-        if let (true, Some(closed)) = (addresses.is_empty(), found.first()) {
-            return Err(hostile(to, UpstreamViolation::Address(*closed)));
+        let found = socket_addresses(&*self.network, at.host, at.port).await.map_err(|error| unreachable(to, error))?;
+        let (allowed, closed): (Vec<_>, Vec<_>) = found.into_iter().partition(|address| is_allowed(address.ip()));
+        if let ([], [first, ..]) = (&*allowed, &*closed) {
+            return Err(hostile(to, UpstreamViolation::Address(first.ip())));
         }
-        // An address that drops all packets must not use up the time of the following ones.
-        let share = self.terms.patience.connect / u32::try_from(addresses.len() + 1).unwrap_or(1);
-        let mut last = unreachable(to, io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
-        for address in addresses {
-            let connecting = self.network.connect(SocketAddr::new(address, at.port));
-            match within(&*self.clock, to, Stage::Connect, share, connecting).await {
-                Ok(Ok(stream)) => return Ok(CountedStream::new(stream, meter(address))),
-                Ok(Err(error)) => last = unreachable(to, error),
-                Err(late) => last = late,
-            }
-        }
-        Err(last)
+        let connecting = dialler::connect(&*self.clock, allowed, |address| async move {
+            Ok(CountedStream::new(self.network.connect(address).await?, meter(address.ip())))
+        });
+        // The other half is for the lookup and TLS.
+        let limit = self.terms.patience.connect / 2;
+        within(&*self.clock, to, Stage::Connect, limit, connecting).await?.map_err(|error| unreachable(to, error))
     }
 }
 

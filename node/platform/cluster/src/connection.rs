@@ -4,13 +4,16 @@
 //! statement to another session.
 
 use std::error::Error as _;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base::os::{RealNetwork, socket_addresses};
 use base::workers::TaskScope;
 use protocol::io::Clock;
 use tokio::sync::oneshot;
+use tokio_postgres::config::{Config, Host};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row, Statement};
@@ -84,8 +87,20 @@ impl Database {
     }
 
     async fn connect_to(&self, host: usize) -> Result<Session, ClusterError> {
-        let connecting = Box::pin(self.settings.hosts[host].connect(MakeRustlsConnect::new(self.tls.clone())));
-        let (client, socket) = self.timed(self.settings.connect_timeout(), connecting).await?;
+        let limit = self.settings.connect_timeout();
+        let (deadline, mut race) = (self.clock.sleep(limit), dialler::Race::new(&*self.clock));
+        let configs = self
+            .clock
+            .within(limit, for_each_address(&self.settings.hosts[host]))
+            .await
+            .ok_or_else(|| late(limit))??;
+        // The log-in is part of an attempt, since only one of a name's addresses may be the primary.
+        for config in configs {
+            race.add(async move { config.connect(MakeRustlsConnect::new(self.tls.clone())).await });
+        }
+        let (client, socket) = race.run(deadline).await.map_err(|errors| {
+            errors.into_iter().max_by_key(error_rank).map_or_else(|| late(limit), ClusterError::from)
+        })?;
         let (_open, closed) = oneshot::channel::<()>();
         self.sockets.spawn_untraced("database connection", async move {
             tokio::select! {
@@ -101,9 +116,26 @@ impl Database {
         limit: Duration,
         work: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ClusterError> {
-        let late = || ClusterError::Database(format!("no answer within {} s", limit.as_secs()));
-        Ok(self.clock.within(limit, work).await.ok_or_else(late)??)
+        Ok(self.clock.within(limit, work).await.ok_or_else(|| late(limit))??)
     }
+}
+
+/// The settings for each address of a host. The library handles a socket's path, and lists in the URL's parameters.
+async fn for_each_address(config: &Config) -> Result<Vec<Config>, ClusterError> {
+    let ([Host::Tcp(name)], []) = (config.get_hosts(), config.get_hostaddrs()) else { return Ok(vec![config.clone()]) };
+    let found = socket_addresses(&RealNetwork, name, 0).await;
+    let found = found.map_err(|error| ClusterError::Database(format!("error connecting to server: {error}")))?;
+    let addresses = dialler::interleave(found, SocketAddr::is_ipv6);
+    Ok(addresses.iter().map(|address| config.clone().hostaddr(address.ip()).clone()).collect())
+}
+
+/// A refusal by the server ranks above all errors of the network.
+fn error_rank(error: &tokio_postgres::Error) -> usize {
+    error.source().and_then(|cause| cause.downcast_ref()).map_or(usize::MAX, dialler::error_rank)
+}
+
+fn late(limit: Duration) -> ClusterError {
+    ClusterError::Database(format!("no answer within {} s", limit.as_secs()))
 }
 
 impl Connection {

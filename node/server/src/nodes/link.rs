@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::egress::Duplex;
+use base::os::RealClock;
 use base::os::http_pool::{HttpPool, PoolSettings, streamed_body, whole_body};
 use base::os::outbound::OutboundError;
 use base::workers::TaskScope;
@@ -13,7 +14,7 @@ use http::Request;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::BoxBody;
 use rustls::ClientConfig;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
@@ -112,7 +113,8 @@ impl Link {
 }
 
 async fn connect(address: String, tls: Arc<ClientConfig>) -> io::Result<Box<dyn Duplex>> {
-    let socket = TcpStream::connect(&address).await?;
+    let addresses = lookup_host(&address).await?.collect();
+    let socket = dialler::connect(&RealClock::new(), addresses, TcpStream::connect).await?;
     socket.set_nodelay(true)?;
     let name = socket.peer_addr()?.ip().into();
     Ok(Box::new(TlsConnector::from(tls).connect(name, socket).await?))

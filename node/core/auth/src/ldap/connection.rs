@@ -1,10 +1,9 @@
 //! One connection to a directory: dialling, TLS, binds and searches, each within a time limit.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::Network;
+use base::os::{Network, socket_addresses};
 use base::workers::TaskScope;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions, SearchResult, StdStream,
@@ -12,15 +11,10 @@ use ldap3::{
 use protocol::io::Clock;
 use protocol::record::governed::{LdapDirectory, LdapScope};
 use rustls::ClientConfig;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use super::{LdapFailure, LdapServer};
 use crate::ClientSecret;
-
-/// The delay before the next server is tried in parallel.
-const HEAD_START: Duration = Duration::from_millis(250);
-/// The maximum number of addresses tried per name. A domain's name resolves to all its controllers.
-const MAX_ADDRESSES: usize = 8;
 
 pub(super) const SUCCESS: u32 = 0;
 pub(super) const INVALID_CREDENTIALS: u32 = 49;
@@ -63,8 +57,6 @@ pub(super) struct LdapConnection {
     _open: oneshot::Sender<()>,
 }
 
-type Attempts = mpsc::Sender<Result<LdapConnection, LdapFailure>>;
-
 impl LdapAccess {
     async fn within<T>(
         &self,
@@ -77,38 +69,16 @@ impl LdapAccess {
     }
 
     /// Connects to the first server that is ready. Each gets a head start, so that a healthy one is the only one tried.
-    pub(super) async fn connect(self: &Arc<Self>, servers: &[LdapServer]) -> Result<LdapConnection, LdapFailure> {
-        let (attempts, mut outcomes) = mpsc::channel(1);
-        let (mut waiting, mut failures) = (servers.iter(), Vec::new());
-        while failures.len() < servers.len() {
-            if let Some(server) = waiting.next() {
-                let (this, server, attempts) = (Arc::clone(self), server.clone(), attempts.clone());
-                self.transport.tasks.spawn("connect to a directory", Box::pin(this.attempt(server, attempts)));
-            }
-            // The longer wait ends only if an attempt was lost with its task.
-            let wait = if waiting.len() > 0 { HEAD_START } else { self.patience * 4 };
-            tokio::select! {
-                Some(outcome) = outcomes.recv() => match outcome {
-                    Ok(connection) => return Ok(connection),
-                    Err(LdapFailure(why)) => failures.push(why),
-                },
-                () = self.transport.clock.sleep(wait) => if wait != HEAD_START {
-                    break;
-                },
-            }
+    pub(super) async fn connect(&self, servers: &[LdapServer]) -> Result<LdapConnection, LdapFailure> {
+        let mut race = dialler::Race::new(&*self.transport.clock);
+        for server in servers {
+            race.add(self.open(server.clone()));
         }
-        Err(LdapFailure(if failures.is_empty() {
-            "no server gave a usable answer".into()
-        } else {
-            failures.join("; ")
-        }))
-    }
-
-    async fn attempt(self: Arc<Self>, server: LdapServer, attempts: Attempts) {
-        tokio::select! {
-            outcome = self.open(server) => drop(attempts.send(outcome).await),
-            () = attempts.closed() => {}
-        }
+        // Each step of an attempt has its own timeout.
+        race.run(std::future::pending()).await.map_err(|failures| {
+            let causes: Vec<_> = failures.into_iter().map(|LdapFailure(cause)| cause).collect();
+            LdapFailure(if causes.is_empty() { "no server gave a usable answer".into() } else { causes.join("; ") })
+        })
     }
 
     async fn open(&self, server: LdapServer) -> Result<LdapConnection, LdapFailure> {
@@ -136,23 +106,8 @@ impl LdapAccess {
 
     async fn dial(&self, server: &LdapServer) -> std::io::Result<tokio::net::TcpStream> {
         let LdapTransport { network, clock, .. } = &self.transport;
-        let addresses = match server.host.trim_matches(['[', ']']).parse::<IpAddr>() {
-            Ok(address) => vec![address],
-            Err(_) => network.resolve(&server.host).await?,
-        };
-        let mut last = std::io::Error::other("the name has no address");
-        let mut addresses = addresses.into_iter().take(MAX_ADDRESSES).peekable();
-        while let Some(address) = addresses.next() {
-            let has_next = addresses.peek().is_some();
-            tokio::select! {
-                outcome = network.connect(SocketAddr::new(address, server.port)) => match outcome {
-                    Ok(socket) => return Ok(socket),
-                    Err(error) => last = error,
-                },
-                () = clock.sleep(2 * HEAD_START), if has_next => {}
-            }
-        }
-        Err(last)
+        let addresses = socket_addresses(&**network, &server.host, server.port).await?;
+        dialler::connect(&**clock, addresses, |address| network.connect(address)).await
     }
 }
 

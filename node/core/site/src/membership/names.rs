@@ -74,7 +74,7 @@ fn words(names: &[HostName]) -> Vec<String> {
 async fn look_up(network: &dyn Network, clock: &dyn Clock, host: &str) -> Option<Vec<IpAddr>> {
     let found = clock.within(WITHIN, network.resolve(host)).await?;
     match found {
-        Ok(found) => Some(found.into_iter().take(MOST_MEANT).collect()),
+        Ok(found) => Some(dialler::interleave(found, IpAddr::is_ipv6).into_iter().take(MOST_MEANT).collect()),
         Err(error) => {
             tracing::debug!(host, %error, "the name of a site was not resolved");
             // The resolver's `EAI_AGAIN` arrives only as text, in the words of glibc or musl.

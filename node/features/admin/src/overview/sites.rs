@@ -116,8 +116,10 @@ fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
             let summary = format!("{} is cut off: it reaches none of the other sites.", mesh.site);
             let advice = "Check this site's network, firewall and uplink. It keeps serving its images, and catches up \
                           by itself when a connection is back.";
-            let example =
-                unexplained.iter().find_map(|site| Some((&site.site, site.absence.as_ref()?.cause.as_ref()?)));
+            let causes =
+                unexplained.iter().filter_map(|site| Some((&site.site, site.absence.as_ref()?.cause.as_ref()?)));
+            // A failed handshake says more than silence.
+            let example = causes.min_by_key(|(_, cause)| !cause.contains("TLS"));
             let example = example.map(|(site, cause)| format!("For example {site}: {cause}"));
             let problem = Problem::new(Kind::CutOff, Error, summary, advice).at(&mesh.site).since(ago(now, seconds));
             problem

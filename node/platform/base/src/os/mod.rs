@@ -33,6 +33,6 @@ pub use disk::RealDisk;
 pub use entropy::{FastMap, RealEntropy};
 pub use machine::describe_machine;
 pub use memory::memory_limit;
-pub use network::{Connecting, Network, RealNetwork, Resolving, connect_to_host, datagrams_to};
+pub use network::{Connecting, Network, RealNetwork, Resolving, datagrams_to, socket_addresses};
 pub use send_queue::SendQueue;
 pub use socket_path::SocketPath;

@@ -41,23 +41,16 @@ pub async fn datagrams_to(to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
     Ok(socket)
 }
 
-/// Connects to the first address of a host that accepts.
+/// Returns the addresses of a host, which is a name or an address, for the crate `dialler`.
 ///
 /// # Errors
-/// That of the lookup, or of the last address.
-pub async fn connect_to_host<F: Future<Output = io::Result<TcpStream>>>(
-    host: &str,
-    port: u16,
-    connect: impl Fn(SocketAddr) -> F,
-) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in RealNetwork.resolve(host).await? {
-        match connect(SocketAddr::new(address, port)).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+/// That of the lookup.
+pub async fn socket_addresses(network: &dyn Network, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let found = match host.trim_matches(['[', ']']).parse() {
+        Ok(address) => vec![address],
+        Err(_) => network.resolve(host).await?,
+    };
+    Ok(found.into_iter().map(|address| SocketAddr::new(address, port)).collect())
 }
 
 /// A lookup, which is counted when it ends or is given up.

@@ -26,7 +26,7 @@ use tokio_rustls::TlsConnector;
 
 use super::http_pool::{HttpPool, PoolSettings, RequestBody, streamed_body, whole_body};
 use super::trusted_certificates::{believing, system_roots};
-use super::{Network, RealNetwork, connect_to_host};
+use super::{Network, RealClock, RealNetwork, socket_addresses};
 use crate::cost::Mutex;
 use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
 use crate::workers::{TaskScope, yield_now};
@@ -360,7 +360,8 @@ async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<
 }
 
 async fn connect_tcp(to: EgressTarget<'_>, meter: fn(IpAddr) -> Meter) -> io::Result<CountedStream<TcpStream>> {
-    let stream = connect_to_host(to.host, to.port, |at| RealNetwork.connect(at)).await?;
+    let addresses = socket_addresses(&RealNetwork, to.host, to.port).await?;
+    let stream = dialler::connect(&RealClock::new(), addresses, |at| RealNetwork.connect(at)).await?;
     let meter = meter(stream.peer_addr()?.ip());
     Ok(CountedStream::new(stream, meter))
 }
