@@ -84,7 +84,9 @@ impl<'a> Registry<'a> {
                 fault: UpstreamViolation::Digest { .. } | UpstreamViolation::Length { .. },
                 ..
             } => Trouble::Damaged(cause),
-            UpstreamError::Hostile { .. } | UpstreamError::Denied { .. } => Trouble::One(cause),
+            UpstreamError::Hostile { .. } | UpstreamError::Denied { .. } | UpstreamError::LayersBlocked { .. } => {
+                Trouble::One(cause)
+            }
             UpstreamError::Terms(_) => end(Code::Usage, "portolan import --help".into()),
             UpstreamError::Credentials { .. } | UpstreamError::LoginRejected { .. } => {
                 end(Code::Unreadable, "--login NAME --secret-file FILE".into())

@@ -172,8 +172,10 @@ impl GovernedResource for UpstreamKind {
             access_key: login.user,
             access_secret: SECRET_MASK.into(),
         });
-        let is_rejected =
-            matches!(cache.last_error(&Arc::new(upstream.clone())), Some(UpstreamError::LoginRejected { .. }));
+        let is_rejected = matches!(
+            cache.last_error(&Arc::new(upstream.clone())),
+            Some(UpstreamError::LoginRejected { .. } | UpstreamError::LayersBlocked { .. })
+        );
         let standing = cache.standings().into_iter().find(|(known, _)| known.id == upstream.id);
         Ok(api_types::registry::Registry {
             id: upstream.id.into(),

@@ -32,12 +32,13 @@ impl UpstreamClient {
         let mut offset = from;
         let (answer, size) = loop {
             let answer = match self.0.ask(self.1, &get(repository, &path, offset)).await {
-                Err(UpstreamError::Denied { .. }) if offset > 0 => {
+                Err(UpstreamError::Denied { .. } | UpstreamError::LayersBlocked { .. }) if offset > 0 => {
                     offset = 0;
                     continue;
                 }
                 answer => answer?,
             };
+            self.0.check_layer_host(&answer, known)?;
             match answer.status().as_u16() {
                 200 => {
                     offset = 0;

@@ -167,6 +167,16 @@ pub enum UpstreamError {
         /// 401 or 403.
         status: u16,
     },
+    /// The registry redirects layers to another host, which does not deliver them.
+    #[error(
+        "layers are redirected to {host}, which does not deliver them ({cause}): check that the firewall, proxy or web filter allows that host"
+    )]
+    LayersBlocked {
+        /// The target of the redirect.
+        host: Arc<str>,
+        /// Its response, or the reason that there is none.
+        cause: String,
+    },
     /// The login was rejected for the whole registry.
     #[error("{host} rejects the login")]
     LoginRejected {
@@ -237,6 +247,7 @@ impl UpstreamError {
             Self::Late { stage: Stage::Turn, .. } => "has too many requests waiting at this node",
             Self::Late { .. } => "does not answer in time",
             Self::Denied { .. } => "refuses this name or the credentials",
+            Self::LayersBlocked { .. } => "redirects layers to a host that is blocked",
             Self::LoginRejected { .. } => "rejects the login",
             Self::Limited { .. } => "is rate-limiting requests",
             Self::Failing { .. } => "reports an error",
@@ -259,6 +270,7 @@ impl UpstreamError {
             | Self::Tls { .. }
             | Self::Denied { .. }
             | Self::LoginRejected { .. }
+            | Self::LayersBlocked { .. }
             | Self::Hostile { .. } => false,
         }
     }
@@ -278,6 +290,7 @@ impl UpstreamError {
             | Self::Denied { .. }
             | Self::LoginRejected { .. }
             | Self::Failing { .. }
+            | Self::LayersBlocked { .. }
             | Self::Hostile { .. } => None,
         }
     }

@@ -25,6 +25,7 @@ mod helper;
 #[cfg(test)]
 mod hostile;
 mod keyring;
+mod layer_host;
 mod manifests;
 mod name;
 mod outgoing;
@@ -123,6 +124,7 @@ struct Inner {
     bytes: Mutex<UpstreamThrottle>,
     failures: AtomicU64,
     last_error: Mutex<Option<UpstreamError>>,
+    layer_failure: Mutex<Option<layer_host::LayerFailure>>,
     login_check: tokio::sync::Mutex<Option<refusals::LoginCheck>>,
 }
 
@@ -171,6 +173,7 @@ impl UpstreamClient {
             bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
             failures: AtomicU64::default(),
             last_error: Mutex::default(),
+            layer_failure: Mutex::default(),
             login_check: Default::default(),
             terms,
             io,
@@ -183,12 +186,6 @@ impl UpstreamClient {
     #[must_use]
     pub fn for_tenant(self, tenant: Tenant) -> Self {
         Self(self.0, tenant)
-    }
-
-    /// The error of the last request; `None` if it got a response, or there was none.
-    #[must_use]
-    pub fn last_error(&self) -> Option<UpstreamError> {
-        self.0.last_error.lock().clone()
     }
 
     /// The remaining pause, after failures or at the upstream's request.

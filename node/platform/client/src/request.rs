@@ -99,9 +99,10 @@ impl Inner {
                 );
                 health.failed(now, (!is_down).then_some(tenant));
             }
-            UpstreamError::Limited { .. } | UpstreamError::Denied { .. } | UpstreamError::Hostile { .. } => {
-                health.answered()
-            }
+            UpstreamError::Limited { .. }
+            | UpstreamError::Denied { .. }
+            | UpstreamError::LayersBlocked { .. }
+            | UpstreamError::Hostile { .. } => health.answered(),
         }
     }
 
@@ -164,7 +165,9 @@ impl Inner {
             let mut headers = ask.headers.clone();
             headers.extend(authorization.clone().map(|shown| (AUTHORIZATION, shown)));
             let question = Question { method: ask.method.clone(), headers, body: Bytes::new(), size: ask.size };
-            let answer = self.pool.ask(&place, &question).await?;
+            let is_layer_host = !at_home && ask.method == Method::GET && ask.path.starts_with("blobs/");
+            let failed = |error| if is_layer_host { self.layer_failed(&place.origin, error) } else { error };
+            let answer = self.pool.ask(&place, &question).await.map_err(failed)?;
             // Some registries reject the credentials on other paths that they merely don't know.
             let is_known = ["manifests/", "blobs/"].iter().any(|known| ask.path.starts_with(known));
             if let (true, 401, Some(shown)) = (at_home && is_known, answer.status().as_u16(), &authorization)
@@ -203,7 +206,7 @@ impl Inner {
                     }
                 }
                 301 | 302 | 303 | 307 | 308 => {
-                    let next = self.redirected(&answer, &place, &trail)?;
+                    let next = self.redirected(&answer, &place, &trail).map_err(failed)?;
                     answer.leave().await;
                     if next.origin != place.origin && self.guards.has(Guard::Leak) {
                         (authorization, at_home) = (None, false);
@@ -211,7 +214,8 @@ impl Inner {
                     trail.push(std::mem::replace(&mut place, next));
                 }
                 _ => {
-                    self.evaluate(&answer)?;
+                    // A host that has asked for a token is a registry, and may refuse a name.
+                    self.evaluate(&answer).map_err(|error| if visiting { error } else { failed(error) })?;
                     return Ok(answer);
                 }
             }

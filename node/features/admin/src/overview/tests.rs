@@ -250,6 +250,12 @@ fn an_upstream_is_unhealthy_or_limited() {
     for (resting, remaining, error, kind) in [
         (false, 50, None, None),
         (false, 50, Some(UpstreamError::Denied { host: host(), status: 401 }), None),
+        (
+            false,
+            50,
+            Some(UpstreamError::LayersBlocked { host: host(), cause: "status 403".into() }),
+            Some(Kind::UpstreamUnhealthy),
+        ),
         (false, 3, None, Some(Kind::UpstreamLimited)),
         (true, 50, Some(UpstreamError::Limited { host: host(), after: None }), Some(Kind::UpstreamLimited)),
         (false, 50, Some(UpstreamError::Failing { host: host(), status: 503 }), Some(Kind::UpstreamUnhealthy)),

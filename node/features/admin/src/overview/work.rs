@@ -107,6 +107,14 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
             advice,
         )
         .command_for("portolan upstream edit --login USER", name)
+    } else if let Some(UpstreamError::LayersBlocked { host, cause }) = error {
+        let summary = format!("The layers of the upstream {name} can't be fetched.");
+        let advice = format!(
+            "Cached images are still served. Check that this site's firewall, proxy or web filter allows {host}."
+        );
+        Problem::new(Kind::UpstreamUnhealthy, Warning, summary, advice)
+            .because([format!("It redirects them to {host}, with this result: {cause}")])
+            .command_for("portolan upstream show", name)
     } else if failure.is_some() || statistics.resting {
         let advice = "Cached images are still served. Check the upstream's address and this site's connection to it.";
         Problem::new(

@@ -110,3 +110,44 @@ async fn a_redirect_does_not_climb() {
         assert_eq!(fault(sent_to(to, Guards::default(), false).await.1), UpstreamViolation::Redirect, "{to:?}");
     }
 }
+
+#[tokio::test]
+async fn a_blocked_host_of_layers_is_reported_until_a_layer_arrives() {
+    for (host, status) in [
+        ("elsewhere.test", 403),
+        ("elsewhere.test", 451),
+        ("elsewhere.test", 503),
+        ("elsewhere.test", 200),
+        ("unresolved.test", 0),
+        ("inside.test", 0),
+    ] {
+        let server = ScriptedUpstream::new(move |asked| match asked {
+            _ if asked.is("/manifests/") => index(MANIFEST),
+            _ if asked.is("/blocked/") => moved(&format!("http://{host}/filter")),
+            _ if asked.is("/allowed/") => moved("http://elsewhere.test/layer"),
+            _ if asked.is("/filter") => answer(status, &[("content-type", "text/html")], "<p>blocked"),
+            _ if asked.is("/mistyped/") => answer(403, &[], ""),
+            _ => answer(200, &[], "layer"),
+        })
+        .await;
+        let upstream = server.upstream(Guards::default());
+        let is_reported =
+            || matches!(upstream.last_error(), Some(UpstreamError::LayersBlocked { host: at, .. }) if *at == *host);
+        for (name, arrives, expected) in [
+            ("mistyped", false, false),
+            ("blocked", false, true),
+            ("mistyped", false, true),
+            ("direct", true, true),
+            ("allowed", true, false),
+            ("blocked", false, true),
+        ] {
+            let has_arrived =
+                soon(upstream.blob(&name.parse().unwrap(), &Digest::sha256(b"layer"), Some(5), 0)).await.is_ok();
+            assert_eq!((has_arrived, is_reported()), (arrives, expected), "{host} {status} {name}");
+            pulled(&upstream, &latest()).await.unwrap();
+            assert_eq!(is_reported(), expected, "{host} {status} {name}, after a manifest");
+        }
+        server.clock.advance(Duration::from_secs(24 * 3600));
+        assert!(!is_reported());
+    }
+}
