@@ -38,8 +38,9 @@ impl Challenge {
         };
         let project = name.project();
         let mut denial = format!(
-            "you may not {does} {name}: log in with an account that has access, or ask an administrator of \
-             project {project}"
+            "unauthorized to access repository: {name}, action: {}: you may not {does} {name}: log in with an account \
+             that has access, or ask an administrator of project {project}",
+            action.as_str()
         );
         if action == RepositoryAction::Push {
             // This does not reveal whether the project exists.
@@ -156,7 +157,7 @@ mod tests {
         );
         assert_eq!(
             text(Challenge::repository(&name, RepositoryAction::Pull).insufficient()),
-            r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull",error="insufficient_scope",error_description="you may not pull a/b: log in with an account that has access, or ask an administrator of project a""#
+            r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull",error="insufficient_scope",error_description="unauthorized to access repository: a/b, action: pull: you may not pull a/b: log in with an account that has access, or ask an administrator of project a""#
         );
         assert_eq!(
             text(Challenge::default()),

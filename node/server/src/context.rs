@@ -424,9 +424,9 @@ impl RequestContext {
                 // Another token would not help. The message is the same for an absent project.
                 let advice = "check the name, or ask an administrator of the project";
                 let why = format!("this account has no right to {} in {name}: {advice}", R::ACTION.as_str());
-                return Error::unauthorized(help().insufficient(), why);
+                return Error::unauthorized(help().insufficient(), why).without_access();
             }
-            self.denied(denied, help)
+            self.denied(denied, help).without_access()
         })?;
         self.projects().check_carried(name)?;
         Ok(permit)

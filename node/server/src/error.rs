@@ -139,6 +139,15 @@ impl Error {
         }
     }
 
+    /// Begins the message with the words that pipelines written for Harbor match.
+    #[must_use]
+    pub(crate) fn without_access(mut self) -> Self {
+        for Entry { message, .. } in &mut self.0.entries {
+            *message = format!("unauthorized to access repository: {message}").into();
+        }
+        self
+    }
+
     /// Appends a remark to the message.
     #[must_use]
     pub fn remark(mut self, remark: impl std::fmt::Display) -> Self {

@@ -226,6 +226,11 @@ fn a_refusal_says_what_is_missing_and_whom_to_ask() {
                 node.web().send(method, &format!("/v2/{repository}/{path}"), &[("Authorization", &bearer)], b"");
             let said = answer.expect(401).text();
             assert!(said.contains(&format!("no right to {action} in {repository}")), "{said}");
+            let by_password = puller.send(method, &format!("/v2/{repository}/{path}"), &[], b"").text();
+            let anonymous = node.web().send(method, &format!("/v2/{repository}/{path}"), &[], b"").text();
+            for text in [said, by_password, anonymous] {
+                assert!(text.contains("unauthorized to access repository: "), "{text}");
+            }
         }
     }
 }

@@ -43,7 +43,8 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
         for (method, path, body) in &ways {
             let kind = if path.starts_with("/v2") { push::MANIFEST } else { "application/json" };
             let answer = web.send(method, path, &[("Content-Type", kind)], body);
-            let names_rule = answer.text().contains("library/app:v1 is immutable by the rule releases");
+            let names_rule =
+                answer.text().contains("configured as immutable: library/app:v1 is immutable by the rule releases");
             assert!(answer.status == 412 && names_rule, "{method} {path}: {} {}", answer.status, answer.text());
         }
         assert_eq!(tags(node, APP), ["a-first", "dev", "v1"]);

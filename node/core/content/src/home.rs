@@ -211,7 +211,7 @@ impl Home for Content {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
                     HomeReply::NotYet
                 }
-                ManifestError::Internal(InternalError::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
+                ManifestError::Internal(InternalError::Store(StoreError::Meta(refusal @ MetaError::Immutable(_)))) => {
                     HomeReply::Refused(refusal.to_string())
                 }
                 // The details go only to this site's log.

@@ -120,7 +120,8 @@ pub(super) fn signatures(rules: &ProjectRules, attachments: &[Attachment], now: 
 
 fn unsigned(rules: &ProjectRules, applied: &AppliedGate, facts: &ManifestFacts, now: Timestamp) -> String {
     let wanted = if let GateOrigin::ContentTrust(format) = applied.origin {
-        format!("it has no trusted {} signature", format_name(format))
+        // Pipelines written for Harbor match "not signed by cosign".
+        format!("the image is not signed by {0}: it has no trusted {0} signature", format_name(format))
     } else {
         format!(
             "it is not signed by {}",

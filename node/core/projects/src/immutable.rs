@@ -27,7 +27,7 @@ impl Projects {
         let (name, rules) = (&publish.repository, self.immutable_tags(&publish.repository));
         for tag in publish.tags.iter().filter(|_| !rules.is_empty() && !publish.tags_are_new) {
             if let Some(old) = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await? {
-                rules.check((name, tag), old.digest, Some(publish.digest)).map_err(MetaError::from)?;
+                rules.check((name, tag), old.digest, Some(publish.digest)).map_err(MetaError::Immutable)?;
             }
         }
         Ok(())

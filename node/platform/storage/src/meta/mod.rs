@@ -91,8 +91,9 @@ pub enum MetaError {
     #[error(transparent)]
     Content(#[from] protocol::view::ContentRefusal),
     /// Refused because it would move or delete an immutable tag; nothing was written.
-    #[error(transparent)]
-    Immutable(#[from] Box<protocol::view::ImmutableRefusal>),
+    /// Pipelines written for Harbor match "configured as immutable".
+    #[error("the tag is configured as immutable: {0}")]
+    Immutable(Box<protocol::view::ImmutableRefusal>),
     /// Refused because a blob that came after its manifest would exceed the project's quota; nothing was written.
     #[error(
         "the project uses {used} of its {limit} bytes and this blob would add {adds}: delete unused images, or ask an \

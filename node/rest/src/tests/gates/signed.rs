@@ -111,7 +111,7 @@ async fn harbors_switch_asks_for_a_signature_and_verifies_it_once_a_signer_is_tr
     let edge = shop().await;
     let image = edge.runnable("shop/app", Some("1"), "one").await;
     edge.amend("/projects/shop", json!({ "metadata": { "enable_content_trust_cosign": "true" } })).await;
-    assert!(edge.refusal(1).await.contains("no trusted cosign signature"));
+    assert!(edge.refusal(1).await.contains("not signed by cosign: it has no trusted cosign signature"));
     assert_eq!(edge.admin("GET", &format!("/v2/shop/app/blobs/{}", image.layer()), "", b"").await.status, 403);
     edge.sign("shop/app", &image, 9).await;
     assert!(edge.get_as(&till(), "shop/app", 1).await.header("warning").unwrap().contains("no trusted signer exists"));

@@ -26,7 +26,7 @@ from_engine!(StorageError, CursorError, TableError, TransactionError, CommitErro
 
 impl From<Box<protocol::view::ImmutableRefusal>> for Failure {
     fn from(refusal: Box<protocol::view::ImmutableRefusal>) -> Self {
-        Self::Refused(refusal.into())
+        Self::Refused(MetaError::Immutable(refusal))
     }
 }
 
