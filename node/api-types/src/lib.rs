@@ -3,6 +3,7 @@
 //!
 //! Requests refuse unknown fields, so that nothing is skipped silently (CVE-2019-16097). Read-only fields that clients send back
 //! are declared as [`Ignored`]. Clients read answers as [`Received`] and write requests with [`request_body`].
+//! On most of Harbor's routes the server takes a refused field out, and names it in a warning.
 #![expect(
     missing_docs,
     reason = "comments on fields become descriptions in the OpenAPI document; most fields need none"

@@ -1,4 +1,4 @@
-//! The settings of the whole installation. Only the items here exist; setting any other is refused.
+//! The settings of the whole installation. Only the items here exist.
 
 use std::collections::BTreeMap;
 

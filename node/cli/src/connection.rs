@@ -264,7 +264,8 @@ impl Connection {
         // A numeric project name must be treated as a name, not as an ID.
         let mut request = Request::builder().method(method).uri(path).header("x-is-resource-name", "true");
         if !body.is_empty() {
-            request = request.header(CONTENT_TYPE, "application/json");
+            // A command must fail if the node does not know one of its fields.
+            request = request.header(CONTENT_TYPE, "application/json").header("prefer", "handling=strict");
         }
         let is_change = request.method_ref().is_some_and(|method| !method.is_safe());
         let answer = self.run(self.exchange(request, body, within))?;

@@ -65,9 +65,8 @@ async fn run(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Resul
     // This may wait for a body, so it comes before the permit.
     check_places(call, matched.route, body).await?;
     call.confirm_caller(Challenge::administration)?;
-    let handler = matched.route.handler;
     let mut req = ApiRequest::open(call, matched, body)?;
-    let response = handler(&mut req).await?;
+    let response = req.handle().await?;
     crate::live::announce(&req);
     crate::audit::orders::log(&req);
     Ok(response)

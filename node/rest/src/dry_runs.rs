@@ -188,8 +188,7 @@ async fn answer(call: ApiContext, matched: Matched, body: String) -> Result<Resp
     }
     call.confirm_caller(Challenge::administration)?;
     let mut body = Receiving::new(Source::Memory(body.into()), call.app.parts.settings.idle);
-    let handler = matched.route.handler;
-    handler(&mut ApiRequest::open(&call, matched, &mut body)?).await
+    ApiRequest::open(&call, matched, &mut body)?.handle().await
 }
 
 fn has_dry_run(operation: &str) -> bool {

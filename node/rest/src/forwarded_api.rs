@@ -26,10 +26,11 @@ const X_REQUEST_ID: &str = "x-request-id";
 pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 
 /// The other request headers that are forwarded.
-pub(super) const TOLD: [&str; 8] = [
+pub(super) const TOLD: [&str; 9] = [
     "last-event-id",
     "content-type",
     "accept",
+    "prefer",
     "x-scan-data-type",
     "x-is-resource-name",
     "x-resource-name-in-location",

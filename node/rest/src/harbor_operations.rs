@@ -25,12 +25,20 @@ fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// Whether a route has this method and path, whatever its variables are called.
+/// The segments of a path, whatever its variables are called.
+fn shape(path: &str) -> Vec<String> {
+    let segments = path.trim_end_matches('/').split('/');
+    segments.map(|segment| if segment.starts_with('{') { String::new() } else { segment.to_owned() }).collect()
+}
+
+/// Whether Harbor has this route.
+pub(crate) fn is_harbors(route: &crate::route::Route) -> bool {
+    let mut operations = lines(OPERATIONS).filter_map(|line| line.rsplit_once('\t'));
+    operations.any(|(start, path)| start.ends_with(route.method) && shape(path) == shape(route.path))
+}
+
+/// Whether a route has this method and path.
 fn has_route(method: &str, path: &str) -> bool {
-    let shape = |path: &str| -> Vec<String> {
-        let segments = path.trim_end_matches('/').split('/');
-        segments.map(|segment| if segment.starts_with('{') { String::new() } else { segment.to_owned() }).collect()
-    };
     // One route serves all additions.
     let wanted = shape(&path.replace("/additions/vulnerabilities", "/additions/{addition}"));
     table::all().iter().any(|route| route.method == method && shape(route.path) == wanted)

@@ -70,6 +70,7 @@ mod system;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unknown_fields;
 mod users;
 mod webhooks;
 

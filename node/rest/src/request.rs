@@ -17,6 +17,7 @@ use crate::error;
 use crate::error::Error;
 use crate::q::ListQuery;
 use crate::route::{Matched, Need, ProjectKey};
+use crate::unknown_fields::{self, IgnoredFields};
 
 /// The authorization obtained before the handler is called, as the route requires it.
 #[derive(Debug)]
@@ -40,6 +41,7 @@ pub(crate) struct ApiRequest<'a> {
     pub(crate) matched: Matched,
     pub(crate) body: &'a mut Receiving,
     access: Access,
+    ignored: IgnoredFields,
 }
 
 impl<'a> ApiRequest<'a> {
@@ -49,7 +51,16 @@ impl<'a> ApiRequest<'a> {
     /// 401 for an unauthenticated caller, 404 for an absent or hidden resource, 403 for a forbidden operation on a
     /// visible one.
     pub(crate) fn open(call: &'a ApiContext, matched: Matched, body: &'a mut Receiving) -> Result<Self, Error> {
-        Ok(Self { call, access: Self::access(call, &matched)?, matched, body })
+        Ok(Self { call, access: Self::access(call, &matched)?, matched, body, ignored: IgnoredFields::default() })
+    }
+
+    /// Runs the route's handler, and names the fields that were ignored. A misspelt one may also explain an error.
+    pub(crate) async fn handle(&mut self) -> Result<Response, Error> {
+        let outcome = (self.matched.route.handler)(self).await;
+        let Some(warning) = self.ignored.warning().as_deref().and_then(warning_header) else { return outcome };
+        let mut response = outcome.map_err(|Error(error)| Error(error.header(WARNING, warning.clone())))?;
+        response.headers_mut().append(WARNING, warning);
+        Ok(response)
     }
 
     /// Obtains the access that the route requires, with the errors of [`ApiRequest::open`].
@@ -173,7 +184,7 @@ impl<'a> ApiRequest<'a> {
         ListQuery::read(&self.call.query()?)
     }
 
-    /// Parses the body strictly, then authorizes the request again: a slow sender may have lost its rights meanwhile.
+    /// Parses the body, then authorizes the request again: a slow sender may have lost its rights meanwhile.
     /// The change itself rechecks a project permit.
     ///
     /// # Errors
@@ -187,7 +198,22 @@ impl<'a> ApiRequest<'a> {
     /// # Errors
     /// As [`ApiRequest::read`].
     pub(crate) async fn read_within<T: DeserializeOwned>(&mut self, most: usize) -> Result<T, Error> {
-        error::body(&self.read_and_recheck(most).await?)
+        let body = self.read_and_recheck(most).await?;
+        self.parse(&body)
+    }
+
+    /// Parses a body as strictly as the route requires.
+    pub(crate) fn parse<T: DeserializeOwned>(&mut self, body: &[u8]) -> Result<T, Error> {
+        if unknown_fields::are_ignored(self.matched.route, self.call.headers()) {
+            self.ignored.parse(body)
+        } else {
+            error::body(body)
+        }
+    }
+
+    /// Whether a key of a body that is a map is unknown, and to be left out. The response then names it.
+    pub(crate) fn ignore(&mut self, key: &str, known: impl Iterator<Item = &'static str>) -> bool {
+        unknown_fields::are_ignored(self.matched.route, self.call.headers()) && self.ignored.add(key, known)
     }
 
     /// The part that is compiled once for all types.
@@ -228,9 +254,7 @@ impl<'a> ApiRequest<'a> {
 
     /// Adds a `Warning` header to a success, which says what was not done and why.
     pub(crate) fn warning(mut response: Response, text: Option<&str>) -> Response {
-        let text = text.map(|text| text.replace(|c: char| !matches!(c, ' '..='~') || "\"\\".contains(c), "'"));
-        let header = text.and_then(|text| HeaderValue::try_from(format!("299 - \"{text}\"")).ok());
-        if let Some(header) = header {
+        if let Some(header) = text.and_then(warning_header) {
             response.headers_mut().append(WARNING, header);
         }
         response
@@ -265,6 +289,11 @@ impl<'a> ApiRequest<'a> {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         response
     }
+}
+
+fn warning_header(text: &str) -> Option<HeaderValue> {
+    let text = text.replace(|c: char| !matches!(c, ' '..='~') || "\"\\".contains(c), "'");
+    HeaderValue::try_from(format!("299 - \"{text}\"")).ok()
 }
 
 /// The permit of a route with a project, and perhaps a repository, in its path.

@@ -63,7 +63,7 @@ async fn order(
 ) -> Result<(ProjectPermit, RepositoryName, Reference, ScanType), Error> {
     req.logged_in()?;
     let body = req.call.short_body(req.body, MAX_REQUEST).await?;
-    let request = if body.is_empty() { Ok(None) } else { error::body::<Option<ScanRequest>>(&body) };
+    let request = if body.is_empty() { Ok(None) } else { req.parse::<Option<ScanRequest>>(&body) };
     let kind = request.as_ref().ok().and_then(|request| request.as_ref()?.scan_type).unwrap_or_default();
     let permit = req.permit_of_path(scanning::Scanning::scan_permission(kind, verb))?;
     request?;

@@ -127,7 +127,8 @@ pub(super) fn configurations(req: &ApiRequest<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn configure(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let wanted: BTreeMap<String, Value> = req.read().await?;
+    let mut wanted: BTreeMap<String, Value> = req.read().await?;
+    wanted.retain(|name, value| value.is_null() || !req.ignore(name, admin::accepted_settings()));
     let services = req.call.services();
     services.admin.configure(req.system()?, token_minutes(req.call), &wanted, &req.call.id).await.map_err(|error| {
         match error {

@@ -11,18 +11,16 @@ use tests::push;
 use super::{all_files, connect, encoded, raw, status_of};
 
 #[test]
-fn unknown_and_privileged_fields_are_refused() {
+fn unknown_and_privileged_fields_have_no_effect() {
     let node = TestNode::plain();
-    for body in [
-        json!({"project_name": "a", "administrator": true}),
-        json!({"project_name": "a", "metadata": {"public": "true", "admin": "true"}}),
-        json!({"project_name": "a", "created": 0}),
-        json!({"project_name": "A B"}),
-        json!({"project_name": "a/b"}),
-        json!([]),
-    ] {
+    for body in [json!({"project_name": "A B"}), json!({"project_name": "a/b"}), json!([])] {
         node.admin().post_json("/api/v2.0/projects", &body).expect(400);
     }
+    let user = json!({"username": "eve", "password": "Passw0rd-of-eve", "has_admin_role": true});
+    assert!(node.admin().post_json("/api/v2.0/users", &user).expect(400).text().contains("has_admin_role"));
+    let unknown = json!({"project_name": "c", "administrator": true, "metadata": {"superuser": "true"}});
+    node.admin().post_json("/api/v2.0/projects", &unknown).expect(201);
+    assert!(!node.admin().get("/api/v2.0/projects/c").expect(200).text().contains("superuser"));
     // A read-only field that clients send back is accepted and ignored.
     node.admin().post_json("/api/v2.0/projects", &json!({"project_name": "b", "owner_id": 99})).expect(201);
     assert_eq!(node.admin().get("/api/v2.0/projects/b").expect(200).json()["owner_name"], "admin");

@@ -173,6 +173,11 @@ const ITEMS: [Item; 63] = [
     item(ALLOWED_NETWORKS, Default::Text(""), Range::Networks),
 ];
 
+/// The names that a change may have: the items, and those that are never shown.
+pub fn accepted_settings() -> impl Iterator<Item = &'static str> {
+    configuration_items().chain(UNSHOWN).chain([accounts::SEARCH_PASSWORD, accounts::CLIENT_SECRET])
+}
+
 /// The names of all items, in their order.
 pub fn configuration_items() -> impl Iterator<Item = &'static str> {
     ITEMS.iter().map(|item| item.name)

@@ -61,7 +61,7 @@ use wiring::{Handles, Registrations};
 use duplicate_projects::DuplicateProjects;
 
 pub use audit_list::{AuditCursor, AuditReader, FleetAuditQuery, SiteEntry};
-pub use configuration::{ConfigurationError, configuration_items, setting_defaults};
+pub use configuration::{ConfigurationError, accepted_settings, configuration_items, setting_defaults};
 pub use live::history::SeriesRange;
 pub use migration::{Migration, OpenMigration};
 pub use overview::AcknowledgeError;

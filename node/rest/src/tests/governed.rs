@@ -134,7 +134,7 @@ async fn an_item_is_created_changed_deleted_and_audited_and_its_secret_shows_now
         let (all, body) = (collection(spec, project), example(spec, project));
         let path = format!("{all}/{}", edge.plant(spec, project).await);
         assert_eq!(edge.order("POST", &all, body.clone()).await.status, 409, "{noun}");
-        for (key, value) in [("name", ""), ("name", "a\nb"), ("no such field", "x")] {
+        for (key, value) in [("name", ""), ("name", "a\nb"), ("dry-run", "x")] {
             let mut bad = body.clone();
             bad[key] = json!(value);
             assert_eq!(edge.order("POST", &all, bad).await.status, 400, "{noun}: {key}");

@@ -111,7 +111,6 @@ async fn repositories_are_listed_in_any_order_described_and_deleted() {
 
     let deep = "/projects/shop/repositories/a%252Fdeep";
     assert_eq!(edge.status("PUT", deep, &json!({ "description": "a <b>till</b>" })).await, 200);
-    assert_eq!(edge.status("PUT", deep, &json!({ "descripton": "" })).await, 400, "an unknown field");
     let shown = edge.get(deep).await.json();
     assert_eq!(shown["description"], "a &lt;b&gt;till&lt;/b&gt;");
     assert_eq!((&shown["name"], &shown["artifact_count"]), (&json!("shop/a/deep"), &json!(1)));

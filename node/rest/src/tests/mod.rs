@@ -42,6 +42,7 @@ mod set_tag;
 mod settings;
 mod shares;
 mod undelete;
+mod unknown_fields;
 mod unseen;
 mod users;
 mod warnings;

@@ -105,7 +105,6 @@ async fn what_a_project_is_told_to_be_is_checked_and_stays() {
         json!({ "project_name": "x", "metadata": { "retention_id": "5" } }),
         json!({ "project_name": "x", "registry_id": 0 }),
         json!({ "project_name": "x", "storage_limit": -2 }),
-        json!({ "project_name": "x", "owner": "eve" }),
         json!({ "project_name": "x", "cve_allowlist": { "items": [{ "cve_id": "" }] } }),
     ] {
         assert_eq!(edge.by("admin", "POST", "/projects", &bad).await.status, 400, "{bad}");

@@ -31,7 +31,7 @@ async fn read_only_mode_refuses_every_change_that_is_not_listed() {
     for (method, target, is_allowed) in
         of_api.chain(of_clients).filter(|(method, ..)| !["GET", "HEAD"].contains(method))
     {
-        let answer = edge.admin(method, &target, "", br#"{"no such field":1}"#).await;
+        let answer = edge.admin(method, &target, "", br#"{"dry-run":1}"#).await;
         let is_refused = answer.status == 403 && String::from_utf8_lossy(&answer.body).contains("is set read-only");
         assert_eq!(is_refused, !is_allowed, "{method} {target}: {answer:?}");
         allowed += usize::from(is_allowed);

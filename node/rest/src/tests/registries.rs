@@ -39,7 +39,6 @@ async fn a_registry_is_described_changed_and_deleted_as_harbors_clients_do() {
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "realms": ["auth.example/token"] }),
         json!({ "name": "x", "type": "bananas", "url": "https://reg.example" }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example/x" }),
-        json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "speed": 1 }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "credential": { "type": "oauth" } }),
     ] {
         assert_eq!(edge.told("POST", "/registries", &bad).await.status, 400, "{bad}");

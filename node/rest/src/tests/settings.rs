@@ -56,7 +56,7 @@ async fn settings_are_kept_and_take_effect() {
         json!({ "auth_mode": "horoscope" }),
         json!({ "token_expiration": -5 }),
         json!({ "read_only": "perhaps" }),
-        json!({ "no_such_item": 1 }),
+        json!({ "Read_Only": true }),
         json!({ "self_registration": true, "storage_per_project": 0 }),
     ] {
         assert_eq!(set(&edge, bad.clone()).await, 400, "{bad}");
@@ -64,7 +64,7 @@ async fn settings_are_kept_and_take_effect() {
     assert_eq!(edge.admin("PUT", HERE, "", b"{").await.status, 400);
     assert_eq!(edge.send("PUT", HERE, "", b"{}").await.status, 401);
     assert_eq!(edge.admin("GET", HERE, "", b"").await.json(), shown, "nothing of all that was kept");
-    assert_eq!(set(&edge, json!({ "storage_per_project": 4096, "banner_message": "hello" })).await, 200);
+    assert_eq!(set(&edge, json!({ "storage_per_project": 4096, "novel": 1, "banner_message": "hello" })).await, 200);
     let services = &edge.services;
     assert_eq!(services.projects.quota_of(&"open".parse().unwrap()), Some(4096));
     assert_eq!(edge.send("GET", "/api/v2.0/systeminfo", "", b"").await.json()["banner_message"], "hello");

@@ -189,8 +189,9 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
     }
 }
 
-/// An invalid body that changes nothing, and is rejected only after authorization has passed.
-const NO_BODY: &[u8] = br#"{"no such field":1}"#;
+/// An invalid body that changes nothing, and is rejected only after authorization has passed. No route knows
+/// this field, and none ignores it.
+const NO_BODY: &[u8] = br#"{"dry-run":1}"#;
 
 #[tokio::test]
 async fn who_may_do_what_in_every_way_on_everything() {

@@ -1,0 +1,51 @@
+//! An unknown field in the body of each route.
+
+use serde_json::json;
+
+use super::{Edge, basic};
+use crate::harbor_operations::is_harbors;
+use crate::{table, unknown_fields};
+
+/// Parts of the paths of Harbor's routes for accounts, and for rules that delete.
+const STRICT: [&str; 8] =
+    ["/users", "/usergroups", "/robots", "/members", "/retentions", "/replication/", "/gc/", "/purgeaudit/"];
+
+#[tokio::test]
+async fn only_harbors_routes_ignore_an_unknown_field() {
+    let edge = Edge::start().await;
+    edge.push_image("open/app", Some("v1"), "app").await;
+    let (mut warned, mut refused) = (0, 0);
+    for route in table::all().iter().filter(|route| route.body.is_some()) {
+        let is_lenient = is_harbors(route) && !STRICT.iter().any(|part| route.path.contains(part));
+        assert_eq!(unknown_fields::are_ignored(route, &http::HeaderMap::new()), is_lenient, "{}", route.operation);
+        let segments = route.path.split('/').map(|segment| match segment {
+            "{project_name}" | "{project_name_or_id}" => "open",
+            "{repository_name}" => "app",
+            "{reference}" => "v1",
+            _ if segment.starts_with('{') => "1",
+            _ => segment,
+        });
+        let answer = edge.order(route.method, &segments.collect::<Vec<_>>().join("/"), json!({ "novel": 1 })).await;
+        let is_refused = String::from_utf8_lossy(&answer.body).contains("unknown field `novel`");
+        let is_warned = answer.header("warning").is_some_and(|text| text.contains("'novel'"));
+        // Many requests fail for another reason: a required field is missing, or the id 1.
+        let is_right = if is_lenient { !is_refused } else { !is_warned };
+        assert!(is_right && (is_warned || answer.status >= 400), "{}: {answer:?}", route.operation);
+        (warned, refused) = (warned + u32::from(is_warned), refused + u32::from(is_refused));
+    }
+    assert!(warned > 20 && refused > 40, "{warned} {refused}");
+}
+
+#[tokio::test]
+async fn known_fields_take_effect_unless_the_client_prefers_strictness() {
+    let edge = Edge::start().await;
+    let body = json!({ "project_name": "shop", "metadata": { "novel": "x", "public": "true" } });
+    let strict = format!("{}Prefer: wait=5, handling=strict\r\n", basic());
+    assert_eq!(edge.ask(&strict, "POST", "/projects", body.clone()).await.status, 400);
+    let answer = edge.order("POST", "/projects", body).await;
+    assert_eq!(
+        (answer.status, answer.header("warning")),
+        (201, Some("299 - \"unknown fields were ignored: 'novel'\""))
+    );
+    assert_eq!(edge.order("GET", "/projects/shop", json!(null)).await.json()["metadata"]["public"], "true");
+}
