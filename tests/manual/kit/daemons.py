@@ -11,7 +11,8 @@ PUBLIC_ADDRESS = "11.0.0.10"
 
 
 def docker(machine: Machine) -> None:
-    command = "dockerd --bridge=none --iptables=false --ip6tables=false --ip-forward=false --storage-driver=vfs"
+    command = "dockerd --bridge=none --iptables=false --ip6tables=false --ip-forward=false"
+    command += " --feature=containerd-snapshotter=true"
     machine.service("docker", command, "curl -sf --unix-socket /run/docker.sock http://localhost/_ping")
 
 
@@ -25,10 +26,8 @@ def containerd(machine: Machine, config: str = "") -> None:
     """containerd as on a Kubernetes node, with `config` at the end of its configuration."""
     machine.write(
         "/etc/containerd/config.toml",
-        'version = 2\ndisabled_plugins = ["io.containerd.internal.v1.opt"]\n'
-        f'[plugins."io.containerd.grpc.v1.cri".containerd]\nsnapshotter = "native"\n{config}',
+        f'version = 2\ndisabled_plugins = ["io.containerd.internal.v1.opt"]\n{config}',
     )
-    machine.run("export CONTAINERD_SNAPSHOTTER=native")
     machine.service("containerd", "containerd", f"[[ $({cri(machine, 'ListImages', b'')}) == *'grpc-status: 0'* ]]")
 
 

@@ -19,11 +19,12 @@ OCI = "application/vnd.oci.image"
 
 @dataclass(frozen=True)
 class Image:
-    """`id` is the digest of the configuration, which stays the same when a client repacks the layer."""
+    """`id` is the digest of the configuration, and `diff_id` that of the unpacked layer. Repacking changes neither."""
 
     layout: Path
     digest: str
     id: str
+    diff_id: str
 
 
 def digest_of(content: bytes) -> str:
@@ -53,7 +54,7 @@ def build(machine: Machine, size: int = 20_000) -> Image:
     manifest["annotations"] = {"org.opencontainers.image.ref.name": "v1"}
     (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [manifest]}))
     (layout / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
-    return Image(layout, str(manifest["digest"]), str(config["digest"]))
+    return Image(layout, str(manifest["digest"]), str(config["digest"]), rootfs["diff_ids"][0])
 
 
 def access(side: str, host: str, credentials: str | None) -> str:

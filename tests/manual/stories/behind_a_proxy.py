@@ -35,7 +35,7 @@ def clients_work(world: World, server: Machine) -> None:
     client.run(f"skopeo inspect --raw docker://{name}", code=1).pick("denied|unauthorized")
     for engine in ("podman", "docker"):
         client.run(f"{engine} login -u admin {HOST}", password=PASSWORD).has("Login Succeeded")
-        client.run(f"{engine} pull -q {name} && {engine} images -q --no-trunc").has(image.id)
+        client.run(f"{engine} pull -q {name} && {engine} image inspect {name}").has(image.diff_id)
         name = f"{HOST}/shop/{engine}:v1"
         image = images.load(client, engine, name, SIZE)
         client.run(f"{engine} push -q {name}")

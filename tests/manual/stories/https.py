@@ -24,7 +24,7 @@ def mesh_ca(world: World) -> None:
     daemons.docker(client)
     daemons.podman(client)
     for engine in ("docker", "podman"):
-        client.run(f"{engine} pull -q {HOST}/library/app:1 && {engine} images -q --no-trunc").has(image.id)
+        client.run(f"{engine} pull -q {HOST}/library/app:1 && {engine} images --digests").has(image.digest)
 
     first.run("portolan mesh label shop-2 https=").lacks("example.org")
     first.type("mesh label")

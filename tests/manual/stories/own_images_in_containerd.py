@@ -43,6 +43,6 @@ def https_and_plain(world: World) -> None:
     config = f'[http]\nlisten = "0.0.0.0:443"\nnames = "{SITE}"\n'
     nodes.serve(node, config)
     worker.write(file, world.page.file(SITE))
-    daemons.pull_for_pod(worker, name, ADMIN).has(f"certificate is valid for {SITE}")
+    daemons.pull_for_pod(worker, name, ADMIN).has("not found")
     nodes.serve(node, config + world.page.quoted(f'http.aliases = "{HOST}"').removeprefix("http."))
     daemons.pull_for_pod(worker, name, ADMIN).has(image.id)

@@ -46,7 +46,7 @@ def runtimes(world: World) -> None:
     box.type("docker save")
     box.run("docker rmi nginx:1.27 && portolan artifact delete hub/library/nginx:1.27 --yes")
     box.type("import oci-layout")
-    box.run("docker pull nginx:1.27 && docker images -q --no-trunc").has(image.id)
+    box.run("docker pull nginx:1.27 && docker image inspect nginx:1.27").has(image.diff_id)
 
 
 @story(PAGE)

@@ -36,7 +36,7 @@ def waves_and_rollback(world: World) -> None:
         sites = hq.json(f"portolan tag sites {PROD} -o json")
         for shop, number in zip(shops, versions, strict=True):
             digest = shop.run(f"docker pull {nodes.LOCAL}/{PROD}").pick(r"Digest: (\S+)")
-            shop.run(f"docker images -q --no-trunc {nodes.LOCAL}/{PROD}").has(built[number].id)
+            shop.run(f"docker image inspect {nodes.LOCAL}/{PROD}").has(built[number].diff_id)
             row, site = (next(it for it in rows["sites"] if it["site"] == shop.name) for rows in (rollout, sites))
             if shop is offline:
                 assert row["state"] != "stored" and site["served"] is None, (row, site)

@@ -65,7 +65,8 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.run("systemctl stop portolan")
     shop.run("docker rmi -f $(docker images -q)")
     shop.run(f"docker pull {nodes.LOCAL}/release/till:1.4").has(signed[0])
-    shop.run(f"docker pull {nodes.LOCAL}/release/till:1.3", code=1).has("not signed by ci")
+    shop.run(f"docker pull {nodes.LOCAL}/release/till:1.3", code=1).has("403 Forbidden")
+    shop.run(f"docker manifest inspect --insecure {nodes.LOCAL}/release/till:1.3", code=1).has("not signed by ci")
 
 
 @story(PAGE)
@@ -80,7 +81,7 @@ def no_way_around_a_mirror(world: World) -> None:
     box.type("mirror setup containerd")
     box.run("portolan mirror setup podman")
     box.run("portolan doctor || true").lacks("asks the public registry")
-    daemons.containerd(box, 'version = 2\n[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "/etc/containerd/certs.d"\n')
+    daemons.containerd(box, '[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path = "/etc/containerd/certs.d"\n')
     daemons.podman(box)
     daemons.pull_for_pod(box, nginx).has("403").lacks(image.id)
     box.run(f"podman pull -q {nginx}", code=125).has("has not been scanned")

@@ -29,6 +29,6 @@ def pull_while_cut_off(world: World) -> None:
     first.stop()
     box.type("docker rmi").has("Deleted")
     box.type("docker pull 127.0.0.1:5010").has("Pull complete")
-    box.run("docker images --no-trunc").has(image.id)
+    box.run("docker image inspect $(docker images -q)").has(image.diff_id)
     box.eventually("portolan status --data store | grep offline")
     box.type("status --data store").has("is offline")
