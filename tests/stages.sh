@@ -146,7 +146,7 @@ stage_docs() {
             failed=1
         fi
     done < <(git ls-files -co --exclude-standard '*.rs')
-    for file in tests/run tests/stages.sh tests/compiler tests/long tests/setup tests/fuzz/run .ci/run; do
+    for file in tests/run tests/stages.sh tests/compiler tests/long tests/setup tests/fleet tests/fuzz/run .ci/run; do
         bash -n "$file" || failed=1
     done
     check_book || failed=1

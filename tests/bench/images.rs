@@ -72,10 +72,10 @@ const CONTAINERD: Script = Script {
     name: "containerd",
     divisor: 1,
     write: write_archive,
-    load: &["images import --no-unpack image"],
+    load: &["images import --local --no-unpack image"],
     unload: &["images rm --sync LOADED"],
     before_push: &[],
-    push: "--debug images push --plain-http --user admin:PASSWORD NAME LOADED",
+    push: "--debug images push --local --plain-http --user admin:PASSWORD NAME LOADED",
     pull: "--debug content fetch --plain-http --user admin:PASSWORD NAME",
     after_pull: &["images rm --sync NAME"],
 };

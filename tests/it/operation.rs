@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
+use tests::disk::SmallDisk;
 use tests::image::digest_of;
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
-use tests::{push, tools, wait};
+use tests::{push, wait};
 
 fn blob_file(node: &TestNode, digest: &str) -> PathBuf {
     let hex = digest.strip_prefix("sha256:").unwrap();
@@ -91,35 +91,6 @@ fn the_index_is_built_again_from_the_blobs_alone() {
     node.restart();
     let got = node.admin().get(&format!("/v2/lost-found/recovered/manifests/{}", image.digest)).expect(200);
     assert_eq!(got.body, image.manifest);
-}
-
-/// A small file system of its own; unmounted when dropped.
-pub(crate) struct SmallDisk(tempfile::TempDir);
-
-impl SmallDisk {
-    /// Mounts it, or skips the test if mounting is not allowed.
-    pub(crate) fn mount(size: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let mounted = Command::new(tools::require("mount"))
-            .args(["-t", "tmpfs", "-o", &format!("size={size},mode=0700"), "tmpfs"])
-            .arg(folder.path())
-            .output()
-            .unwrap();
-        if !mounted.status.success() {
-            tools::skip("a test may not mount a file system here");
-        }
-        Self(folder)
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        self.0.path()
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new(tools::require("umount")).arg(self.path()).status();
-    }
 }
 
 #[test]

@@ -22,6 +22,9 @@ use crate::{
 /// The names of the engine's programs.
 pub const PROGRAMS: [&str; 3] = ["dockerd", "docker", "containerd"];
 
+/// The engine of the machine's own package: 20.10 on Debian 12.
+pub const OLD_PROGRAM: &str = "/usr/sbin/dockerd";
+
 /// The start-up timeout, for two busy cores.
 const READY: Duration = Duration::from_secs(60);
 
@@ -34,10 +37,19 @@ pub struct Dockerd {
 }
 
 impl Dockerd {
-    /// Starts an engine in the registry's network. `mirror` becomes its `--registry-mirror`.
+    /// Starts today's engine, with the containerd image store, in the registry's network. `mirror` becomes its `--registry-mirror`.
     ///
     /// The engine takes the authority from the environment. For addresses on loopback it would also go on without.
     pub fn start(registry: &Registry, mirror: Option<&str>) -> Self {
+        Self::for_registry("dockerd", registry, mirror)
+    }
+
+    /// Starts [`OLD_PROGRAM`], which has its own image store and registry client.
+    pub fn old(registry: &Registry) -> Self {
+        Self::for_registry(OLD_PROGRAM, registry, None)
+    }
+
+    fn for_registry(program: &str, registry: &Registry, mirror: Option<&str>) -> Self {
         let folder = Self::folder();
         let config = folder.path().join("config.json");
         fs::write(&config, "{}").expect("an empty configuration, so that the machine's is not read");
@@ -48,12 +60,12 @@ impl Dockerd {
         arguments.extend(mirror.map(|address| format!("--registry-mirror={address}")));
         let root = registry.root.as_ref().map(|root| ("SSL_CERT_FILE".to_owned(), root.display().to_string()));
         let environment: Vec<(String, String)> = root.into_iter().collect();
-        Self::launch(folder, &config, arguments, &environment, registry.space.as_ref())
+        Self::launch(program, folder, &config, arguments, environment, registry.space.as_ref())
     }
 
     /// Starts an engine whose only registry settings are those in its `daemon.json`.
     pub fn configured(config: &Path, space: Option<&Space>) -> Self {
-        Self::launch(Self::folder(), config, Vec::new(), &[], space)
+        Self::launch("dockerd", Self::folder(), config, Vec::new(), Vec::new(), space)
     }
 
     fn folder() -> TempDir {
@@ -61,10 +73,11 @@ impl Dockerd {
     }
 
     fn launch(
+        program: &str,
         folder: TempDir,
         config: &Path,
         mut arguments: Vec<String>,
-        environment: &[(String, String)],
+        mut environment: Vec<(String, String)>,
         space: Option<&Space>,
     ) -> Self {
         let at = |name: &str| folder.path().join(name).display().to_string();
@@ -79,9 +92,13 @@ impl Dockerd {
         arguments.extend(isolated.map(String::from));
         let log = folder.path().join("log");
         tools::need_root();
-        let program = tools::require("dockerd");
+        if program != OLD_PROGRAM {
+            arguments.push("--feature=containerd-snapshotter=true".to_owned());
+            environment.push(tools::docker_path());
+        }
+        let program = tools::require(program);
         let mut daemon =
-            net::within(space, || Daemon::start("dockerd", &program, &arguments, environment, &log, Signal::Term));
+            net::within(space, || Daemon::start("dockerd", &program, &arguments, &environment, &log, Signal::Term));
         let socket = folder.path().join("docker.sock");
         let probe = client(&socket);
         daemon.await_ready(READY, || {
@@ -110,7 +127,8 @@ impl Dockerd {
         self.daemon.id()
     }
 
-    fn socket(&self) -> PathBuf {
+    /// The socket of its API.
+    pub fn socket(&self) -> PathBuf {
         self.folder.path().join("docker.sock")
     }
 }

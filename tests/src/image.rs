@@ -108,6 +108,14 @@ pub fn images() -> &'static Images {
     })
 }
 
+/// A compressed layer with a static `busybox`. Ends the test as not run if that package was unavailable.
+pub fn busybox() -> Vec<u8> {
+    if !images().is_runnable() {
+        tools::skip("the package busybox-static could not be downloaded");
+    }
+    images().single.blob(&images().single.layers[0])
+}
+
 /// The OCI digest of some bytes.
 pub fn digest_of(bytes: &[u8]) -> String {
     use std::fmt::Write as _;

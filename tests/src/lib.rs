@@ -12,8 +12,11 @@
 
 pub mod clients;
 pub mod containerd;
+mod cri;
+pub mod disk;
 pub mod dockerd;
 pub mod engines;
+pub mod fleet;
 pub mod image;
 pub mod net;
 pub mod node;
@@ -22,6 +25,7 @@ pub mod pebble;
 pub mod port;
 pub mod process;
 pub mod push;
+pub mod replay;
 pub mod scanning;
 pub mod server;
 pub mod slapd;
@@ -30,5 +34,6 @@ pub mod tools;
 pub mod traces;
 pub mod upgrade;
 pub mod uplink;
+pub mod upstream;
 pub mod wait;
 pub mod web;

@@ -24,9 +24,10 @@ pub fn with_trivy(setup: Setup) -> Setup {
 pub fn push(node: &TestNode, what: &str, name: &str) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push");
     let arguments = [&node.registry().address(), what, name, name].map(str::to_owned);
-    let pushed = crate::net::within(node.registry().space.as_ref(), || {
-        process::run(&script, &arguments, &[("LOGIN".into(), format!("{ADMIN}:{PASSWORD}"))], None)
-    });
+    let mut environment = vec![("LOGIN".to_owned(), format!("{ADMIN}:{PASSWORD}"))];
+    environment.extend(node.registry().root.map(|root| ("CURL_CA_BUNDLE".to_owned(), root.display().to_string())));
+    let pushed =
+        crate::net::within(node.registry().space.as_ref(), || process::run(&script, &arguments, &environment, None));
     pushed.expect_success().stdout().trim().to_owned()
 }
 

@@ -18,8 +18,23 @@ pub fn directory() -> PathBuf {
     }
 }
 
+/// The programs that count only in the version of `tests/setup`, since the machine has older ones.
+const DOCKER_PROGRAMS: [&str; 5] = ["docker", "dockerd", "docker-buildx", "containerd", "ctr"];
+
+fn docker_directory() -> PathBuf {
+    directory().join("docker/bin")
+}
+
+/// The variable `PATH` with which today's Docker and containerd find their own parts.
+pub fn docker_path() -> (String, String) {
+    ("PATH".to_owned(), format!("{}:{}:/usr/sbin", docker_directory().display(), env::var("PATH").unwrap_or_default()))
+}
+
 /// Finds `program` among the pinned tools, else on the path, else where Debian keeps daemons.
 pub fn locate(program: &str) -> Option<PathBuf> {
+    if DOCKER_PROGRAMS.contains(&program) {
+        return Some(docker_directory().join(program)).filter(|candidate| is_program(candidate));
+    }
     let pinned = directory().join("bin");
     let path = env::var_os("PATH").unwrap_or_default();
     let daemons = ["/usr/sbin", "/sbin"].map(PathBuf::from);

@@ -38,7 +38,9 @@ fn story(_node: &TestNode, registry: &Registry) {
     other.fetch_all(&multi, Some(&user)).expect_success();
     assert_eq!(other.digest(&multi), images.multi.digest);
 
-    crane.push(&images.single.layout, "library/boat:1");
+    ctr.import(&images.layout_archive, TAG, "library/boat:1");
+    ctr.push("library/boat:1", None).expect_failure();
+    ctr.push("library/boat:1", Some(&user)).expect_success();
     other.pull("library/boat:1", None).expect_success();
     assert_eq!(other.digest("library/boat:1"), images.single.digest);
 }

@@ -55,12 +55,30 @@ fn story(_node: &TestNode, registry: &Registry) {
     other.pull(&format!("{PRIVATE}:none")).expect_failure();
 
     // Nobody has to sign in to pull from `library`, and its name may be left out.
-    crane.push(&images.single.layout, "library/boat:1");
+    docker.tag(&name, "library/boat:1");
+    docker.push("library/boat:1").expect_success();
+    let pushed = docker.digests(&name);
     let stranger = Dockerd::start(registry, None);
     let docker = stranger.docker(registry);
     docker.pull("library/boat:1").expect_success();
     docker.pull("boat:1").expect_success();
-    assert_eq!(docker.digests("boat:1"), std::slice::from_ref(&images.single.digest));
+    assert_eq!(docker.digests("boat:1"), pushed);
+    docker.tag("boat:1", "library/boat:2");
+    docker.push("library/boat:2").expect_failure();
+}
+
+#[test]
+fn real_client_over_tls_with_the_old_image_store() {
+    let (node, name) = (TestNode::tls(), format!("{PRIVATE}:1.0"));
+    let engine = Dockerd::old(&node.registry());
+    let docker = engine.docker(&node.registry());
+    docker.load(&images().archive, LOADED_NAME, &name);
+    docker.login(ADMIN, PASSWORD).expect_success();
+    docker.push(&name).expect_success();
+    let pushed = docker.id(&name);
+    engine.client().ok(&["image", "rm", "--force", &pushed]);
+    docker.pull(&name).expect_success();
+    assert_eq!(docker.id(&name), pushed);
 }
 
 #[test]
@@ -88,9 +106,12 @@ fn a_pull_at_a_cut_off_site_ends_with_its_reason_and_without_retries() {
         mesh::said(&second, &["mesh", "sites"]).as_array()?.iter().any(|site| site["fresh"] == false).then_some(())
     });
     let engine = Dockerd::start(&second.registry(), None);
-    // The site lacks a layer of the first image, and the manifest of the second.
-    for image in ["library/app:1", "library/app:2"] {
+    // The site lacks a layer of the first image, and the manifest of the second. Docker asks for that by a `HEAD`,
+    // whose response has no body.
+    for (image, reason) in
+        [("library/app:1", "sites that can't be reached"), ("library/app:2", "424 Failed Dependency")]
+    {
         let said = engine.docker(&second.registry()).pull(image).expect_failure();
-        assert!(said.contains("sites that can't be reached") && !said.contains("Retrying"), "{said}");
+        assert!(said.contains(reason) && !said.contains("Retrying"), "{said}");
     }
 }

@@ -8,6 +8,7 @@ mod containerd;
 mod cosign;
 mod crane;
 mod docker;
+mod fleet;
 mod helm;
 mod login;
 mod oras;

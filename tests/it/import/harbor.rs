@@ -11,7 +11,7 @@ use tests::server::Request;
 
 use super::there::{Answer, There};
 use super::{about, assert_whole, import, secret};
-use crate::proxy::upstream::Upstream;
+use tests::upstream::Upstream;
 
 const GOVERNED: &str = r##"
 users:

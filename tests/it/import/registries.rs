@@ -8,7 +8,7 @@ use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::{process, push, wait};
 
 use super::{about, assert_whole, import, secret};
-use crate::proxy::upstream::{LOGIN, Upstream};
+use tests::upstream::{LOGIN, Upstream};
 
 /// Counts the blobs that were pulled from it.
 fn pulled(upstream: &Upstream) -> u64 {

@@ -241,7 +241,7 @@ fn real_client_over_a_leaf_that_reaches_only_its_hub() {
     // Each client begins with an empty store.
     let pull_all = |registry: &Registry| {
         Dockerd::start(registry, None).docker(registry).pull("hub/library/plain:1").expect_success();
-        Containerd::start().ctr(registry).pull("hub/library/signed:1", None).expect_success();
+        Containerd::at(registry).ctr(registry).pull("hub/library/signed:1", None).expect_success();
         let podman = podman_with_attachments(registry);
         for name in ["hub/library/signed:1", "hub/library/plain:1"] {
             podman.ok(&["pull", "-q", "--tls-verify=false", &registry.reference(name)]);

@@ -7,14 +7,13 @@ mod outages;
 mod pulls;
 mod runtimes;
 mod settings;
-pub(crate) mod upstream;
 mod ways;
 
 use serde_json::json;
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::web::Web;
 
-use upstream::{LOGIN, Upstream};
+use tests::upstream::{LOGIN, Upstream};
 
 /// Returns incompressible bytes, the same for the same seed.
 fn noise(len: usize, seed: u64) -> Vec<u8> {

@@ -54,7 +54,7 @@ impl Ctr {
 
     /// Pulls and unpacks, success not required. `user` is `name:password`.
     pub fn pull(&self, name: &str, user: Option<&str>) -> Finished {
-        self.remote(&["images", "pull", "--snapshotter", "native"], name, user)
+        self.remote(&["images", "pull"], name, user)
     }
 
     /// Pulls every platform of an index without unpacking, success not required.
@@ -75,7 +75,7 @@ impl Ctr {
     #[track_caller]
     pub fn is_complete(&self, name: &str) -> bool {
         let filter = format!("name=={}", self.registry.reference(name));
-        self.client.ok(&["images", "check", "--snapshotter", "native", &filter]).contains("complete")
+        self.client.ok(&["images", "check", &filter]).contains("complete")
     }
 
     fn remote(&self, command: &[&str], name: &str, user: Option<&str>) -> Finished {

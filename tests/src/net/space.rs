@@ -83,8 +83,8 @@ impl Space {
         self.inside(|| fs::write(path, value)).expect("a network of one's own can be set");
     }
 
-    /// The path by which `ip` finds it.
-    pub(super) fn path(&self) -> String {
+    /// The path by which `ip` and `nsenter` find it.
+    pub fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 }

@@ -1,11 +1,11 @@
 //! Gates, policies, retention and a small disk together: what commands say is what a pull gets.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use tests::disk::SmallDisk;
 
 use super::super::prune::{prune, pull as pull_image, push_layers};
 use super::super::retention::{reason, retention};
 use super::*;
-use crate::operation::SmallDisk;
 
 const APP: &str = "library/app";
 pub(super) const ATTESTATION: &str = "https://cosign.sigstore.dev/attestation/vuln/v1";

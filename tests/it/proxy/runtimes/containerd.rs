@@ -16,7 +16,7 @@ struct Kubelet {
 
 impl Runtime for Kubelet {
     fn pull(&self, image: &str) -> Result<(), String> {
-        self.engine.pull_for_pods(image)
+        self.engine.pull_for_pods(image, None)
     }
 
     fn describe(&self, image: &str) -> String {
@@ -35,12 +35,13 @@ fn real_client_over_a_cache_of_docker_hub() {
     site.set_up("containerd");
     let hosts = site.path("etc/containerd/certs.d").display().to_string();
     let there = said(LOOKS_THERE).replace("/etc/containerd/certs.d", &hosts);
-    let settings = format!("{}\n{there}\n", said("[plugins.\"io.containerd.grpc.v1.cri\".registry]"));
+    let settings = format!("{}\n{there}\n", said("[plugins.\"io.containerd.cri.v1.images\".registry]"));
     let registry = site.node.registry();
     let engine = Containerd::for_pods(&settings, registry.space.as_ref());
     let kubelet = Kubelet { ctr: engine.client(&registry), engine };
     story(&mut site, &kubelet);
-    let by_hand = ["images", "pull", "--snapshotter", "native", "--hosts-dir", &hosts, "docker.io/library/boat:1"];
+    // Without these flags, ctr also requests the manifest of the other platform, which is not cached.
+    let by_hand = ["images", "pull", "--local", "--skip-metadata", "--hosts-dir", &hosts, "docker.io/library/boat:1"];
     outcome(kubelet.ctr.run(&by_hand)).unwrap();
     site.take_back("containerd");
 }

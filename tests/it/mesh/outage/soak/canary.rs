@@ -3,13 +3,13 @@
 use super::*;
 use crate::mesh::prune::prune;
 
-pub(super) fn canary(fleet: &mut Fleet) {
+pub(super) fn canary(fleet: &mut Soak) {
     actions::release(fleet);
-    let (at, tried) = (fleet.pick(SHOPS), fleet.live.last().unwrap().clone());
+    let (at, tried) = (fleet.pick_site(SHOPS), fleet.live.last().unwrap().clone());
     let site = fleet.sites[at].name.clone();
     actions::release(fleet);
     fleet.settle();
-    run(fleet.hub(), &format!("tag move {APP}:stable --to {} --at {site} --wait --timeout 90s", tried.tag));
+    run(fleet.hq(), &format!("tag move {APP}:stable --to {} --at {site} --wait --timeout 90s", tried.tag));
     // Now only the override keeps its version.
     (0..RETAINED).for_each(|_| actions::release(fleet));
     fleet.settle();
@@ -17,6 +17,6 @@ pub(super) fn canary(fleet: &mut Fleet) {
     prune(fleet.node(at));
     assert_eq!(fleet.check_offline(at)["stable"], Ok(tried.digest), "{site} has left its override");
     fleet.sync();
-    run(fleet.hub(), &format!("tag rollback {APP}:stable --at {site} --wait --timeout 90s"));
+    run(fleet.hq(), &format!("tag rollback {APP}:stable --at {site} --wait --timeout 90s"));
     assert_eq!(fleet.pull(at, "stable").as_ref(), Ok(&fleet.live.last().unwrap().digest));
 }

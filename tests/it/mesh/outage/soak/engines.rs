@@ -31,11 +31,11 @@ const FAULTS: [fn(&mut Depot, &TestNode); 4] = [
         depot.bucket.delete(&new.unwrap());
         depot.node.cli(&["scrub"]);
     },
-    |depot, hub| {
+    |depot, hq| {
         depot.push();
         // A node does not sync what the database has. With both gone, only another site has the record.
-        wait::until("the record at the hub", SOON, || {
-            (tags(hub, REPOSITORY).len() == depot.pushed.len()).then_some(())
+        wait::until("the record at the head office", SOON, || {
+            (tags(hq, REPOSITORY).len() == depot.pushed.len()).then_some(())
         });
         depot.node.kill9();
         depot.database.sql("drop owned by portolan");
@@ -54,7 +54,7 @@ const FAULTS: [fn(&mut Depot, &TestNode); 4] = [
 ];
 
 impl Depot {
-    fn start(fleet: &Fleet) -> Self {
+    fn start(fleet: &Soak) -> Self {
         let (host, key) = (fleet.network.host(Shape::delayed(2)), tempfile::NamedTempFile::new().unwrap());
         let (bucket, database) = (ObjectStore::start(host.space()), Database::start(host.space()));
         std::fs::write(&key, "5e".repeat(32)).unwrap();
@@ -64,8 +64,8 @@ impl Depot {
         setup.set("PORTOLAN__STORAGE__KEY", &key.path().to_string_lossy());
         setup.set("PORTOLAN__CLUSTER__DATABASE", &database.url());
         setup.set("PORTOLAN__CLUSTER__LISTEN", "127.0.0.1:5100");
-        run(fleet.hub(), "user login-at admin tier=shop tier=depot");
-        setup.set("PORTOLAN__MESH__JOIN", &invite(fleet.hub(), "depot", &["--label", "tier=depot"]));
+        run(fleet.hq(), "user login-at admin tier=hq tier=shop tier=depot");
+        setup.set("PORTOLAN__MESH__JOIN", &invite(fleet.hq(), "depot", &["--label", "tier=depot"]));
         let node = TestNode::with(setup);
         until_administered(&node);
         Self { node, bucket, database, pushed: Vec::new(), _key: key, _host: host }
@@ -89,20 +89,20 @@ impl Depot {
     }
 }
 
-/// After the next fault the site takes pushes again, and it and the hub serve all earlier ones.
-pub(super) fn engine_fault(fleet: &mut Fleet) {
+/// After the next fault the site takes pushes again, and it and the head office serve all earlier ones.
+pub(super) fn engine_fault(fleet: &mut Soak) {
     let mut depot = fleet.depot.take().unwrap_or_else(|| Depot::start(fleet));
-    FAULTS[depot.pushed.len() / 2 % FAULTS.len()](&mut depot, fleet.hub());
+    FAULTS[depot.pushed.len() / 2 % FAULTS.len()](&mut depot, fleet.hq());
     depot.push();
     depot.check(&depot.node);
-    depot.check(fleet.hub());
+    depot.check(fleet.hq());
     fleet.depot = Some(depot);
 }
 
 #[test]
-#[ignore = "a bucket and a database beside five sites: tests/long soak"]
+#[ignore = "a bucket and a database beside the fleet: tests/long soak"]
 fn each_engine_fault_loses_no_push() {
-    let mut fleet = Fleet::start(1);
+    let mut fleet = Soak::start(1);
     for _ in FAULTS {
         println!("{:.1?}", wait::timed(|| engine_fault(&mut fleet)));
     }

@@ -5,11 +5,11 @@ use super::*;
 /// The digest that a pull got with all its layers, or the request that failed.
 type Pulled = Result<String, String>;
 
-impl Fleet {
+impl Soak {
     pub(super) fn pull(&self, at: usize, reference: &str) -> Pulled {
         let web = self.node(at).web().signed_in(&self.probe[0], &self.probe[1]);
-        pull_as(&web, APP, reference, "arm64")?;
-        let digest = pull_as(&web, APP, reference, "amd64")?.header("Docker-Content-Digest").to_owned();
+        replay::pull(&web, APP, reference, "arm64")?;
+        let digest = replay::pull(&web, APP, reference, "amd64")?;
         assert!(
             self.live.iter().any(|it| it.digest == digest && it.passes()),
             "{reference} serves a refused or deleted image"
@@ -76,20 +76,19 @@ impl Fleet {
         }
     }
 
-    /// Asks the hub about a shop, cuts the shop's line and power, asks it too, and pulls there. Returns the pulls by tag.
+    /// Asks the head office about a shop, cuts the shop's line and power, asks it too, and pulls there. Returns the pulls by tag.
     pub(super) fn check_offline(&mut self, at: usize) -> BTreeMap<String, Pulled> {
         let name = self.sites[at].name.clone();
         let policy = self.settle().into_iter().find(|row| row["site"] == name).unwrap();
         // Otherwise the routine pruning may drop an unwanted image between the question and the cut.
         prune::prune(self.node(at));
         let asked = self.protected();
-        let asked = tags(self.hub(), APP).into_iter().filter(|tag| tag == "stable" || asked.contains(tag));
+        let asked = tags(self.hq(), APP).into_iter().filter(|tag| tag == "stable" || asked.contains(tag));
         let rollouts: Vec<_> =
-            asked.map(|tag| (run(self.hub(), &format!("rollout {APP}:{tag} --site {name}")), tag)).collect();
+            asked.map(|tag| (run(self.hq(), &format!("rollout {APP}:{tag} --site {name}")), tag)).collect();
         let site = &mut self.sites[at];
         site.host.link().cut();
-        site.node.kill9();
-        site.node.restart();
+        site.crash();
 
         let (fleet, shop) = (&*self, self.node(at));
         let pulls: BTreeMap<_, _> = std::thread::scope(|threads| {

@@ -1,0 +1,19 @@
+//! The product's known faults, and what the soak leaves out because of them. A fix removes its row.
+
+use tests::fleet::{HQ, HUB, METERED, SHOP, SMALL, STANDBY, STRAY};
+
+pub(super) const EVERYWHERE: &[usize] = &[HQ, STANDBY, HUB, SHOP, SMALL, METERED, STRAY];
+
+/// An action, and the sites at which it is switched off.
+const SWITCHED_OFF: &[(&str, &[usize])] = &[
+    // Policies count a build cache as the newest release, and report that the gate refuses it.
+    ("build_cache_beside_release", EVERYWHERE),
+    // Behind a hub that is no authority, a cache does not fetch through the head office.
+    ("failing_upstream", &[METERED, STRAY]),
+    // Behind such a hub, a metered shop does not finish the hand-over of a project that it has lost.
+    ("changing_projects", &[METERED]),
+];
+
+pub(super) fn excluded_sites(action: &str) -> &'static [usize] {
+    SWITCHED_OFF.iter().find(|row| row.0 == action).map_or(&[], |row| row.1)
+}
