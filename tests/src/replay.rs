@@ -107,7 +107,13 @@ pub fn pull(web: &Web, repository: &str, reference: &str, architecture: &str) ->
     fetch_blobs(fetch("manifests", platform)?)?;
     for attestation in children.iter().filter(|child| child["annotations"][SUBJECT] == *platform) {
         fetch_blobs(fetch("manifests", &attestation["digest"])?)?;
-        send("GET", format!("referrers/{}", attestation["digest"].as_str().unwrap()))?;
+        let subject = attestation["digest"].as_str().unwrap();
+        // Without that list, it turns to the tag under which older registries have it, which may be absent.
+        let referrers = send("GET", format!("referrers/{subject}"))
+            .or_else(|_| send("GET", format!("manifests/{}", subject.replace(':', "-"))));
+        if let Some(failed) = referrers.err().filter(|it| !it.ends_with("(404)")) {
+            return Err(failed);
+        }
     }
     Ok(digest)
 }
