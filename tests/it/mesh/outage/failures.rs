@@ -6,7 +6,7 @@ use tests::process::{self, Daemon, Signal};
 
 use super::*;
 
-fn flip_a_byte(node: &TestNode, bytes: &[u8], at: usize) {
+pub(super) fn flip_a_byte(node: &TestNode, bytes: &[u8], at: usize) {
     let file = std::fs::OpenOptions::new().write(true).open(blob_file(node, bytes)).unwrap();
     file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
 }

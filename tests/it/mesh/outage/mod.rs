@@ -5,10 +5,13 @@ mod completion;
 mod failures;
 mod fallback;
 mod in_use;
+mod misses;
+mod pushes;
 mod releases;
 mod soak;
 mod table;
 mod together;
+mod whole_images;
 
 use std::path::PathBuf;
 
@@ -32,6 +35,13 @@ struct Sites {
 
 impl Sites {
     fn start() -> Self {
+        let sites = Self::with(&["--authority"]);
+        until_administered(&sites.shop);
+        sites
+    }
+
+    /// With these flags for the shop's invitation.
+    fn with(flags: &[&str]) -> Self {
         let brief = |mut setup: Setup| {
             setup.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
             setup
@@ -42,9 +52,9 @@ impl Sites {
         });
         hub.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
         run(&hub, "project create cache --public --upstream hub");
-        let mut shop = TestNode::with(brief(setup(Some(invite(&hub, "shop", &["--authority"])))));
+        let mut shop = TestNode::with(brief(setup(Some(invite(&hub, "shop", flags)))));
         shop.setup_mut().environment.clear();
-        until_administered(&shop);
+        wait::until("the records", SOON, || (shop.web().get("/readyz").status == 200).then_some(()));
         Self { hub, shop }
     }
 
