@@ -165,7 +165,9 @@ fn a_link_over_tcp_has_a_round_trip_and_a_rate_but_no_loss() {
     let shop = TestNode::with(walled_in(false, Some(invite(&first, "shop", &["--label", "metered=true"]))));
     // A metered site is not asked, and its link is known all the same.
     wait::until("a round trip", SOON, || until_links(&first, 1, &["shop"])[0]["round_trip_micros"].as_u64());
-    let (layer, digest) = large_image(&first, "library/app", "1");
+    // A metered site would get a compressible layer as a few kilobytes.
+    let layer = prune::push_layers(&first, "library/app:1", &["rate"], 4_000_000).layers.remove(0);
+    let digest = tests::image::digest_of(&layer);
     wait::until("the manifest", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 200).then_some(()));
     let link = std::thread::scope(|scope| {
         let web = shop.web();
