@@ -246,9 +246,23 @@ impl Inner {
             }
         };
         let listed = self.route(&proxied, Box::pin(direct), Box::pin(sites)).await?;
+        let is_first = self.last_referrers(&proxied, &subject).await.is_none();
+        let is_needed = is_first && Box::pin(self.is_attestation(&proxied, &subject)).await;
         self.remember_referrers(&proxied, &subject, &listed).await;
+        // Docker's pull fails without this list, and only the index has an empty one.
+        if is_needed {
+            self.write().await;
+        }
         // A kept image keeps its signatures.
         Ok(if listed.is_empty() { self.last_referrers(&proxied, &subject).await.unwrap_or(listed) } else { listed })
+    }
+
+    /// Whether a cached manifest is an attestation of BuildKit. Reading it enters it into the index, if a crash left it out.
+    async fn is_attestation(&self, proxied: &ProxiedRepository, digest: &Digest) -> bool {
+        let counted = ProxiedRepository { is_uncounted: false, ..proxied.clone() };
+        let Ok(Some(stored)) = self.local(&counted, digest).await else { return false };
+        let is_statement = |layer: &Descriptor| layer.media_type.as_str().starts_with("application/vnd.in-toto");
+        self.parse(stored.bytes, stored.media_type).await.is_some_and(|it| it.layers().iter().any(is_statement))
     }
 
     pub(super) async fn remember_referrers(

@@ -41,24 +41,24 @@ impl ProxyCache {
     /// Whether each request for a manifest's attachments has an answer without the upstream.
     #[must_use]
     pub fn knows_attachments(&self, proxied: &ProxiedRepository, subject: &Digest) -> bool {
-        self.knows_tags(proxied, subject, tags_about(subject))
-    }
-
-    /// A manifest's referrers by the last answer; `None` if a request for them needs the upstream.
-    pub async fn known_referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Option<Vec<Digest>> {
-        match self.0.last_referrers(&proxied.clone().uncounted(), subject).await {
-            Some(listed) => Some(listed.iter().take(MAX_REFERRERS).map(|it| it.digest).collect()),
-            None => self.knows_tags(proxied, subject, list_tag(subject).into_iter()).then(Vec::new),
-        }
-    }
-
-    fn knows_tags(&self, proxied: &ProxiedRepository, subject: &Digest, mut tags: impl Iterator<Item = Tag>) -> bool {
         let (index, whose) = (self.0.index(), proxied.whose());
         let is_known = |tag: Tag| {
             index.is_tag_deleted(whose, &tag)
                 || index.last_answer(whose, &tag).is_some_and(|it| index.lists(whose, &it.digest))
         };
-        !proxied.settings.referrers || proxied.only_prefetched || !index.lists(whose, subject) || tags.all(is_known)
+        !proxied.settings.referrers
+            || proxied.only_prefetched
+            || !index.lists(whose, subject)
+            || tags_about(subject).all(is_known)
+    }
+
+    /// A manifest's referrers by the last answer; `None` if a request for them needs the upstream.
+    pub async fn known_referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Option<Vec<Digest>> {
+        if !proxied.settings.referrers {
+            return Some(Vec::new());
+        }
+        let listed = self.0.last_referrers(&proxied.clone().uncounted(), subject).await?;
+        Some(listed.iter().take(MAX_REFERRERS).map(|it| it.digest).collect())
     }
 
     /// The manifests that are attached to a manifest. Asks the upstream if `refreshes`, or if it has never answered.

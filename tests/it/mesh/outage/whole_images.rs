@@ -91,7 +91,7 @@ fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
     sites.until_complete();
     sites.cut();
     run(&sites.shop, &format!("bundle import {}", sites.hub.data().with_file_name("bundle").display()));
-    sites.shop.stop();
+    sites.shop.kill9();
     sites.shop.restart();
     let shop = &sites.shop;
     for (name, build, signature) in &images {
@@ -107,7 +107,7 @@ fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
         let suits_ctr = !name.ends_with("pulled-cached");
         assert_eq!(children(build).iter().all(|child| is_described(shop, name, child)), suits_ctr, "{name}");
         assert_eq!(why.to_string().contains("only `ctr` requests"), !suits_ctr, "{why}");
-        assert!(suits_ctr || why["is_whole"] == false, "{why}");
+        assert!(suits_ctr || why["is_whole"] == false && why["offline"]["digest"] == build.digest, "{why}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::images::PullPrediction;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
-use content::{ANY_PLATFORM, ArtifactError, Purpose, proven};
+use content::{ANY_PLATFORM, ArtifactError, PartRole, Purpose, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use site::{period, some};
 
@@ -49,8 +49,18 @@ impl Registry {
         let (this, proof) = (self.clone(), proven(permit, Permission::new(Resource::Repository, Verb::Pull), &name));
         async move {
             proof?;
-            let pull =
-                this.availability(&name, &Reference::Tag(tag.clone()), &this.platforms_here(&name).await?).await?;
+            let platforms = this.platforms_here(&name).await?;
+            let mut pull = this.availability(&name, &Reference::Tag(tag.clone()), &platforms).await?;
+            // A pull through a cache never brings the other platforms. A note names the one client that needs them.
+            for version in pull.versions.iter_mut().filter(|it| matches!(it.obstacle, Some(PullObstacle::PartlyStored)))
+            {
+                let mut own = version.parts.clone();
+                own.parts.retain(|part| part.role != PartRole::Sibling);
+                version.obstacle = this.obstacle(&name, &own, platforms.len()).await?;
+            }
+            if let (Err(PullObstacle::PartlyStored), Some(served)) = (&pull.offline, pull.versions.last()) {
+                pull.offline = served.obstacle.clone().map_or(Ok(served.digest), Err);
+            }
             let [online, offline] = [&pull.online(), &pull.offline].map(to_response);
             let Some((newest, image)) = pull.versions.first().map(|it| (it.digest, &it.parts)) else {
                 return Ok(LocalImage { online, offline, ..LocalImage::default() });
