@@ -87,8 +87,10 @@ impl Registry {
         for_all: Unsettled,
     ) -> Result<(), ArtifactError> {
         let image = self.content.pull_parts(name, digest, &BTreeSet::new()).await?;
-        if image.is_whole() {
-            let mut is_whole = true;
+        // The first blob is the configuration.
+        let layers = || image.parts.iter().filter(|part| !part.is_manifest).skip(1);
+        if layers().all(|layer| layer.is_here) {
+            let mut is_whole = image.is_whole();
             for (at, (index, platform)) in self.indexes_of(name, &digest).await?.into_iter().enumerate() {
                 if at == 0 {
                     self.record_platform(name, &platform).await.map_err(InternalError::from)?;
@@ -101,9 +103,7 @@ impl Registry {
             }
         }
         let all = &self.outage.watches;
-        // The first blob is the configuration.
-        let blobs = image.parts.iter().filter(|part| !part.is_manifest).skip(1).take(MAX_BLOBS);
-        let blobs = blobs.map(|part| all.hasher.hash_one(part.digest)).collect();
+        let blobs = layers().take(MAX_BLOBS).map(|part| all.hasher.hash_one(part.digest)).collect();
         let watch = Watch { client: all.client(permit), manifest: digest, blobs, since: self.clock.monotonic() };
         let mut watches = all.watches.lock();
         if watches.len() >= MAX_WATCHES {
