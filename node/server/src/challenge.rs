@@ -18,7 +18,7 @@ pub struct Challenge {
     scope: String,
     error: Option<&'static str>,
     /// The reason why a client with credentials was rejected. Docker prints it.
-    denial: String,
+    pub(crate) denial: String,
     basic: bool,
 }
 
@@ -73,7 +73,6 @@ impl Challenge {
         self.scope.push_str(" repository:");
         self.scope.push_str(name.as_str());
         self.scope.push_str(":pull");
-        self.denial = format!("the token does not allow pulling {name}, the source of the mount");
         self
     }
 

@@ -422,6 +422,11 @@ impl RequestContext {
                 && !self.authorizer().allows(&self.principal, R::ACTION, name)
             {
                 // Another token would not help. The message is the same for an absent project.
+                let is_containerd = |agent: &str| agent.contains("containerd") || agent.starts_with("buildkit");
+                if !self.method().is_safe() && self.header(http::header::USER_AGENT).is_some_and(is_containerd) {
+                    // Of a 401 it prints only "insufficient_scope".
+                    return Error::new(http::StatusCode::FORBIDDEN, "DENIED", help().denial);
+                }
                 let advice = "check the name, or ask an administrator of the project";
                 let why = format!("this account has no right to {} in {name}: {advice}", R::ACTION.as_str());
                 return Error::unauthorized(help().insufficient(), why).without_access();

@@ -102,4 +102,9 @@ fn real_client_over_a_blocked_tag_and_a_damaged_layer() {
         docker.push(&name).expect_success();
         assert_eq!(pull(), fix);
     }
+    let robot = run(&node, "robot create till --project private --permission pull");
+    docker.login(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap()).expect_success();
+    docker.tag("private/till:1", "private/other:1");
+    let refusal = docker.push("private/other:1").expect_failure();
+    assert!(refusal.contains("unauthorized to access repository"), "{refusal}");
 }

@@ -97,6 +97,7 @@ fn wider_token_helps(call: &RequestContext, name: &RepositoryName, from: &Reposi
         return Ok(());
     }
     let help = Challenge::repository(name, RepositoryAction::Push).and_pull(from).insufficient();
+    let help = help.because(format!("the token does not allow pulling {from}, the source of the mount"));
     Err(Error::unauthorized(help, "this token does not allow reading the source of the mount: get one that does"))
 }
 
