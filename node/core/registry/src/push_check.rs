@@ -6,7 +6,7 @@ use std::time::Duration;
 use auth::policy::{Permit, PullRight};
 use content::{ImageFetch, ManifestError};
 use futures::future::BoxFuture;
-use protocol::{Digest, Reference};
+use protocol::{Digest, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::StoredManifest;
 
@@ -17,7 +17,7 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Registry {
     /// The manifest of a reference, if pushing it again would change nothing here. It asks no other site.
-    /// `may_be_partial`: whether an index may name children that nobody has pushed.
+    /// `may_be_partial`: whether an index may name children that nobody has pushed. A sparse project allows that for all parts.
     pub fn whole_manifest<'a>(
         &'a self,
         permit: &'a Permit<PullRight>,
@@ -32,6 +32,12 @@ impl Registry {
             let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
                 return Ok(None);
             };
+            let is_sparse = self.model.read(|it| it.project_of_repository(name).is_some_and(|it| it.settings.sparse));
+            for part in image.missing() {
+                if !is_sparse || part.is_manifest || self.was_uploaded(name, &part.digest).await? {
+                    return Ok(None);
+                }
+            }
             for part in image.parts.iter().filter(|part| part.is_manifest) {
                 // Pulls read a manifest from the metadata, and other sites from its file.
                 if meta
@@ -44,8 +50,7 @@ impl Registry {
                 }
             }
             let blobs = Vec::from_iter(image.parts.iter().map(|part| part.digest));
-            let is_skippable = image.is_whole()
-                && (may_be_partial || image.unpushed.is_empty() && image.omitted.is_empty())
+            let is_skippable = (may_be_partial || is_sparse || image.unpushed.is_empty() && image.omitted.is_empty())
                 && self.projects.check_region(name).is_ok()
                 && !matches!(reference, Reference::Tag(tag) if self.is_tag_held(permit, tag))
                 // An index keeps a deleted child readable.
@@ -53,6 +58,12 @@ impl Registry {
                 && self.gates.admit_push(name, &stored.digest, &blobs).await.is_ok();
             Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
         })
+    }
+
+    /// Whether a missing blob is damaged here, or was at the site that took its manifest.
+    async fn was_uploaded(&self, name: &RepositoryName, blob: &Digest) -> Result<bool, ManifestError> {
+        Ok(self.store.meta().blob(name, blob).await.map_err(InternalError::from)?.is_some()
+            || self.transfers.wanted(name, blob).await?.is_some_and(|wanted| wanted.root.is_some()))
     }
 
     /// Whether a pusher and a puller get the same answer to the `HEAD` of a manifest.
