@@ -162,7 +162,8 @@ fn a_dry_run_counts_whole_images_and_shared_layers_once() {
         ("--versions|<2", 1, first),
         ("--label|stable", 1, first),
         ("--tag|v*|--newest|1", 1, second),
-        ("--tag|v2*|--platform|linux/arm64", 1, only_arm),
+        // With the manifest and the configuration of the other platform.
+        ("--tag|v2*|--platform|linux/arm64", 1, only_arm + amd_bytes - layer("amd").len() as u64),
         ("--media-type|**helm", 1, chart_bytes),
     ] {
         let plan = ask(&node, &format!("policy|create|try|--dry-run|{flags}"));
