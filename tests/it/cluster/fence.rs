@@ -8,7 +8,12 @@ use super::RECOVERY;
 use super::history::History;
 
 const TAG: &str = "fenced";
-const DAMAGED: &str = "the log in the database is damaged";
+
+/// A node's report of a broken log. An unfenced leader whose first write is not a push causes that, and may never lead again.
+fn damage(site: &Cluster) -> Option<String> {
+    let mut reports = ["the log in the database is damaged", "the database lacks acknowledged writes"].into_iter();
+    reports.find(|report| site.nodes.iter().any(|node| node.log().contains(report))).map(str::to_owned)
+}
 
 #[test]
 fn the_history_holds_with_the_fence_and_breaks_without_it() {
@@ -21,6 +26,7 @@ fn the_history_holds_with_the_fence_and_breaks_without_it() {
     edit(&site, "portolan_renew", "holder = my_id and term = my_term", "true");
     replace_paused_leader(&mut site, &history);
     history.check(&site);
+    assert_eq!(damage(&site), None);
 
     edit(&site, "portolan_append", "holder = my_id and term = my_term and entry = new_parent", "true");
     let insert = "insert into portolan_log";
@@ -28,9 +34,7 @@ fn the_history_holds_with_the_fence_and_breaks_without_it() {
     // The old leader may find out by a read before it writes.
     let violation = wait::until("a violation", RECOVERY, || {
         let old = replace_paused_leader(&mut site, &history);
-        // If its first write is not a push, it breaks the log, and may never lead again.
-        let damage = || site.nodes.iter().any(|node| node.log().contains(DAMAGED)).then(|| DAMAGED.to_owned());
-        history.stale_pull().or_else(|| history.loss_at(&site.nodes[old].web())).or_else(damage)
+        damage(&site).or_else(|| history.stale_pull()).or_else(|| history.loss_at(&site.nodes[old].web()))
     });
     println!("without the fence: {violation}");
 }
@@ -45,7 +49,8 @@ fn replace_paused_leader(site: &mut Cluster, history: &History) -> usize {
     let new = site.leader();
     history.insist(&site.nodes[new].admin(), TAG);
     site.nodes[old].resume();
-    history.insist(&site.nodes[old].admin(), TAG);
+    let is_settled = || history.push(&site.nodes[old].admin(), TAG).is_ok() || damage(site).is_some();
+    wait::until("a push", RECOVERY, || is_settled().then_some(()));
     let _ = history.pull(&site.nodes[new].web(), TAG);
     old
 }
