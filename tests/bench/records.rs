@@ -222,7 +222,7 @@ impl Engine {
 
     /// Acknowledges the events in the outbox, as the audit log does.
     async fn forget(&self) -> Result<(), MetaError> {
-        match self.meta.outbox(1000).await?.last() {
+        match self.meta.outbox(1000)?.last() {
             Some(event) => self.meta.acknowledge(event.seq).await,
             None => Ok(()),
         }
@@ -232,7 +232,7 @@ impl Engine {
     fn encoded(&self) -> io::Result<(u64, u64)> {
         let (mut records, mut bytes, mut after) = (0, 0, None);
         loop {
-            let page = self.runtime.block_on(self.meta.records(after, 1000)).map_err(failed)?;
+            let page = self.meta.records(after, 1000).map_err(failed)?;
             for held in &page.items {
                 records += 1;
                 bytes += (held.record.as_bytes().len() + held.value.as_deref().map_or(0, <[u8]>::len)) as u64;
@@ -252,7 +252,7 @@ impl Engine {
             let name = repository(n * 7919 % (count / (TAGS + 1)).max(1), count)?;
             let reference = Reference::Tag(tags[n % TAGS].clone());
             let begin = now();
-            let found = self.runtime.block_on(self.meta.manifest(&name, &reference)).map_err(failed)?;
+            let found = self.meta.manifest(&name, &reference).map_err(failed)?;
             times.push((now() - begin).as_secs_f64() * 1e6);
             if found.is_none() {
                 return Err(failed(format!("{name} has lost {reference:?}")));

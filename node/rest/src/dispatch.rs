@@ -124,7 +124,7 @@ async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
     });
     let answer = handler(&mut ApiRequest::open(call, matched, &mut nothing)?).await;
     if let Some(project) = project
-        && !call.services().projects.keeps_name(project.scope, &project.name).await?
+        && !call.services().projects.keeps_name(project.scope, &project.name)?
     {
         return Err(crate::error::not_found("project"));
     }

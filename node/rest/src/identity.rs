@@ -19,7 +19,7 @@ use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, pu
 use crate::users::{asker, id};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "listIdentitySources" => Box::pin(sources(req)).await,
+    "listIdentitySources" => sources(req),
         get("/identity/sources", "identity", Administrator, "All directories and providers, with what this site knows about reaching them.")
             .gives(of::<Vec<IdentitySourceResp>>);
     "testIdentity" => Box::pin(test(req)).await,
@@ -57,8 +57,8 @@ impl From<SourceRequestError> for Error {
     }
 }
 
-async fn sources(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&req.call.services().accounts.identity_sources(req.administrator()?).await)
+fn sources(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().accounts.identity_sources(req.administrator()?))
 }
 
 async fn test(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

@@ -58,8 +58,8 @@ pub(super) async fn end_migration(req: &ApiRequest<'_>) -> Result<Response, Erro
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn list_pending(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&req.call.services().admin.pending(req.administrator()?).await?)
+pub(super) fn list_pending(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().admin.pending(req.administrator()?)?)
 }
 
 pub(super) async fn ping_site(req: &ApiRequest<'_>) -> Result<Response, Error> {

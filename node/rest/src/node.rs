@@ -57,14 +57,14 @@ pub(super) async fn verify_audit(req: &ApiRequest<'_>) -> Result<Response, Error
     ApiRequest::json(&AuditVerification::from(found))
 }
 
-pub(super) async fn get_tag_history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+pub(super) fn get_tag_history(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
-    history(call, permit).await
+    history(call, permit)
 }
 
-pub(super) async fn list_conflicts(req: &ApiRequest<'_>) -> Result<Response, Error> {
+pub(super) fn list_conflicts(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
-    ApiRequest::json(&call.services().admin.conflicts(permit).await?)
+    ApiRequest::json(&call.services().admin.conflicts(permit)?)
 }
 
 pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
@@ -154,14 +154,14 @@ fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error>
     Ok((haste, Some(UntaggedFilter { older_than: older_than.map_or(Duration::ZERO, |period| period.0), project })))
 }
 
-async fn history(call: &ApiContext, permit: &AdminPermit) -> Result<Response, Error> {
+fn history(call: &ApiContext, permit: &AdminPermit) -> Result<Response, Error> {
     let query = call.query()?;
     let named = |name| query.one(name)?.ok_or_else(|| error::bad_request(format!("{name} is missing")));
     let repository: RepositoryName =
         named("repository")?.parse().map_err(|error| error::bad_request(format!("repository: {error}")))?;
     let tag: Tag = named("tag")?.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
     let limit = count(&query, "limit", 100, 1000)?;
-    ApiRequest::json(&call.services().artifacts.tag_history(permit, &repository, &tag, limit).await?)
+    ApiRequest::json(&call.services().artifacts.tag_history(permit, &repository, &tag, limit)?)
 }
 
 fn truth(what: &str, text: Option<&str>) -> Result<bool, Error> {

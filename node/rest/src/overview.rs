@@ -31,7 +31,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "reopenSites" => Box::pin(reopen_sites(req)).await,
         post("/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
             .takes(of::<ReopenSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
-    "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?).await?),
+    "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?)?),
         get("/mesh/summary", "mesh", Administrator, "The number of images, without signatures and reports.")
             .gives(of::<MeshSummary>).list_queries();
     "reportBackup" => report_backup(req).await,

@@ -19,21 +19,21 @@ const fn text(name: &'static str) -> Param {
 }
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "listReplicationExecutions" => list(req).await,
+    "listReplicationExecutions" => list(req),
         get("/replication/executions", "replication", system(Replication, List), "The executions of rules at this site, the newest first.")
             .pages(of::<ReplicationExecution>).with(&[text("sort"), Param::number("policy_id", Names::Nothing), text("status"), text("trigger")]);
     "startReplication" => start(req).await,
         post("/replication/executions", "replication", system(Replication, Create), "Starts an execution of a rule that runs at this site.")
             .takes(of::<StartReplicationExecution>, NO_PROJECT).gives(of::<ReplicationExecution>).creates();
-    "getReplicationExecution" => ApiRequest::json(&req.call.services().replication.execution(req.system()?, number(req, "execution_id")?).await?),
+    "getReplicationExecution" => ApiRequest::json(&req.call.services().replication.execution(req.system()?, number(req, "execution_id")?)?),
         get("/replication/executions/{execution_id}", "replication", system(Replication, Read), "The state of an execution.")
             .gives(of::<ReplicationExecution>);
     "stopReplication" => stop(req).await,
         put("/replication/executions/{execution_id}", "replication", system(Replication, Create), "Stops an execution.");
-    "listReplicationTasks" => tasks(req).await,
+    "listReplicationTasks" => tasks(req),
         get("/replication/executions/{execution_id}/tasks", "replication", system(Replication, List), "The tasks of an execution: one for each repository.")
             .pages(of::<ReplicationTask>).with(&[text("sort"), text("status"), text("resource_type")]).list_queries();
-    "getReplicationLog" => log(req).await,
+    "getReplicationLog" => log(req),
         get("/replication/executions/{execution_id}/tasks/{task_id}/log", "replication", system(Replication, Read), "The log of a task.")
             .text();
 };
@@ -74,8 +74,8 @@ fn sort_field(key: &str, id: u64, status: &'static str, times: [Option<api_types
     })
 }
 
-async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let mut all = req.call.services().replication.executions(req.system()?).await?;
+fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let mut all = req.call.services().replication.executions(req.system()?)?;
     narrow(req, "policy_id", &mut all, |one| one.policy_id.to_string())?;
     narrow(req, "status", &mut all, |one| one.status.as_str().to_owned())?;
     narrow(req, "trigger", &mut all, |one| one.trigger.clone())?;
@@ -89,7 +89,7 @@ async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked = req.read().await?;
     let (services, permit) = (req.call.services(), req.permit_system(req.system()?.permission())?);
     let id = services.replication.start_execution(&permit, asked, &req.call.id).await?;
-    let mut response = ApiRequest::json(&services.replication.execution(&permit, id).await?)?;
+    let mut response = ApiRequest::json(&services.replication.execution(&permit, id)?)?;
     *response.status_mut() = StatusCode::CREATED;
     let created = req.created(&format!("{PREFIX}/replication/executions/{id}"));
     response.headers_mut().extend(created.headers().get(LOCATION).map(|place| (LOCATION, place.clone())));
@@ -101,8 +101,8 @@ async fn stop(req: &ApiRequest<'_>) -> Result<Response, Error> {
     Ok(ApiRequest::done())
 }
 
-async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let mut all = req.call.services().replication.execution_tasks(req.system()?, number(req, "execution_id")?).await?;
+fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let mut all = req.call.services().replication.execution_tasks(req.system()?, number(req, "execution_id")?)?;
     narrow(req, "status", &mut all, |one| one.status.as_str().to_owned())?;
     narrow(req, "resource_type", &mut all, |one| one.resource_type.clone())?;
     let page = sorted::page(&order(req)?, all.into_iter(), |one, key| {
@@ -111,14 +111,12 @@ async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
     page.respond(&req.call.head.uri)
 }
 
-async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    Ok(ApiRequest::text(
-        req.call
-            .services()
-            .replication
-            .task_log(req.system()?, number(req, "execution_id")?, number(req, "task_id")?)
-            .await?,
-    ))
+fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    Ok(ApiRequest::text(req.call.services().replication.task_log(
+        req.system()?,
+        number(req, "execution_id")?,
+        number(req, "task_id")?,
+    )?))
 }
 
 impl From<ExecutionError> for Error {

@@ -59,10 +59,10 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "operateRetentionExecution" => stop(req).await,
         patch("/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
             .takes(of::<RetentionStopReq>, NO_PROJECT).of_named();
-    "listRetentionTasks" => tasks(req).await,
+    "listRetentionTasks" => tasks(req),
         get("/retentions/{retention_id}/executions/{eid}/tasks", "Retention", Handler, "What a run did in each repository.")
             .pages(of::<RetentionTask>).of_named();
-    "getRetentionTaskLog" => log(req).await,
+    "getRetentionTaskLog" => log(req),
         get("/retentions/{retention_id}/executions/{eid}/tasks/{tid}", "Retention", Handler, "What a run did with each image of a repository, and why.")
             .text().of_named();
     "previewRetention" => preview(req).await,
@@ -145,16 +145,18 @@ fn executions(req: &ApiRequest<'_>) -> Result<Response, Error> {
     req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
-async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = req.call.services().lifecycle.retention_tasks(&permit(req, List)?, number(req, "eid")?).await?;
+fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = req.call.services().lifecycle.retention_tasks(&permit(req, List)?, number(req, "eid")?)?;
     req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
-async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = permit(req, Read)?;
-    Ok(ApiRequest::text(
-        req.call.services().lifecycle.retention_log(&permit, number(req, "eid")?, number(req, "tid")?).await?,
-    ))
+    Ok(ApiRequest::text(req.call.services().lifecycle.retention_log(
+        &permit,
+        number(req, "eid")?,
+        number(req, "tid")?,
+    )?))
 }
 
 async fn preview(req: &ApiRequest<'_>) -> Result<Response, Error> {

@@ -15,7 +15,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "searchContent" => Box::pin(search(req)).await,
         get("/mesh/search", "search", Handler, "Searches the names, descriptions, tags, labels and annotations that the caller may see. `q` has words, and terms that begin with `project:`, `type:`, `tag:`, `label:` or `annotation:`.")
             .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).list_queries();
-    "listSavedSearches" => ApiRequest::json(&req.call.services().artifacts.saved_searches(&req.visibility()).await?),
+    "listSavedSearches" => ApiRequest::json(&req.call.services().artifacts.saved_searches(&req.visibility())?),
         get("/mesh/saved-searches", "search", LoggedIn, "The searches that the caller saved at this site.")
             .gives(of::<Vec<SavedSearch>>);
     "saveSearch" => { let SavedSearchReq { q, .. } = req.read().await?; save(req, Some(q)).await },

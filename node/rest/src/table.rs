@@ -136,7 +136,7 @@ const LISTED: &[Route] = routes! { |req|
             .takes(of::<ProjectReq>, NO_PROJECT);
     "deleteProject" => project::delete(req).await,
         delete("/projects/{project_name_or_id}", "project", project(R::Project, Delete), "Deletes a project that has no repositories.");
-    "getProjectDeletable" => project::deletable(req).await,
+    "getProjectDeletable" => project::deletable(req),
         get("/projects/{project_name_or_id}/_deletable", "project", project(R::Project, Delete), "Whether a project can be deleted, and why not.")
             .gives(of::<ProjectDeletable>);
     "getProjectSummary" => project::summary(req).await,
@@ -185,7 +185,7 @@ const LISTED: &[Route] = routes! { |req|
     "listRepositories" => repositories::list(req).await,
         get("/projects/{project_name}/repositories", "repository", Handler, "The project's repositories that the caller may see.")
             .lists(of::<Repository>);
-    "getRepository" => repositories::get(req).await,
+    "getRepository" => repositories::get(req),
         get("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Read), "A repository.")
             .gives(of::<Repository>).list_queries();
     "updateRepository" => repositories::update(req).await,
@@ -355,10 +355,10 @@ const LISTED: &[Route] = routes! { |req|
     "snapshotNode" => node::snapshot_node(req).await,
         post("/mesh/node/snapshot", "mesh", Administrator, "Writes a snapshot of this node's metadata.")
             .gives(of::<SnapshotReport>);
-    "getTagHistory" => node::get_tag_history(req).await,
+    "getTagHistory" => node::get_tag_history(req),
         get("/mesh/node/history", "mesh", Administrator, "The earlier digests of a tag.")
             .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Vec<HistoryEntry>>).list_queries();
-    "listConflicts" => node::list_conflicts(req).await,
+    "listConflicts" => node::list_conflicts(req),
         get("/mesh/node/conflicts", "mesh", Administrator, "Tags and records that sites disagree about.")
             .gives(of::<Vec<OpenConflict>>).list_queries();
     "decideConflict" => node::decide_conflict(req).await,
@@ -385,7 +385,7 @@ const LISTED: &[Route] = routes! { |req|
     "inviteSites" => mesh::invite_sites(req).await,
         post("/mesh/invitations/batch", "mesh", Administrator, "Invites several sites, all or none. The answer has a token for each.")
             .takes(of::<InviteBatchReq>, NO_PROJECT).gives(of::<InviteBatch>);
-    "listPending" => mesh::list_pending(req).await,
+    "listPending" => mesh::list_pending(req),
         get("/mesh/pending", "mesh", Administrator, "Machines that wait for approval, open invitations, and enrolment keys.")
             .gives(of::<PendingJoins>);
     "enrolSites" => mesh::enrol_sites(req).await,

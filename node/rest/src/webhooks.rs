@@ -105,7 +105,7 @@ async fn executions(req: &ApiRequest<'_>) -> Result<Response, Error> {
                 event_id: delivery.event.id.clone(),
                 resource: delivery.event.resource(),
                 attempts: delivery.attempts.into(),
-                payload: services.webhooks.webhook_payload(permit, &hook, &delivery.event).await,
+                payload: services.webhooks.webhook_payload(permit, &hook, &delivery.event),
             },
             start_time: time(delivery.queued),
             end_time: delivery.ended.map_or(Time::NEVER, time),
@@ -184,7 +184,7 @@ async fn jobs(req: &ApiRequest<'_>) -> Result<Response, Error> {
             event_type: delivery.event.kind.name().into(),
             notify_type: WebhookKind::harbor_words(hook.format).0.into(),
             status: delivery.status.into(),
-            job_detail: services.webhooks.webhook_payload(permit, &hook, &delivery.event).await,
+            job_detail: services.webhooks.webhook_payload(permit, &hook, &delivery.event),
             creation_time: time(delivery.queued),
             update_time: updated(&delivery),
         });

@@ -54,7 +54,7 @@ impl MeshRuntime {
     /// Starts the mesh runtime if the configuration has an address for it: at once, or as soon as its port is free.
     pub(super) async fn take(mut runtime_config: MeshRuntimeConfig) -> Result<Self, MeshStart> {
         let (taken, tries) = (Arc::new(OnceLock::new()), TaskScope::new());
-        if runtime_config.config.mesh.listen.is_none() && is_to_take_part(&runtime_config.store).await? {
+        if runtime_config.config.mesh.listen.is_none() && is_to_take_part(&runtime_config.store)? {
             tracing::info!(
                 listen = USUAL_MESH_LISTEN,
                 "this node has joined a mesh and mesh.listen is not set: using the default port"
@@ -109,11 +109,11 @@ impl MeshRuntime {
 }
 
 /// Whether a node has joined a mesh that it did not found, and has not left it.
-pub(super) async fn is_to_take_part(store: &Store) -> Result<bool, MeshStart> {
+pub(super) fn is_to_take_part(store: &Store) -> Result<bool, MeshStart> {
     if store.meta().membership().is_founder() {
         return Ok(false);
     }
-    Ok(!has_left(store.meta()).await.map_err(io::Error::other)?)
+    Ok(!has_left(store.meta()).map_err(io::Error::other)?)
 }
 
 fn is_in_use(error: &MeshStart) -> bool {
@@ -153,7 +153,7 @@ impl Running {
             None
         });
         let (seeds, names) = (seeds.unwrap_or_default(), HostName::configured(&config.mesh));
-        site.open_names(names.clone(), seeds::names(&seeds)).await;
+        site.open_names(names.clone(), seeds::names(&seeds));
         let seeds = seeds::read(&seeds);
         let admission = Arc::new(SiteAdmission {
             store: Arc::clone(store),

@@ -45,10 +45,10 @@ impl Node {
         if leads {
             storage.recover_replaced_log().await?;
         }
-        let model = Model::open(Arc::clone(&store), requests.clone()).await?;
+        let model = Model::open(Arc::clone(&store), requests.clone())?;
         let is_founder = store.meta().membership().is_founder();
         // The project may be among the records that return.
-        if is_founder && leads && !store.is_recovering().await {
+        if is_founder && leads && !store.is_recovering() {
             model.make_library(&*env.entropy).await?;
         }
         let (mut authenticator, password) = open_auth(storage, role, &model, &requests).await?;
@@ -58,7 +58,7 @@ impl Node {
         if cluster.is_some() {
             authenticator.share_sessions(secret).await?;
         }
-        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&env.clock)).await?;
+        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&env.clock))?;
         let site = Site::new(OpenSite {
             certificates: open_certificates(storage, role)?,
             store: Arc::clone(&store),

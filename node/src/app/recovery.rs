@@ -115,21 +115,21 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     })?;
     let is_replaced = fs.file_len(&mark).map_err(unusable)?.is_some();
     let (store, meta) = (&opened.store, opened.store.meta());
-    if is_unattended && has_left(meta).await? {
+    if is_unattended && has_left(meta)? {
         return Err(MetaError::Damaged("this site has left its mesh, so only its snapshot is left".into()).into());
     }
     if is_unattended {
         store.set_instance(&data_directory::instance(data));
     }
     let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
-    if is_unattended || store.recovery().await?.is_some_and(|it| it.is_pending) {
+    if is_unattended || store.recovery()?.is_some_and(|it| it.is_pending) {
         site::membership::set_catching_up(meta, is_unattended).await?;
     }
     if is_in_mesh && is_replaced {
         store.set_recovery(Recovery { at: env.clock.now(), is_pending: true, is_restore: false }).await?;
     }
     if meta.membership().is_founder() && !is_unattended {
-        Model::open(Arc::clone(store), scope.clone()).await?.make_library(&*env.entropy).await?;
+        Model::open(Arc::clone(store), scope.clone())?.make_library(&*env.entropy).await?;
     }
     let rebuild =
         Rebuild::new(Arc::clone(store), scope.clone()).map_err(|error| MetaError::Engine(error.to_string()))?;

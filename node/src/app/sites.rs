@@ -163,8 +163,8 @@ pub(super) async fn take_up_with_data(
     let scope = TaskScope::new();
     let mut opened = OpenedStorage::open(config, env, &scope)?;
     let joined = async {
-        if is_with_others(&opened).await? {
-            let was_removed = site::was_removed(opened.store.meta()).await;
+        if is_with_others(&opened)? {
+            let was_removed = site::was_removed(opened.store.meta());
             return Err(if was_removed { MeshStart::Removed } else { MeshStart::WithOthers }.into());
         }
         // Earlier events are logged under the node's old identity.
@@ -194,12 +194,12 @@ pub(super) async fn take_up_with_data(
 }
 
 /// Whether the node belongs to a mesh in which others have grants, too.
-async fn is_with_others(opened: &OpenedStorage) -> Result<bool, ServeError> {
+fn is_with_others(opened: &OpenedStorage) -> Result<bool, ServeError> {
     let (meta, me) = (opened.store.meta(), opened.secret.key());
     let trust = meta.trust();
     let is_in = |node: &NodeKey| trust.sound_grants(node).next().is_some();
     let is_alone = !is_in(&me) || !trust.nodes().any(|node| node != me && is_in(&node));
-    Ok(!is_alone && !has_left(meta).await?)
+    Ok(!is_alone && !has_left(meta)?)
 }
 
 /// Requests admission, and trusts the response only as far as the token's root proves it.

@@ -71,7 +71,7 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
         runtime().unwrap().block_on(async {
             let scope = TaskScope::new();
             let opened = OpenedStorage::open(&config, &Environment::real(), &scope).unwrap();
-            let model = Model::open(Arc::clone(&opened.store), scope.clone()).await.unwrap();
+            let model = Model::open(Arc::clone(&opened.store), scope.clone()).unwrap();
             model.make_library(&*Environment::real().entropy).await.unwrap();
             opened.snapshots.take(Environment::real().clock.now()).await.unwrap();
             scope.stop(WORKERS_END).await;

@@ -140,7 +140,7 @@ impl Node {
         let Handles { site, model, clock, .. } = &self.handles;
         let verifiers = Arc::new(VerifierExchange::new(Arc::clone(site), Arc::clone(model), Arc::clone(clock)));
         node.worker("log-ins of other sites", &verifiers, async |verifiers| verifiers.follow().await);
-        node.protocols.add(&accounts::VERIFIERS, &verifiers, VerifierExchange::serve);
+        node.protocols.add(&accounts::VERIFIERS, &verifiers, async |this, peer, request| this.serve(peer, request));
         let auth = self.app.authenticator();
         auth.register(&mut node.protocols);
         node.worker("directories", &auth, async |auth| auth.follow_directories().await);
@@ -160,7 +160,7 @@ impl Node {
             &(Arc::clone(jobs), Arc::clone(model), Arc::clone(site), Arc::clone(store), cache.clone()),
             async |(jobs, model, site, store, cache)| {
                 cache.renew_lapsed().await;
-                jobs.allow_deletions(site.knows_ages() && !store.is_recovering().await);
+                jobs.allow_deletions(site.knows_ages() && !store.is_recovering());
                 jobs.set_read_only(model.is_read_only());
                 jobs.tick().await;
             },
@@ -194,7 +194,7 @@ pub(super) enum Drain {
 /// Moves pending events into the audit log, on a thread that may block on the disk. Usually there are none. Returns the
 /// number of new entries.
 pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain) -> u64 {
-    if when == Drain::IfAnyWaits && audit.is_idle().await {
+    if when == Drain::IfAnyWaits && audit.is_idle() {
         return 0;
     }
     let runtime = tokio::runtime::Handle::current();

@@ -104,7 +104,7 @@ pub(super) fn write(data: &Path, manifests: usize) -> io::Result<()> {
             for some in pushes.chunks(1000) {
                 let mut entries = Vec::new();
                 for (name, digest, act) in some {
-                    let scope = meta.scope(&name.project()).await.map_err(io::Error::other)?;
+                    let scope = meta.scope(&name.project()).map_err(io::Error::other)?;
                     let told = AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{name}@{digest}"));
                     let draft = AuditDraft { act: act.clone(), told: told.within(name.project(), scope) };
                     entries.push(AuditEntry::new(0, None, draft));

@@ -62,35 +62,35 @@ impl Look<'_> {
     pub(super) async fn at_content(&self) -> Verdict {
         let allowed = self.past.allowed(self.after);
         for (key, values) in &allowed {
-            let found = self.found(key).await.map_err(|error| format!("{key:?} {error}"))?;
+            let found = self.found(key).map_err(|error| format!("{key:?} {error}"))?;
             unless(values.contains(&found), || format!("{key:?} is {found:?}; it may be {values:?}"))?;
         }
-        self.rows().await?;
+        self.rows()?;
         self.records().await?;
-        self.graphs(&allowed).await?;
-        self.project_bytes(&allowed).await
+        self.graphs(&allowed)?;
+        self.project_bytes(&allowed)
     }
 
-    async fn found(&self, key: &Key) -> Verdict<Value> {
+    fn found(&self, key: &Key) -> Verdict<Value> {
         let meta = self.ground.store.meta();
         match key {
             Key::Project(name) => {
-                let project = meta.project(name).await.map_err(text)?;
+                let project = meta.project(name).map_err(text)?;
                 Ok(project.map(|project| Digest::sha256(project.name.as_str().as_bytes())))
             }
             Key::Link(repository, digest) => {
-                let row = meta.blob(repository, digest).await.map_err(text)?;
+                let row = meta.blob(repository, digest).map_err(text)?;
                 let Some(row) = row.filter(|row| row.quarantined.is_none()) else { return Ok(None) };
                 self.bytes(digest, &row)?;
                 Ok(Some(*digest))
             }
-            Key::Manifest(repository, digest) => self.manifest(repository, &Reference::Digest(*digest)).await,
-            Key::Tag(repository, tag) => self.manifest(repository, &Reference::Tag(tag.clone())).await,
+            Key::Manifest(repository, digest) => self.manifest(repository, &Reference::Digest(*digest)),
+            Key::Tag(repository, tag) => self.manifest(repository, &Reference::Tag(tag.clone())),
         }
     }
 
-    async fn manifest(&self, repository: &RepositoryName, reference: &Reference) -> Verdict<Value> {
-        let stored = self.ground.store.meta().manifest(repository, reference).await.map_err(text)?;
+    fn manifest(&self, repository: &RepositoryName, reference: &Reference) -> Verdict<Value> {
+        let stored = self.ground.store.meta().manifest(repository, reference).map_err(text)?;
         let Some(stored) = stored else { return Ok(None) };
         unless(Digest::sha256(&stored.bytes) == stored.digest, || format!("{} has other bytes", stored.digest))?;
         Ok(Some(stored.digest))
@@ -118,7 +118,7 @@ impl Look<'_> {
         let meta = self.ground.store.meta();
         let report = rows_follow_records(meta).await.map_err(text)?;
         unless(report.differences.is_empty(), || format!("rows and records differ: {:?}", report.differences))?;
-        let all = meta.records(None, 100_000).await.map_err(text)?.items;
+        let all = meta.records(None, 100_000).map_err(text)?.items;
         let places: BTreeSet<_> = all.iter().filter_map(|held| held.record.body()).map(|body| body.position).collect();
         unless(places.len() == all.len(), || "two records stand at one place".into())?;
         for held in &all {
@@ -128,8 +128,8 @@ impl Look<'_> {
         Ok(())
     }
 
-    async fn rows(&self) -> Verdict {
-        let held = self.ground.store.meta().all_held(None, 1000).await.map_err(text)?;
+    fn rows(&self) -> Verdict {
+        let held = self.ground.store.meta().all_held(None, 1000).map_err(text)?;
         for (digest, row) in held.items.iter().filter(|(_, row)| row.quarantined.is_none()) {
             self.bytes(digest, row)?;
         }
@@ -137,24 +137,24 @@ impl Look<'_> {
     }
 
     /// Tags name manifests, and manifests have their blobs.
-    async fn graphs(&self, allowed: &BTreeMap<Key, BTreeSet<Value>>) -> Verdict {
+    fn graphs(&self, allowed: &BTreeMap<Key, BTreeSet<Value>>) -> Verdict {
         let meta = self.ground.store.meta();
-        for repository in meta.repositories(everything()).await.map_err(text)?.items {
-            let tags = meta.tags(&repository, everything()).await.map_err(text)?;
+        for repository in meta.repositories(everything()).map_err(text)?.items {
+            let tags = meta.tags(&repository, everything()).map_err(text)?;
             for tag in tags.into_iter().flat_map(|listing| listing.items) {
-                let named = self.manifest(&repository, &Reference::Tag(tag.clone())).await?;
+                let named = self.manifest(&repository, &Reference::Tag(tag.clone()))?;
                 let named = named.ok_or_else(|| format!("the tag {repository}:{tag} dangles"))?;
-                let there = self.manifest(&repository, &Reference::Digest(named)).await?;
+                let there = self.manifest(&repository, &Reference::Digest(named))?;
                 unless(there.is_some(), || format!("{repository}:{tag} names {named}, which is not there"))?;
             }
         }
         for key in allowed.keys() {
             let Key::Manifest(repository, digest) = key else { continue };
-            if self.found(key).await?.is_none() {
+            if self.found(key)?.is_none() {
                 continue;
             }
             for blob in &self.past.needs[digest] {
-                let row = meta.blob(repository, blob).await.map_err(text)?;
+                let row = meta.blob(repository, blob).map_err(text)?;
                 let row = row.ok_or_else(|| format!("{digest} lost its blob {blob} in {repository}"))?;
                 self.bytes(blob, &row)?;
             }
@@ -163,7 +163,7 @@ impl Look<'_> {
     }
 
     /// The sum of what is published in the project, each content once: manifests, and blobs that these need.
-    async fn project_bytes(&self, allowed: &BTreeMap<Key, BTreeSet<Value>>) -> Verdict {
+    fn project_bytes(&self, allowed: &BTreeMap<Key, BTreeSet<Value>>) -> Verdict {
         let meta = self.ground.store.meta();
         let mut held: BTreeMap<&str, BTreeSet<Digest>> = BTreeMap::new();
         for key in allowed.keys() {
@@ -172,19 +172,19 @@ impl Look<'_> {
                 Key::Project(_) | Key::Tag(..) => continue,
             };
             let held = held.entry(repository.project_str()).or_default();
-            if matches!(key, Key::Link(..)) || self.found(key).await?.is_none() {
+            if matches!(key, Key::Link(..)) || self.found(key)?.is_none() {
                 continue;
             }
             held.insert(*digest);
-            for blob in meta.pinned_blobs(repository, digest).await.map_err(text)? {
-                if meta.blob(repository, &blob).await.map_err(text)?.is_some() {
+            for blob in meta.pinned_blobs(repository, digest).map_err(text)? {
+                if meta.blob(repository, &blob).map_err(text)?.is_some() {
                     held.insert(blob);
                 }
             }
         }
         for (project, digests) in held {
             let sum: u64 = digests.iter().map(|digest| self.past.sizes[digest]).sum();
-            let told = meta.project_bytes(&project.parse().map_err(text)?).await.map_err(text)?;
+            let told = meta.project_bytes(&project.parse().map_err(text)?).map_err(text)?;
             unless(told == sum, || format!("{project} is said to hold {told} bytes and holds {sum}"))?;
         }
         Ok(())
@@ -245,9 +245,9 @@ impl Look<'_> {
     }
 
     /// The log is chained, and ends no earlier than the metadata knows.
-    pub(super) async fn at_audit_chain(&self) -> Verdict {
+    pub(super) fn at_audit_chain(&self) -> Verdict {
         let (dir, fs) = (Path::new("/data/audit"), self.fs);
-        let anchor = anchor(self.ground.store.meta()).await.map_err(text)?;
+        let anchor = anchor(self.ground.store.meta()).map_err(text)?;
         let files = segments(fs, dir).map_err(text)?;
         let found = verify(fs, dir, &files, anchor).map_err(text)?;
         unless(found.broken.is_none() && found.unfinished == 0, || format!("the audit log is broken: {found:?}"))

@@ -396,7 +396,7 @@ impl Worker<'_> {
             for (key, _) in loose {
                 let Key::Link(repository, digest) = &key else { continue };
                 // A removed link stays removed. One that still has a lease may be removed later.
-                if store.meta().blob(repository, digest).await?.is_none() {
+                if store.meta().blob(repository, digest)?.is_none() {
                     must.push((key, None));
                 }
             }

@@ -172,13 +172,11 @@ impl Authenticator {
     async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
         let model = &self.parts.model;
         let admin = model.read(|snapshot| snapshot.user_by_id(USER_ADMIN).cloned());
-        if !self.parts.store.meta().membership().is_founder()
-            || admin.is_none() && self.parts.store.is_recovering().await
-        {
+        if !self.parts.store.meta().membership().is_founder() || admin.is_none() && self.parts.store.is_recovering() {
             // The mesh has its own administrators, and the local operator has the socket.
             return Ok(None);
         }
-        let stored = self.verifier_of(admin.as_ref()).await?;
+        let stored = self.verifier_of(admin.as_ref())?;
         let is_there = admin.is_some();
         let (password, made_up) = match (set, &stored) {
             (Some(set), Some(verifier)) if is_there && self.verify(verifier.clone(), &set, None).await? => {
@@ -213,7 +211,7 @@ impl Authenticator {
     }
 
     async fn open_token_key(parts: &OpenAuth) -> Result<Key, AuthError> {
-        if let Some(bytes) = parts.store.meta().setting(TOKEN_KEY_SETTING).await? {
+        if let Some(bytes) = parts.store.meta().setting(TOKEN_KEY_SETTING)? {
             return Key::new(&bytes).ok_or_else(|| damaged(TOKEN_KEY_SETTING).into());
         }
         let mut bytes = vec![0; 32];
@@ -493,7 +491,7 @@ impl Authenticator {
         tenant: Option<IpAddr>,
     ) -> Result<bool, AuthError> {
         let user = self.parts.model.read(|snapshot| snapshot.user_by_id(user).cloned());
-        let Some(verifier) = self.verifier_of(user.as_ref()).await? else { return Ok(false) };
+        let Some(verifier) = self.verifier_of(user.as_ref())? else { return Ok(false) };
         let turn = self.line.turn((tenant, "".into())).await.map_err(|Full| AuthError::Busy)?;
         self.verify(verifier, password, Some(turn)).await
     }
@@ -523,9 +521,9 @@ impl Authenticator {
         self.hashing(Some(turn), move || password::keep_short_secret(&secret, &*entropy)).await
     }
 
-    pub(super) async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
+    pub(super) fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
         let Some(user) = user else { return Ok(None) };
-        let Some(bytes) = self.parts.model.verifier(user).await? else { return Ok(None) };
+        let Some(bytes) = self.parts.model.verifier(user)? else { return Ok(None) };
         postcard::from_bytes(&bytes).map(Some).map_err(|_| damaged("a password verifier").into())
     }
 

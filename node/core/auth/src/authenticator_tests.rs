@@ -37,7 +37,7 @@ impl House {
         let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
         let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let tasks = TaskScope::new();
-        let model = Model::open(Arc::clone(&store), tasks.clone()).await.unwrap();
+        let model = Model::open(Arc::clone(&store), tasks.clone()).unwrap();
         let entropy = Arc::new(RealEntropy);
         let parts = OpenAuth { store, model: Arc::clone(&model), clock, entropy, tasks, rules };
         let auth = Authenticator::open(parts, Some(ClientSecret::new(PASSWORD))).await.unwrap().0;
@@ -272,7 +272,7 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
     let test_disk = TestDisk::new();
     let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
     let store = test_disk.store(Arc::new(MetaStore::in_memory()), blobs);
-    let model = Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
+    let model = Model::open(Arc::clone(&store), TaskScope::new()).unwrap();
     let refused =
         Authenticator::open(OpenAuth { store, model, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;
     let why = refused.unwrap_err().to_string();

@@ -169,7 +169,7 @@ impl Inner {
         };
         for project in open {
             tokio::task::coop::consume_budget().await;
-            if self.parts.store.meta().is_in_project(digest, &project).await.map_err(StoreError::from)? {
+            if self.parts.store.meta().is_in_project(digest, &project).map_err(StoreError::from)? {
                 return Ok(true);
             }
         }

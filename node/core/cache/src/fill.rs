@@ -16,7 +16,7 @@ impl ProxyCache {
     /// Adds the filled images that the index's file lacks. Call it before the first use.
     pub async fn restore_fills(&self) -> Result<(), StoreError> {
         let parts = &self.0.parts;
-        if let Some(saved) = parts.store.meta().setting(SETTING).await? {
+        if let Some(saved) = parts.store.meta().setting(SETTING)? {
             let merged = std::mem::take(&mut *self.0.index()).merged_bytes(parts.decode_index(&saved));
             *self.0.index() = parts.decode_index(&merged);
             *self.0.saved_fills.lock().await = saved;
@@ -41,7 +41,7 @@ impl ProxyCache {
         for blob in parsed.required_blobs() {
             let mut is_here = false;
             for name in proxied.repositories() {
-                let row = inner.parts.store.meta().blob(name, &blob.digest).await.map_err(StoreError::from)?;
+                let row = inner.parts.store.meta().blob(name, &blob.digest).map_err(StoreError::from)?;
                 if row.is_some_and(|row| row.quarantined.is_none() && row.size == blob.size) {
                     inner.record(|index, now| index.blob((proxied.scope, name), blob.digest, blob.size, now));
                     is_here = true;

@@ -527,7 +527,7 @@ impl Inner {
             return Ok(client.for_tenant(tenant));
         }
         let parts = &self.parts;
-        let login = UpstreamLogin::stored(&parts.store, upstream).await;
+        let login = UpstreamLogin::stored(&parts.store, upstream);
         let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
         let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
         Ok(self.clients.make(upstream, terms, self.io())?.for_tenant(tenant))

@@ -286,7 +286,7 @@ impl Inner {
 
     /// Caches a list. A record of it is not enough: another site may have written that, or the list was evicted since.
     pub(super) async fn remember(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
-        let is_recorded = self.last(proxied, tag).await.ok().flatten().is_some_and(|last| last.digest == digest);
+        let is_recorded = self.last(proxied, tag).ok().flatten().is_some_and(|last| last.digest == digest);
         let is_cached = self.index().lists(proxied.whose(), &digest);
         if bytes.len() > MAX_BYTES {
             return;
@@ -308,7 +308,7 @@ impl Inner {
     ) -> Option<Vec<Descriptor>> {
         let tag = list_tag(subject)?;
         let is_deleted = self.index().is_tag_deleted(proxied.whose(), &tag);
-        let last = self.last(proxied, &tag).await.ok()?.filter(|_| !self.is_tag_deleted(proxied, &tag));
+        let last = self.last(proxied, &tag).ok()?.filter(|_| !self.is_tag_deleted(proxied, &tag));
         let Some(last) = last else { return is_deleted.then(Vec::new) };
         let here = self.local(proxied, &last.digest).await.ok()??;
         if !is_deleted {

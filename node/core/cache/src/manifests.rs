@@ -165,7 +165,7 @@ impl Inner {
     ) -> Result<Option<Arc<Read>>, CacheError> {
         let store = &self.parts.store;
         // Check the row even for a manifest in memory: it may have been removed from this repository, or found damaged.
-        let row = store.meta().blob(repository, digest).await.map_err(StoreError::from)?;
+        let row = store.meta().blob(repository, digest).map_err(StoreError::from)?;
         let is_large = row.as_ref().is_some_and(|row| row.size >= LARGE);
         if row.is_none_or(|row| row.quarantined.is_some() || row.size > MAX_BYTES as u64) {
             return Ok(None);
@@ -424,7 +424,7 @@ impl Inner {
         digest: Digest,
         at: protocol::Timestamp,
     ) -> bool {
-        let before = self.last(proxied, tag).await.ok().flatten().map(|before| before.digest);
+        let before = self.last(proxied, tag).ok().flatten().map(|before| before.digest);
         let has_moved = self.record(|index, _| index.move_tag(proxied.whose(), tag, before, digest));
         self.checked(proxied, tag, digest, at);
         // The record replaces the earlier version, so only the index knows that after a crash.

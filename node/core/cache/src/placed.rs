@@ -28,21 +28,17 @@ impl ProxyCache {
     }
 
     /// The newest version of a tag that this site or a trusted one has recorded.
-    pub async fn observed(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<ObservedTag>, CacheError> {
-        self.0.observed(proxied, tag).await
+    pub fn observed(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<ObservedTag>, CacheError> {
+        self.0.observed(proxied, tag)
     }
 }
 
 impl Inner {
-    pub(super) async fn observed(
-        &self,
-        proxied: &ProxiedRepository,
-        tag: &Tag,
-    ) -> Result<Option<ObservedTag>, CacheError> {
+    pub(super) fn observed(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<ObservedTag>, CacheError> {
         let mut heads = Vec::new();
         for repository in proxied.repositories() {
             let topic = Self::topic(proxied, repository, tag);
-            heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
+            heads.extend(self.parts.store.meta().heads(&topic).map_err(StoreError::from)?);
         }
         heads.retain(|head| {
             head.record.author() == self.parts.store.meta().author() || self.is_trusted(proxied, &head.record.author())

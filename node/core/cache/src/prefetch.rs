@@ -37,7 +37,7 @@ impl ProxyCache {
 
     /// Fetches a blob to its end, and returns its size; `None` if it was cached.
     pub async fn fetch_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
-        let row = self.0.parts.store.meta().blob(&proxied.repository, digest).await;
+        let row = self.0.parts.store.meta().blob(&proxied.repository, digest);
         let row = row.map_err(|error| CacheError::from(StoreError::from(error)))?;
         if let Some(row) = row.filter(|row| row.quarantined.is_none()) {
             self.hit(proxied, digest, row.size);

@@ -116,7 +116,7 @@ impl ProxyCache {
             served => served?,
         };
         let CachedManifest::Here(manifest) = served.found else { return Ok(Reply::Unavailable) };
-        let last = if let Reference::Tag(tag) = &reference { inner.last(proxied, tag).await? } else { None };
+        let last = if let Reference::Tag(tag) = &reference { inner.last(proxied, tag)? } else { None };
         Ok(Reply::Manifest {
             bytes: if known == Some(manifest.digest) { Vec::new() } else { manifest.bytes.to_vec() },
             at: last.filter(|last| last.digest == manifest.digest).map(|last| last.at).unwrap_or_default(),
@@ -176,7 +176,7 @@ impl Inner {
         known: Option<Digest>,
     ) -> Option<Result<Brought, CacheError>> {
         let (tag, last) = match reference {
-            Reference::Tag(tag) => (tag, self.last(proxied, tag).await.ok()?),
+            Reference::Tag(tag) => (tag, self.last(proxied, tag).ok()?),
             Reference::Digest(digest) => {
                 let manifest = match self.ask_sites(proxied, Query::Manifest(*digest)).await {
                     Some(Ok(Reply::Manifest { bytes, .. })) => self.accept(proxied, bytes, Some(*digest)).await,

@@ -131,7 +131,7 @@ impl ProxyCache {
     pub async fn plan(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Plan, CacheError> {
         proxied.check_included()?;
         let (known, here) = self.0.known(proxied, tag).await?;
-        let last = self.0.last(proxied, tag).await?;
+        let last = self.0.last(proxied, tag)?;
         let then = match freshness::plan(proxied.settings.freshness, known) {
             freshness::Plan::Serve => "the image is served from the cache without contacting the upstream",
             freshness::Plan::ServeAndAsk => {
@@ -166,7 +166,7 @@ impl Inner {
         proxied: &ProxiedRepository,
         tag: &Tag,
     ) -> Result<(Known, Option<StoredManifest>), CacheError> {
-        let last = self.last(proxied, tag).await?;
+        let last = self.last(proxied, tag)?;
         let here = match &last {
             Some(last) => self.local(proxied, &last.digest).await?,
             None => None,
@@ -197,12 +197,12 @@ impl Inner {
     }
 
     /// Returns a tag's last known digest, from memory, the index or the records.
-    pub(super) async fn last(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
+    pub(super) fn last(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
         let key = proxied.tag_key(tag);
         if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
         }
-        let recorded = self.observed(proxied, tag).await?.map(|ObservedTag { digest, at }| Checked { digest, at });
+        let recorded = self.observed(proxied, tag)?.map(|ObservedTag { digest, at }| Checked { digest, at });
         let index = self.index();
         let own = proxied.repositories().find_map(|name| index.last_answer((proxied.scope, name), tag));
         Ok(own.into_iter().chain(recorded).max_by_key(|it| it.at))

@@ -255,7 +255,7 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     let of = |seed: u32| Digest::sha256(&piece(seed));
     hub.mirror.0.record(|index, _| index.tag(hub.place.whose(), &"keep".parse().unwrap(), of(0)));
     let pushed: RepositoryName = "b/x".parse().unwrap();
-    let scope = store.meta().scope(&pushed.project()).await.unwrap().unwrap();
+    let scope = store.meta().scope(&pushed.project()).unwrap().unwrap();
     // The second oldest is also part of a pushed image.
     assert!(store.link_held((&pushed, None), &of(1), act.clone()).await.unwrap());
     hub.mirror.relieve(&|| store.short_of_room()).await;
@@ -278,7 +278,7 @@ async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allow
     assert!(hub.mirror.0.may_tell(Tenant::User(7)), "another party has a share left");
     hub.pull().await.unwrap();
     let topic = Inner::topic(&hub.place, &hub.place.repository, &"v1".parse().unwrap());
-    assert!(hub.site.store.meta().heads(&topic).await.unwrap().is_empty(), "it is known here alone");
+    assert!(hub.site.store.meta().heads(&topic).unwrap().is_empty(), "it is known here alone");
     assert_eq!(digest_of(&hub.pull().await.unwrap()), known());
     assert_eq!(hub.asked("GET "), 1);
 }
@@ -405,7 +405,7 @@ async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_thro
         .await;
         let pushed: RepositoryName = "b/x".parse().unwrap();
         let (store, act, project) = (&hub.site.store, hub.mirror.0.act(), pushed.project());
-        let scope = store.meta().scope(&project).await.unwrap().unwrap();
+        let scope = store.meta().scope(&project).unwrap().unwrap();
         assert!(store.cache((&pushed, scope), &digest, Bytes::from_static(b"secret"), act.clone()).await.unwrap());
         let metadata = vec![(UPSTREAMS.to_owned(), Some(hub.place.upstreams[0].id.to_string()))];
         let change = ProjectChange { public: Some(is_public), metadata, ..ProjectChange::default() };

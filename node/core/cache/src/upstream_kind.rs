@@ -167,7 +167,7 @@ impl GovernedResource for UpstreamKind {
     }
 
     async fn show(cache: &ProxyCache, upstream: &Upstream, _: Option<u32>) -> Result<Self::Answer, ModelError> {
-        let credential = cache.upstream_login(upstream).await?.map(|login| RegistryCredential {
+        let credential = cache.upstream_login(upstream)?.map(|login| RegistryCredential {
             kind: "basic".into(),
             access_key: login.user,
             access_secret: SECRET_MASK.into(),
@@ -337,8 +337,8 @@ pub struct UpstreamLogin {
 
 impl UpstreamLogin {
     /// The stored login, if it was given for the upstream's present settings.
-    pub(crate) async fn stored(store: &Store, upstream: &Upstream) -> Result<Option<Self>, MetaError> {
-        Ok(secret_of::<UpstreamKind>(store, upstream).await?.and_then(|bytes| Self::decode(&bytes, upstream)))
+    pub(crate) fn stored(store: &Store, upstream: &Upstream) -> Result<Option<Self>, MetaError> {
+        Ok(secret_of::<UpstreamKind>(store, upstream)?.and_then(|bytes| Self::decode(&bytes, upstream)))
     }
 
     /// Refuses an AWS access key that would be sent as a password.
@@ -408,8 +408,8 @@ impl ProxyCache {
     ///
     /// # Errors
     /// `ModelError::Meta`.
-    pub async fn upstream_login(&self, upstream: &Upstream) -> Result<Option<UpstreamLogin>, ModelError> {
-        Ok(UpstreamLogin::stored(&self.0.parts.store, upstream).await?)
+    pub fn upstream_login(&self, upstream: &Upstream) -> Result<Option<UpstreamLogin>, ModelError> {
+        Ok(UpstreamLogin::stored(&self.0.parts.store, upstream)?)
     }
 
     /// Checks that an upstream responds to this node: a stored one with trial changes, or one that the request
@@ -430,7 +430,7 @@ impl ProxyCache {
         merge(&change, &mut trial)?;
         let old = old.filter(|old| trial.name == old.name && keeps_login(old, &trial));
         let stored = match &old {
-            Some(old) => self.upstream_login(old).await?,
+            Some(old) => self.upstream_login(old)?,
             None => None,
         };
         let (user, password) = requested_login(&change, true);

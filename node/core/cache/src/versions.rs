@@ -7,8 +7,8 @@ use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 impl ProxyCache {
     /// The digest that an upstream last reported for a tag, to any site.
-    pub async fn newest(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Digest>, CacheError> {
-        Ok(self.0.last(proxied, tag).await?.map(|last| last.digest))
+    pub fn newest(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Digest>, CacheError> {
+        Ok(self.0.last(proxied, tag)?.map(|last| last.digest))
     }
 
     /// The versions of a tag that this site has seen, newest first.

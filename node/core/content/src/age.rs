@@ -68,42 +68,34 @@ fn plausible(time: api_types::Time) -> Option<Timestamp> {
 }
 
 impl Content {
-    async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalError> {
+    fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalError> {
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let Some(scope) = scope else { return Ok(ManifestPushes(Vec::new())) };
-        Ok(ManifestPushes::of(self.store.meta().heads(&Topic::manifest(scope, name, digest)).await?))
+        Ok(ManifestPushes::of(self.store.meta().heads(&Topic::manifest(scope, name, digest))?))
     }
 
     /// The time that came with a copied manifest.
-    pub async fn source_pushed(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<Timestamp>, InternalError> {
-        Ok(self.pushes_of(name, digest).await?.source_pushed())
+    pub fn source_pushed(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<Timestamp>, InternalError> {
+        Ok(self.pushes_of(name, digest)?.source_pushed())
     }
 
     /// The time that came with a copy which `site` is storing now. An earlier copy must not age a new push.
-    pub(crate) async fn source_pushed_at(
+    pub(crate) fn source_pushed_at(
         &self,
         site: NodeKey,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<Timestamp>, InternalError> {
-        let (pushes, now) = (self.pushes_of(name, digest).await?, self.clock.now());
+        let (pushes, now) = (self.pushes_of(name, digest)?, self.clock.now());
         let is_under_way =
             |head: &StoredRecord| head.record.author() == site && now.since(head.record.time().moment()) < UNDER_WAY;
         Ok(pushes.source_pushed().filter(|_| pushes.0.iter().any(|(head, _)| is_under_way(head))))
     }
 
     /// The time that gives the age of a manifest; `None` if the repository does not have it.
-    pub async fn first_pushed(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<Timestamp>, InternalError> {
-        let pushes = self.pushes_of(name, digest).await?;
-        let tags = self.store.meta().tags_of(name, digest, usize::MAX).await?;
+    pub fn first_pushed(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<Timestamp>, InternalError> {
+        let pushes = self.pushes_of(name, digest)?;
+        let tags = self.store.meta().tags_of(name, digest, usize::MAX)?;
         let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed());
         Ok(pushed.map(|pushed| pushes.first_pushed(pushed)))
     }
@@ -120,7 +112,7 @@ impl Content {
             SourceTime::Pushed(_) => self.clock.now(),
             SourceTime::Copied(began) => self.created(name, manifest).await?.unwrap_or(began),
         };
-        let known = self.first_pushed(name, digest).await?;
+        let known = self.first_pushed(name, digest)?;
         Ok(claimed.max(known.unwrap_or_default()).min(self.clock.now()))
     }
 
@@ -128,7 +120,7 @@ impl Content {
     async fn created(&self, name: &RepositoryName, manifest: &Manifest) -> Result<Option<Timestamp>, InternalError> {
         let own = self.stated_creation(name, manifest).await;
         for child in manifest.children().iter().take(CHILDREN_READ) {
-            let stored = self.store.meta().manifest(name, &Reference::Digest(child.digest)).await?;
+            let stored = self.store.meta().manifest(name, &Reference::Digest(child.digest))?;
             if let Some(child) = stored.and_then(|it| Manifest::parse(&it.bytes, Some(&it.media_type)).ok())
                 && let Some(created) = self.stated_creation(name, &child).await
             {

@@ -24,33 +24,25 @@ pub const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+j
 
 impl Content {
     /// The manifests attached to `subject`, each with the tag that attaches it.
-    pub async fn attached(
-        &self,
-        name: &RepositoryName,
-        subject: &Digest,
-    ) -> Result<Vec<(Tag, ArtifactView)>, InternalError> {
+    pub fn attached(&self, name: &RepositoryName, subject: &Digest) -> Result<Vec<(Tag, ArtifactView)>, InternalError> {
         let (stem, mut attached) = (subject.to_string().replace(':', "-"), Vec::new());
         for suffix in SUFFIXES {
             // A SHA-512 digest is too long for a tag.
             let Ok(tag) = format!("{stem}{suffix}").parse::<Tag>() else { continue };
-            let found = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await?;
+            let found = self.store.meta().artifact(name, &Reference::Tag(tag.clone()))?;
             attached.extend(found.map(|view| (tag, view)));
         }
         Ok(attached)
     }
 
     /// Returns the digests of the manifests attached to `subject`.
-    pub async fn attached_digests(
-        &self,
-        name: &RepositoryName,
-        subject: &Digest,
-    ) -> Result<Vec<Digest>, InternalError> {
-        Ok(self.attached(name, subject).await?.into_iter().map(|(_, view)| view.digest).collect())
+    pub fn attached_digests(&self, name: &RepositoryName, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
+        Ok(self.attached(name, subject)?.into_iter().map(|(_, view)| view.digest).collect())
     }
 
     /// Whether an attached manifest is listed under `subject`. If it has another tag or a `subject` field, it is listed
     /// there instead.
-    async fn is_accessory(
+    fn is_accessory(
         &self,
         name: &RepositoryName,
         subject: &Digest,
@@ -58,18 +50,18 @@ impl Content {
     ) -> Result<bool, InternalError> {
         Ok(view.digest != *subject
             && view.subject.is_none()
-            && self.store.meta().tags_of(name, &view.digest, 2).await?.len() == 1)
+            && self.store.meta().tags_of(name, &view.digest, 2)?.len() == 1)
     }
 
     /// The attached manifests that are shown as accessories of `subject`.
-    pub async fn attached_accessories(
+    pub fn attached_accessories(
         &self,
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Vec<ArtifactView>, InternalError> {
         let mut accessories = Vec::new();
-        for (tag, mut view) in self.attached(name, subject).await? {
-            if self.is_accessory(name, subject, &view).await? {
+        for (tag, mut view) in self.attached(name, subject)? {
+            if self.is_accessory(name, subject, &view)? {
                 if tag.as_str().ends_with(SIGNATURE) {
                     // Its manifest has the types of an image.
                     view.artifact_type = COSIGN_SIGNATURE.parse().ok();
@@ -81,13 +73,13 @@ impl Content {
     }
 
     /// The manifests to which one page of a repository's tags attaches something, and where the next page starts.
-    pub async fn attached_subjects(
+    pub fn attached_subjects(
         &self,
         name: &RepositoryName,
         after: Option<String>,
     ) -> Result<(Vec<Digest>, Option<String>), InternalError> {
         let page = Page { after: after.or_else(|| Some(PREFIX.to_owned())), limit: PAGE };
-        let Some(page) = self.store.meta().tags(name, page).await? else { return Ok((Vec::new(), None)) };
+        let Some(page) = self.store.meta().tags(name, page)? else { return Ok((Vec::new(), None)) };
         let next = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(PREFIX));
         Ok((page.items.iter().filter_map(subject_of).collect(), next))
     }
@@ -100,10 +92,10 @@ impl Content {
         act: &AuditContext,
     ) -> Result<Vec<Digest>, InternalError> {
         let (meta, mut untagged) = (self.store.meta(), Vec::new());
-        for (tag, view) in self.attached(name, deleted).await? {
+        for (tag, view) in self.attached(name, deleted)? {
             let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await;
             let outcome = projects::or_skipped(outcome, DeletedTag::Absent)?;
-            if matches!(outcome, DeletedTag::Done(_)) && meta.tags_of(name, &view.digest, 1).await?.is_empty() {
+            if matches!(outcome, DeletedTag::Done(_)) && meta.tags_of(name, &view.digest, 1)?.is_empty() {
                 untagged.push(view.digest);
             }
         }

@@ -83,8 +83,8 @@ pub enum ReadableBlob {
 impl Content {
     /// Finds a blob here, in the records of other sites, or at the upstream.
     pub async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
-        self.check_patterns(permit.repository(), digest).await?;
-        let why = match self.blob_here(permit.repository(), digest).await {
+        self.check_patterns(permit.repository(), digest)?;
+        let why = match self.blob_here(permit.repository(), digest) {
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             found => return found,
         };
@@ -102,15 +102,15 @@ impl Content {
     }
 
     /// Refuses a cached blob of a repository that its project's patterns exclude.
-    pub async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
+    pub fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
         if let Some(proxied) = self.cache.proxied(repository) {
-            self.check_included(&proxied, digest).await?;
+            self.check_included(&proxied, digest)?;
         }
         Ok(())
     }
 
-    async fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
-        let row = self.store.meta().blob(repository, digest).await.map_err(InternalError::from)?;
+    fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
+        let row = self.store.meta().blob(repository, digest).map_err(InternalError::from)?;
         Self::usable(digest, row)
     }
 
@@ -154,9 +154,7 @@ impl Content {
     /// Returns a signed URL of a blob in the bucket, without checking gates; `None` if the node has to serve it.
     pub async fn blob_url(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Option<String>, BlobError> {
         // A proxy cache applies its patterns and counts its hits as it serves.
-        if self.cache.proxied(permit.repository()).is_some()
-            || self.blob_here(permit.repository(), digest).await.is_err()
-        {
+        if self.cache.proxied(permit.repository()).is_some() || self.blob_here(permit.repository(), digest).is_err() {
             return Ok(None);
         }
         let url = self.store.signed_url(digest).await.map_err(InternalError::from)?;
@@ -179,7 +177,7 @@ impl Content {
     ) -> Result<ReadableBlob, BlobError> {
         // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
-            let blob = self.blob_here(repository, digest).await?;
+            let blob = self.blob_here(repository, digest)?;
             let found = self.store.open(digest).map_err(InternalError::from)?;
             match found {
                 Some(open) if open.size == blob.size => return Ok(ReadableBlob::Local(open)),
@@ -199,7 +197,7 @@ impl Content {
 
     /// Reads a blob from the bucket; `None` if it has no object.
     async fn read_object(&self, repository: &RepositoryName, blob: &Blob) -> Result<Option<ReadableBlob>, BlobError> {
-        let Some(mut download) = self.store.download(&blob.digest).await.map_err(InternalError::from)? else {
+        let Some(mut download) = self.store.download(&blob.digest).map_err(InternalError::from)? else {
             return Ok(None);
         };
         let is_streamed = blob.size > STREAMED_ABOVE;
@@ -210,7 +208,7 @@ impl Content {
         };
         let Some(open) = download.wait(is_enough).await.map_err(InternalError::from)? else {
             // It may have been collected meanwhile.
-            return self.blob_here(repository, &blob.digest).await.and(Err(BlobError::Damaged));
+            return self.blob_here(repository, &blob.digest).and(Err(BlobError::Damaged));
         };
         Ok(Some(if is_streamed {
             ReadableBlob::Downloading(self.transfers.follow_object(

@@ -97,13 +97,13 @@ impl Content {
                 Some(&actual) if actual != claimed => return Err(ManifestError::WrongSize { digest, claimed, actual }),
                 Some(_) => {}
                 None if plan.sparse || plan.sizes.contains_key(&digest) => {}
-                None if self.blob_size(&plan.to, &digest).await.map_err(InternalError::from)?.is_some() => {}
+                None if self.blob_size(&plan.to, &digest).map_err(InternalError::from)?.is_some() => {}
                 None if self.transfers.wanted(&plan.to, &digest).await?.is_some() => {}
                 None => blobs.push(digest),
             }
         }
         for child in manifest.children().iter().filter(|child| !plan.sparse && !plan.has(&child.digest)) {
-            if !self.lists(&plan.to, &Reference::Digest(child.digest)).await.map_err(InternalError::from)? {
+            if !self.lists(&plan.to, &Reference::Digest(child.digest)).map_err(InternalError::from)? {
                 children.push(child.digest);
             }
         }
@@ -111,11 +111,11 @@ impl Content {
             return Err(ManifestError::Missing { blobs, children });
         }
         for blob in offered.keys() {
-            if self.blob_size(&plan.to, blob).await.map_err(InternalError::from)?.is_none() {
+            if self.blob_size(&plan.to, blob).map_err(InternalError::from)?.is_none() {
                 new_blobs.push(*blob);
             }
         }
-        if !self.lists(&plan.to, &Reference::Digest(digest)).await.map_err(InternalError::from)? {
+        if !self.lists(&plan.to, &Reference::Digest(digest)).map_err(InternalError::from)? {
             plan.new_manifests.insert(digest);
         }
         plan.new_blobs.extend(new_blobs);
@@ -135,17 +135,17 @@ impl Content {
         if sets_tags && let Some(home) = self.home_out_of_reach(&plan.to).await {
             return Err(CopyError::HomeOffline(home));
         }
-        self.check_quota(&plan).await.map_err(|refusal| CopyError::Refused(refusal.into()))?;
+        self.check_quota(&plan).map_err(|refusal| CopyError::Refused(refusal.into()))?;
         let Err(cause) = copy.await else { return Ok(()) };
         let mut left = CopiedParts { repository: plan.to, manifests: Vec::new(), blobs: Vec::new() };
         // A part that can't be looked up may be there.
         for digest in plan.new_manifests {
-            if self.lists(&left.repository, &Reference::Digest(digest)).await.unwrap_or(true) {
+            if self.lists(&left.repository, &Reference::Digest(digest)).unwrap_or(true) {
                 left.manifests.push(digest);
             }
         }
         for digest in plan.new_blobs {
-            if !matches!(self.blob_size(&left.repository, &digest).await, Ok(None)) {
+            if !matches!(self.blob_size(&left.repository, &digest), Ok(None)) {
                 left.blobs.push(digest);
             }
         }
@@ -156,11 +156,11 @@ impl Content {
         Err(CopyError::Partly(cause, left))
     }
 
-    async fn check_quota(&self, plan: &CopyPlan) -> Result<(), ManifestError> {
+    fn check_quota(&self, plan: &CopyPlan) -> Result<(), ManifestError> {
         let (meta, project) = (self.store.meta(), plan.to.project());
         let Some(limit) = self.projects.quota_of(&project) else { return Ok(()) };
-        let adds = meta.added_bytes(&project, &plan.sizes).await.map_err(InternalError::from)?;
-        let used = meta.project_totals(&project).await.map_err(InternalError::from)?.bytes;
+        let adds = meta.added_bytes(&project, &plan.sizes).map_err(InternalError::from)?;
+        let used = meta.project_totals(&project).map_err(InternalError::from)?.bytes;
         if adds > 0 && used.saturating_add(adds) > limit {
             return Err(ManifestError::OverQuota { used, adds, limit });
         }
@@ -178,14 +178,14 @@ impl Content {
     }
 
     /// Whether a repository has a manifest under this name, at this site or another.
-    pub async fn lists(&self, repository: &RepositoryName, name: &Reference) -> Result<bool, MetaError> {
+    pub fn lists(&self, repository: &RepositoryName, name: &Reference) -> Result<bool, MetaError> {
         let meta = self.store.meta();
-        Ok(meta.artifact(repository, name).await?.is_some() || meta.absent_manifest(repository, name).await?.is_some())
+        Ok(meta.artifact(repository, name)?.is_some() || meta.absent_manifest(repository, name)?.is_some())
     }
 
     /// The size of a blob that a repository serves from this site's disk.
-    pub async fn blob_size(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<u64>, MetaError> {
-        let row = self.store.meta().blob(repository, blob).await?;
+    pub fn blob_size(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<u64>, MetaError> {
+        let row = self.store.meta().blob(repository, blob)?;
         Ok(row.filter(|row| row.quarantined.is_none()).map(|row| row.size))
     }
 }

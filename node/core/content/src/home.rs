@@ -120,8 +120,7 @@ impl Content {
         for tag in &tagging.tags {
             let reference = Reference::Tag(tag.clone());
             loop {
-                let named =
-                    self.store.meta().manifest(&tagging.repository, &reference).await.map_err(InternalError::from)?;
+                let named = self.store.meta().manifest(&tagging.repository, &reference).map_err(InternalError::from)?;
                 if named.is_some_and(|named| named.digest == tagging.digest) {
                     break;
                 }
@@ -141,20 +140,19 @@ impl Content {
         if !self.transfers.manifest(&repository, &digest).await? {
             return Ok(HomeReply::NotYet);
         }
-        let found =
-            self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
+        let found = self.store.meta().manifest(&repository, &Reference::Digest(digest)).map_err(InternalError::from)?;
         let Some(found) = found else { return Ok(HomeReply::NotYet) };
         let (bytes, kind) = (found.bytes.clone(), found.media_type);
         let parsed =
             self.transfers.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
-        let project = self.store.meta().project(&repository.project()).await.map_err(InternalError::from)?;
+        let project = self.store.meta().project(&repository.project()).map_err(InternalError::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
         let forwarded_by = Some(ForwardingSite::of(&peer));
         let via = ActorOrigin { credential: Credential::Site, forwarded_by, ..ActorOrigin::default() };
         let act = AuditContext { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.projects.quota_of(&project.name));
-        let source_pushed = self.source_pushed_at(peer, &repository, &digest).await?;
+        let source_pushed = self.source_pushed_at(peer, &repository, &digest)?;
         let publish = PublishManifest {
             project: Some(scope),
             tags,

@@ -372,10 +372,10 @@ impl Content {
                 let mut is_in_index = false;
                 if let Some(index) = parents.get(&digest) {
                     // The record of a partial index omits the children that it came without.
-                    let (_, named) = self.transfers.recorded_parts(name, index).await.map_err(InternalError::from)?;
+                    let (_, named) = self.transfers.recorded_parts(name, index).map_err(InternalError::from)?;
                     is_in_index = named.is_empty() || named.contains(&digest);
                 }
-                if !is_accessory && self.awaits_record(name, &digest, is_in_index).await? {
+                if !is_accessory && self.awaits_record(name, &digest, is_in_index)? {
                     found.parts.push(manifest);
                 } else if is_optional {
                     found.omitted.push((digest, role));
@@ -390,12 +390,8 @@ impl Content {
             if role == PartRole::Sibling {
                 contents.blobs.retain(|(blob, _)| Some(*blob) == config);
             } else if is_attestation || purpose == Purpose::Placement {
-                attached = self
-                    .store
-                    .meta()
-                    .accessories_of(name, &digest, MAX_MANIFESTS)
-                    .await
-                    .map_err(InternalError::from)?;
+                attached =
+                    self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS).map_err(InternalError::from)?;
             }
             if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
                 let referrers = self.cache.known_referrers(cache, &digest).await;
@@ -409,7 +405,7 @@ impl Content {
             for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
                 let mut is_here = false;
                 for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
-                    is_here |= self.blob_size(name, &digest).await.map_err(InternalError::from)?.is_some();
+                    is_here |= self.blob_size(name, &digest).map_err(InternalError::from)?.is_some();
                 }
                 found.parts.push(ImagePart { digest, size, is_manifest: false, is_here, ..manifest });
                 tokio::task::coop::consume_budget().await;
@@ -433,7 +429,7 @@ impl Content {
 
     /// Whether the record of an unlisted manifest is still on its way: records arrive in any order, a tag is accepted
     /// only after its manifest, and outside a sparse project an index only after its children.
-    pub(crate) async fn awaits_record(
+    pub(crate) fn awaits_record(
         &self,
         name: &RepositoryName,
         child: &Digest,
@@ -448,18 +444,18 @@ impl Content {
             return Ok(false);
         }
         let meta = self.store.meta();
-        let is_expected = match meta.parents_of(name, child, 1).await?.pop() {
-            Some(index) => self.model.read(is_strict) && !self.is_pushed_here(name, &index).await?,
+        let is_expected = match meta.parents_of(name, child, 1)?.pop() {
+            Some(index) => self.model.read(is_strict) && !self.is_pushed_here(name, &index)?,
             // The bytes of the index are here before its record.
             None if is_in_index => self.model.read(is_strict),
-            None => meta.absent_manifest(name, &Reference::Digest(*child)).await?.is_some(),
+            None => meta.absent_manifest(name, &Reference::Digest(*child))?.is_some(),
         };
-        Ok(is_expected && meta.deleted_manifest(name, child).await?.is_none())
+        Ok(is_expected && meta.deleted_manifest(name, child)?.is_none())
     }
 
     /// Whether a client pushed a manifest at this site.
-    pub async fn is_pushed_here(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, InternalError> {
-        Ok(self.transfers.pushers_of(name, digest).await?.contains(&self.store.meta().author()))
+    pub fn is_pushed_here(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, InternalError> {
+        Ok(self.transfers.pushers_of(name, digest)?.contains(&self.store.meta().author()))
     }
 
     /// A manifest on this site's disk, pushed or cached.
@@ -469,8 +465,7 @@ impl Content {
         cache: Option<&ProxiedRepository>,
         digest: &Digest,
     ) -> Result<Option<StoredManifest>, ArtifactError> {
-        let pushed =
-            self.store.meta().manifest(name, &Reference::Digest(*digest)).await.map_err(InternalError::from)?;
+        let pushed = self.store.meta().manifest(name, &Reference::Digest(*digest)).map_err(InternalError::from)?;
         if pushed.is_some() || cache.is_none() {
             return Ok(pushed);
         }
@@ -487,13 +482,12 @@ impl Content {
         purpose: Purpose,
     ) -> Result<Option<ManifestContents>, ArtifactError> {
         let recorded = async || {
-            let (blobs, children) =
-                self.transfers.recorded_contents(name, &digest).await.map_err(InternalError::from)?;
+            let (blobs, children) = self.transfers.recorded_contents(name, &digest).map_err(InternalError::from)?;
             let children = children.into_iter().map(|child| (child, PartRole::Runtime)).collect();
             Ok::<_, InternalError>(ManifestContents { blobs, children, ..ManifestContents::default() })
         };
         let Some(stored) = self.stored_manifest(name, cache, &digest).await? else {
-            let listed = self.store.meta().artifact(name, &Reference::Digest(digest)).await;
+            let listed = self.store.meta().artifact(name, &Reference::Digest(digest));
             let Some(listed) = listed.map_err(InternalError::from)? else {
                 // Cached content has no records, so the upstream may have it.
                 return Ok(cache.map(|_| ManifestContents::default()));

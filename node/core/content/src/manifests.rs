@@ -153,7 +153,7 @@ impl Content {
         match found {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
             Ok(None) => match reference {
-                Reference::Digest(child) if Box::pin(self.awaits_record(permit.repository(), child, false)).await? => {
+                Reference::Digest(child) if self.awaits_record(permit.repository(), child, false)? => {
                     Err(crate::remote::records_unavailable().into())
                 }
                 Reference::Digest(_) | Reference::Tag(_) => Err(ManifestError::Unknown),
@@ -170,15 +170,15 @@ impl Content {
     ) -> Result<Option<StoredManifest>, ManifestError> {
         self.projects.check_region(name)?;
         let meta = self.store.meta();
-        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalError::from)? {
+        if let Some(found) = meta.manifest(name, reference).map_err(InternalError::from)? {
             return Ok(Some(found));
         }
         // Also finds a manifest that was stored just now.
-        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalError::from)? else { return Ok(None) };
+        let Some(listed) = meta.artifact(name, reference).map_err(InternalError::from)? else { return Ok(None) };
         without_slot(Box::pin(self.transfers.manifest(name, &listed.digest)))
             .await
             .map_err(|_| manifests_unavailable())??;
-        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalError::from)?)
+        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).map_err(InternalError::from)?)
     }
 
     /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
@@ -228,16 +228,12 @@ impl Content {
 
     /// Marks a partial index: its record names only the children that exist, so that no site waits for the others. An
     /// index is partial if `is_partial` or its earlier record says so, and it has at least one child.
-    pub async fn omit_absent_children(
-        &self,
-        publish: &mut PublishManifest,
-        is_partial: bool,
-    ) -> Result<(), InternalError> {
+    pub fn omit_absent_children(&self, publish: &mut PublishManifest, is_partial: bool) -> Result<(), InternalError> {
         let (name, mut kept) = (&publish.repository, Vec::new());
-        let (_, recorded) = self.transfers.recorded_parts(name, &publish.digest).await?;
+        let (_, recorded) = self.transfers.recorded_parts(name, &publish.digest)?;
         if (is_partial || !recorded.is_empty()) && publish.children.len() <= MAX_CHILDREN {
             for child in &publish.children {
-                if recorded.contains(child) || self.lists(name, &Reference::Digest(*child)).await? {
+                if recorded.contains(child) || self.lists(name, &Reference::Digest(*child))? {
                     kept.push(*child);
                 }
             }
@@ -251,7 +247,7 @@ impl Content {
     /// Publishes at this site alone. The work continues if the client disconnects.
     pub async fn publish_here(&self, mut publish: PublishManifest) -> Result<(), ManifestError> {
         if !publish.children.is_empty() {
-            Box::pin(self.omit_absent_children(&mut publish, false)).await?;
+            self.omit_absent_children(&mut publish, false)?;
         }
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;

@@ -20,10 +20,10 @@ impl Content {
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
-    pub(super) async fn check_included(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
+    pub(super) fn check_included(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
         let Err(excluded) = proxied.check_included() else { return Ok(()) };
         for name in proxied.repositories() {
-            if self.store.meta().pinned_by(name, digest).await.map_err(InternalError::from)?.is_some() {
+            if self.store.meta().pinned_by(name, digest).map_err(InternalError::from)?.is_some() {
                 return Ok(());
             }
         }
@@ -32,7 +32,7 @@ impl Content {
 
     /// Opens a blob of a proxy project: from this disk, from another site, or from the upstream.
     pub async fn cached_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        self.check_included(proxied, digest).await?;
+        self.check_included(proxied, digest)?;
         for name in proxied.repositories() {
             match self.read_stored(name, digest).await {
                 Ok(ReadableBlob::Downloading(from_bucket)) => {

@@ -22,15 +22,15 @@ pub(crate) fn records_unavailable() -> FetchError {
 
 impl Content {
     /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
-    pub async fn parts_named(
+    pub fn parts_named(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<(Vec<Digest>, Vec<Digest>), InternalError> {
-        let stored = self.store.meta().manifest(name, &Reference::Digest(*digest)).await?;
+        let stored = self.store.meta().manifest(name, &Reference::Digest(*digest))?;
         let Some(parsed) = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok())
         else {
-            return Ok(self.transfers.recorded_parts(name, digest).await?);
+            return Ok(self.transfers.recorded_parts(name, digest)?);
         };
         let children = parsed.children().iter().map(|child| child.digest).collect();
         Ok((parsed.required_blobs().map(|blob| blob.digest).collect(), children))

@@ -39,9 +39,9 @@ impl Content {
     }
 
     /// Whether an undamaged blob is on this disk under one of these names.
-    pub async fn is_stored(&self, names: &[RepositoryName], blob: &Digest) -> Result<bool, InternalError> {
+    pub fn is_stored(&self, names: &[RepositoryName], blob: &Digest) -> Result<bool, InternalError> {
         for name in names {
-            if self.store.meta().blob(name, blob).await?.is_some_and(|row| row.quarantined.is_none()) {
+            if self.store.meta().blob(name, blob)?.is_some_and(|row| row.quarantined.is_none()) {
                 return Ok(true);
             }
         }
@@ -60,9 +60,9 @@ impl Content {
 
     /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
     pub async fn config(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<bytes::Bytes>, ArtifactError> {
-        let row = self.store.meta().blob(name, digest).await.map_err(InternalError::from)?;
+        let row = self.store.meta().blob(name, digest).map_err(InternalError::from)?;
         let row = row.filter(|_| self.projects.check_region(name).is_ok());
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).await.is_err() {
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).is_err() {
             return Ok(None);
         }
         let read = self.store.read_small(digest, MAX_CONFIG, &self.scope).await.map_err(InternalError::from)?;

@@ -43,10 +43,10 @@ pub(super) struct Attachment {
 }
 
 impl Gates {
-    async fn attachment_digests(&self, at: &GuardedRepository, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
-        let mut found = self.content.attached_digests(&at.repository, subject).await?;
+    fn attachment_digests(&self, at: &GuardedRepository, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
+        let mut found = self.content.attached_digests(&at.repository, subject)?;
         let page = Page { after: None, limit: MAX_REFERRERS };
-        found.extend(self.store.meta().referring(&at.repository, subject, page).await?.items);
+        found.extend(self.store.meta().referring(&at.repository, subject, page)?.items);
         let upstream = self.state.upstream.get(&(at.rules.scope, at.repository.clone(), *subject));
         found.extend(upstream.iter().flat_map(|(listed, _)| listed.iter()));
         Ok(found)
@@ -59,7 +59,7 @@ impl Gates {
         subject: &Digest,
     ) -> Result<Vec<Attachment>, ManifestError> {
         let (mut found, mut envelopes, mut weight) = (Vec::new(), 0, 0);
-        for manifest in self.attachment_digests(at, subject).await? {
+        for manifest in self.attachment_digests(at, subject)? {
             base::workers::yield_now().await;
             let checked = self.checked_manifest(at, &manifest, subject).await?;
             let count = checked.as_ref().map_or(1, |checked| checked.envelopes.len());

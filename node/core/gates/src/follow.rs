@@ -94,7 +94,7 @@ impl Gates {
         loop {
             commits.mark_unchanged();
             let started = self.clock.monotonic();
-            let waits = report("pending tags can't be read", self.model.refresh().await).is_none()
+            let waits = report("pending tags can't be read", self.model.refresh()).is_none()
                 || Box::pin(self.promote_held_tags(None)).await;
             // Many waiting tags take a tenth of one core at most.
             self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
@@ -143,7 +143,7 @@ impl Gates {
                 feed.next_page().await.map_err(InternalError::from)?.unwrap_or_default()
             };
             // The model must know the projects of these records.
-            self.model.refresh().await.map_err(InternalError::from)?;
+            self.model.refresh().map_err(InternalError::from)?;
             let before = progress.place;
             self.notice_signers(progress);
             if progress.signers.1.is_empty() {
@@ -215,7 +215,7 @@ impl Gates {
 
     async fn forget_checks(&self, scope: ScopeId, manifest: &Digest) -> Result<(), InternalError> {
         let (meta, beginning) = (self.store.meta(), stored_name(scope, manifest));
-        let rows = CHECKS.keys(meta, &beginning).await?;
+        let rows = CHECKS.keys(meta, &beginning)?;
         if !rows.is_empty() {
             meta.put_locals(rows.into_iter().map(|subject| CHECKS.removal(format!("{beginning}{subject}"))).collect())
                 .await?;

@@ -76,8 +76,8 @@ impl Gates {
         Some(GuardedRepository::new(self.rules_if(scope, |_, _| true)?, repository, None))
     }
 
-    async fn tagged(&self, repository: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, InternalError> {
-        Ok(self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await?.map(|view| view.digest))
+    fn tagged(&self, repository: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, InternalError> {
+        Ok(self.store.meta().artifact(repository, &Reference::Tag(tag.clone()))?.map(|view| view.digest))
     }
 
     /// Whether a tag that is moved to this image would wait for a gate.
@@ -89,7 +89,7 @@ impl Gates {
 
     /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
     pub async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
-        self.projects.refuse_second_digest(&publish).await?;
+        self.projects.refuse_second_digest(&publish)?;
         let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
         let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
         let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
@@ -132,7 +132,7 @@ impl Gates {
         }
         let mut is_held = false;
         for (tag, topic) in tags.iter().zip(topics) {
-            let previous = self.tagged(repository, tag).await?;
+            let previous = self.tagged(repository, tag)?;
             let held = (previous != Some(digest)).then(|| {
                 let (pusher, site) = (act.actor.to_string(), self.site.name());
                 Value::HeldTag(HeldTag { digest: Some(digest), previous, pusher, site, pushed: act.at })
@@ -185,7 +185,7 @@ impl Gates {
             base::workers::yield_now().await;
             // The record's author decides: any site can write another's name into one.
             let (meta, trust) = (self.store.meta(), self.site.records().trust());
-            let Ok(heads) = meta.heads(&topic(scope, &repository, &tag)).await else {
+            let Ok(heads) = meta.heads(&topic(scope, &repository, &tag)) else {
                 waits = true;
                 continue;
             };
@@ -221,9 +221,9 @@ impl Gates {
     ) -> Result<bool, ManifestError> {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
         // A tag that was taken over: its image may be at other sites only, which does not end the wait.
-        let is_taken_over = !self.content.is_pushed_here(repository, &digest).await?
+        let is_taken_over = !self.content.is_pushed_here(repository, &digest)?
             && self.clock.now().since(held.pushed) < LONGEST_WAIT
-            && self.store.meta().deleted_manifest(repository, &digest).await.map_err(InternalError::from)?.is_none();
+            && self.store.meta().deleted_manifest(repository, &digest).map_err(InternalError::from)?.is_none();
         let all = BTreeSet::new();
         let fetch = || ImageFetch { is_background: true, ..ImageFetch::of(repository, digest, &all) };
         let has_arrived = |image: FetchedImage| image.obstacle.is_none() && !image.parts.parts.is_empty();
@@ -246,9 +246,8 @@ impl Gates {
             request: "promotion".into(),
             via: ActorOrigin::default(),
         };
-        let stored =
-            self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
-        let is_current = self.tagged(repository, tag).await? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
+        let stored = self.store.meta().manifest(repository, &Reference::Digest(digest)).map_err(InternalError::from)?;
+        let is_current = self.tagged(repository, tag)? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
         let is_frozen = held.previous.is_some()
             && self.projects.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
         if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current && !is_frozen) {
@@ -260,7 +259,7 @@ impl Gates {
             let act = AuditContext { actor: held.pusher.as_str().into(), ..act.clone() };
             let publish = PublishManifest::of(repository, digest, &parsed, stored.bytes, self.store.due(), act);
             let publish =
-                PublishManifest { source_pushed: self.content.source_pushed(repository, &digest).await?, ..publish };
+                PublishManifest { source_pushed: self.content.source_pushed(repository, &digest)?, ..publish };
             // The push has checked the parts and the quota.
             let publish = PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish };
             self.content.publish(publish).await?;

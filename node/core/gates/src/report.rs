@@ -6,7 +6,6 @@ use content::{ArtifactError, ManifestError};
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::Page;
 
 use crate::admit::EVIDENCE_WAIT;
 use crate::content::ContentClass;
@@ -123,12 +122,12 @@ impl Gates {
             // A cursor may also count images, as all those of 0.3.0 do.
             let (mut after, mut skip) = (last.parse::<Digest>().ok(), last.parse::<usize>().unwrap_or(0));
             while skip > 0 {
-                let page = self.listed_images(&at, after, skip.min(IMAGES_AT_ONCE)).await?;
+                let page = self.listed_images(&at, after, skip.min(IMAGES_AT_ONCE))?;
                 let Some(image) = page.last() else { break };
                 (after, skip) = (Some(image.digest), skip - page.len());
                 base::workers::yield_now().await;
             }
-            let images = self.listed_images(&at, after, left).await?;
+            let images = self.listed_images(&at, after, left)?;
             left -= images.len();
             let next = images.last().filter(|_| left == 0).map(|image| format!("{name}@{}", image.digest));
             Box::pin(self.try_images(&at, images, (question, query.only_here), &mut run)).await?;
@@ -148,28 +147,21 @@ impl Gates {
     ) -> Result<Vec<RepositoryName>, InternalError> {
         let (below, mut names) = (format!("{}/", permit.name()), self.cache.repositories(permit.name()));
         names.extend(first.parse().ok().filter(|_| first.starts_with(&below)));
-        let mut after = Some(first.max(&below).to_owned());
-        while let Some(start) = after.take() {
-            let page = self.store.meta().repositories(Page { after: Some(start), limit: 1000 }).await?;
-            after = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(&below));
-            names.extend(
-                page.items.iter().filter(|name| name.as_str().starts_with(&below)).map(|name| self.recorded_name(name)),
-            );
-            base::workers::yield_now().await;
-        }
+        let stored = self.store.meta().walk_repositories(Some(permit.name())).collect(usize::MAX).await?;
+        names.extend(stored.iter().filter(|name| name.as_str() > first).map(|name| self.recorded_name(name)));
         let mut names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= first).collect();
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
         Ok(names)
     }
 
     /// The pushed and cached images of a repository, by digest.
-    async fn listed_images(
+    fn listed_images(
         &self,
         at: &GuardedRepository,
         after: Option<Digest>,
         limit: usize,
     ) -> Result<Vec<ListedImage>, InternalError> {
-        let pushed = self.store.meta().last_pulls(&at.repository, after.as_ref(), limit).await?;
+        let pushed = self.store.meta().last_pulls(&at.repository, after.as_ref(), limit)?;
         let mut images: Vec<_> =
             pushed.into_iter().map(|(digest, pulled)| ListedImage { digest, tags: None, pulled }).collect();
         if at.proxy.is_some() {
@@ -221,7 +213,7 @@ impl Gates {
             let tags = match tags {
                 Some(tags) => tags,
                 None => {
-                    let tags = self.store.meta().tags_of(&at.repository, &digest, MAX_TOLD).await;
+                    let tags = self.store.meta().tags_of(&at.repository, &digest, MAX_TOLD);
                     tags.map_err(InternalError::from)?.iter().map(|tag| tag.name.to_string()).collect()
                 }
             };

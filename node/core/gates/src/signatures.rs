@@ -209,7 +209,7 @@ impl Gates {
         }
         let (meta, name) = (self.store.meta(), format!("{}{subject}", stored_name(rules.scope, digest)));
         let size = |checked: &CheckedManifest| (CHECKS.codec.encode)(checked).len();
-        let mut checked = match CHECKS.get(meta, &name).await.map_err(InternalError::from)? {
+        let mut checked = match CHECKS.get(meta, &name).map_err(InternalError::from)? {
             Some(checked) if checked.holds(rules, now) => checked,
             Some(_) | None => {
                 let Some(envelopes) = self.check_envelopes(at, digest, subject).await? else { return Ok(None) };
@@ -257,7 +257,7 @@ impl Gates {
         let Some(needed) = self.needed_envelopes(at, digest).await? else { return Ok(None) };
         let names = self.content.names_of(&at.repository);
         for (envelope, _) in needed.iter() {
-            if !self.content.is_stored(&names, envelope).await? {
+            if !self.content.is_stored(&names, envelope)? {
                 return Ok(None);
             }
         }
@@ -304,7 +304,7 @@ impl Gates {
         layer: &Descriptor,
     ) -> Result<Option<bool>, ManifestError> {
         let unread = is_attestation_unread(manifest, layer);
-        if unread.is_some() || !self.content.is_stored(&self.content.names_of(name), &layer.digest).await? {
+        if unread.is_some() || !self.content.is_stored(&self.content.names_of(name), &layer.digest)? {
             return Ok(unread);
         }
         Ok(self

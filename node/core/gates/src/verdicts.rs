@@ -43,20 +43,20 @@ fn value_of(kind: RecordKind, held: &StoredRecord) -> Option<Value> {
 
 impl Gates {
     /// The verdicts of an image, that of the newest database first. There are several if sites scanned it concurrently.
-    pub async fn verdicts_of(
+    pub fn verdicts_of(
         &self,
         scope: ScopeId,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Vec<SiteVerdict>, MetaError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
-        for head in meta.heads(&verdict_topic(scope, &self.recorded_name(repository), digest)).await? {
+        for head in meta.heads(&verdict_topic(scope, &self.recorded_name(repository), digest))? {
             let Some(Value::Verdict(verdict)) = value_of(RecordKind::VERDICT, &head) else { continue };
             if !verdict.is_readable() {
                 continue;
             }
             let (author, mut database) = (head.record.author(), verdict.database);
-            for held in meta.heads(&epoch_topic(scope, &author)).await? {
+            for held in meta.heads(&epoch_topic(scope, &author))? {
                 if held.record.author() == author
                     && let Some(Value::ScanEpoch(epoch)) = value_of(RecordKind::SCAN_EPOCH, &held)
                     && epoch.scanner == verdict.scanner

@@ -96,8 +96,8 @@ pub(super) fn schedule_key(kind: &str) -> String {
 }
 
 /// All rows of this module in a store.
-pub async fn stored_rows(meta: &MetaStore) -> Result<JobRows, MetaError> {
-    Ok(ROWS.list(meta, "").await?.into_iter().collect())
+pub fn stored_rows(meta: &MetaStore) -> Result<JobRows, MetaError> {
+    Ok(ROWS.list(meta, "")?.into_iter().collect())
 }
 
 pub(super) fn decode<T: DeserializeOwned>((row, bytes): (&String, &Vec<u8>)) -> Option<T> {
@@ -167,7 +167,7 @@ impl Jobs {
     ) -> Result<(), MetaError> {
         kinds.sort_by_key(|kind| kind.rules.name);
         drop(self.kinds.set(kinds));
-        let mut rows = stored_rows(self.store.meta()).await?;
+        let mut rows = stored_rows(self.store.meta())?;
         inherited.retain(|key, _| !rows.contains_key(key));
         rows.extend(inherited.clone());
         self.open_pauses(&rows);

@@ -89,7 +89,7 @@ impl Bench {
     async fn rows(&self) -> JobRows {
         // A change of state is visible while its write is still under way.
         let _written = self.jobs.writing.lock().await;
-        stored_rows(&self.meta).await.unwrap()
+        stored_rows(&self.meta).unwrap()
     }
 
     /// A new process that has only what this one stored.

@@ -58,10 +58,10 @@ impl DryRun {
     }
 
     /// Applies the writes of one change to the copy.
-    pub(super) async fn commit(&self, store: &Store, writes: Vec<Write>) -> Result<(), ModelError> {
+    pub(super) fn commit(&self, store: &Store, writes: Vec<Write>) -> Result<(), ModelError> {
         let mut entries = Vec::new();
         for write in writes {
-            let (topic, bytes) = self.version(store, write).await?;
+            let (topic, bytes) = self.version(store, write)?;
             if self.bytes.fetch_add(ENTRY_BYTES + bytes.as_ref().map_or(0, Vec::len), Ordering::Relaxed) > MAX_BYTES {
                 return Err(ModelError::Refused("too many changes for one dry run: split them".into()));
             }
@@ -77,12 +77,12 @@ impl DryRun {
     }
 
     /// The topic of a write, and its value afterwards.
-    async fn version(&self, store: &Store, write: Write) -> Result<(Topic, Option<Vec<u8>>), ModelError> {
+    fn version(&self, store: &Store, write: Write) -> Result<(Topic, Option<Vec<u8>>), ModelError> {
         match write {
             Write::Put(topic, bytes) => Ok((topic, Some(bytes))),
             Write::Delete(topic) => Ok((topic, None)),
             Write::Close { project, full } => {
-                let repositories = store.meta().project_totals(&project).await?.repositories;
+                let repositories = store.meta().project_totals(&project)?.repositories;
                 if repositories > 0 && !full {
                     return Err(ModelError::Full(repositories));
                 }

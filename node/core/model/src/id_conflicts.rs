@@ -185,7 +185,7 @@ mod tests {
 
     #[tokio::test]
     async fn two_sites_give_out_ids_of_their_own_blocks() {
-        let (hamburg, oslo) = (House::new().await, House::of_block(of_block(3)).await);
+        let (hamburg, oslo) = (House::new(), House::of_block(of_block(3)));
         hamburg.user("root").await.unwrap();
         let (ann, ben) = (hamburg.user("ann").await.unwrap(), oslo.user("ben").await.unwrap());
         assert_eq!((ann, ben), (2, 3 * IdBlock::SIZE));
@@ -202,7 +202,7 @@ mod tests {
 
     #[tokio::test]
     async fn of_two_people_with_one_id_nobody_has_the_rights_of_both() {
-        let house = House::new().await;
+        let house = House::new();
         house.user("root").await.unwrap();
         let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
         let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
@@ -228,7 +228,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_site_of_the_block_gives_each_an_id_of_its_own() {
-        let house = House::new().await;
+        let house = House::new();
         let root = house.user("root").await.unwrap();
         let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
         let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
@@ -264,7 +264,7 @@ mod tests {
             assert!(snapshot.robot(None, "spy").is_some());
         });
         let kept = house.model.read(|snapshot| snapshot.user("ann").cloned()).unwrap();
-        assert!(house.model.verifier(&kept).await.unwrap().is_some(), "and a password is its person's still");
+        assert!(house.model.verifier(&kept).unwrap().is_some(), "and a password is its person's still");
         assert_eq!(house.model.settle_ids().await.unwrap(), 0);
         let off = RobotChange { disabled: Some(true), ..RobotChange::default() };
         house.change(|draft| draft.change_robot(robot, &off)).await.unwrap();
@@ -272,7 +272,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_site_settles_no_id_of_another_block() {
-        let house = House::of_block(of_block(1)).await;
+        let house = House::of_block(of_block(1));
         for name in ["ann", "eve"] {
             house.hear(RecordKind::USER, name, user(7, 9));
         }

@@ -79,8 +79,8 @@ impl Ids {
 
 impl Model {
     /// Returns the result of [`ModelTransaction::take_over`]; `None` if it has not run.
-    pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
-        TAKEN.get(self.store.meta(), "").await
+    pub fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
+        TAKEN.get(self.store.meta(), "")
     }
 }
 
@@ -359,7 +359,7 @@ mod tests {
 
     /// A shop: ann works in the project `till`, ben administers it and the node, a robot pulls there and in another.
     async fn shop() -> ModelBeforeJoin {
-        let shop = House::new().await;
+        let shop = House::new();
         shop.user("root").await.unwrap();
         let (ann, ben) = (shop.user("ann").await.unwrap(), shop.user("ben").await.unwrap());
         shop.change(|draft| draft.set_administrator(ben, true)).await.unwrap();
@@ -388,11 +388,11 @@ mod tests {
     #[tokio::test]
     async fn everybody_has_what_they_had_and_nobody_more() {
         let before = shop().await;
-        let mesh = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        let mesh = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE });
         // Another ben, who has nothing to do with the till.
         mesh.user("ben").await.unwrap();
         let taken = mesh.change(|draft| draft.take_over(&before)).await.unwrap();
-        assert_eq!(mesh.model.taken_over().await.unwrap().as_ref(), Some(&taken));
+        assert_eq!(mesh.model.taken_over().unwrap().as_ref(), Some(&taken));
         let made = mesh.model.read(|snapshot| snapshot.project(&"till".parse().unwrap()).unwrap().scope);
         assert_eq!(taken.made, BTreeSet::from([made]));
         let told: Vec<&str> = taken.left.iter().map(|line| line.split(':').next().unwrap()).collect();
@@ -413,13 +413,13 @@ mod tests {
             assert!(snapshot.robot(None, "everywhere").is_none() && !snapshot.user("ben").unwrap().is.administrator);
             ann
         });
-        assert_eq!(mesh.model.verifier(&ann).await.unwrap(), Some(vec![1]), "and the password is the one it was");
+        assert_eq!(mesh.model.verifier(&ann).unwrap(), Some(vec![1]), "and the password is the one it was");
         // The shop's administrator does not administer the mesh.
-        let other = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        let other = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE });
         other.change(|draft| draft.take_over(&before)).await.unwrap();
         assert!(other.model.read(|snapshot| !snapshot.user("ben").unwrap().is.administrator));
         // If the mesh has such a project, the earlier members get no rights in it, and that is reported.
-        let third = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        let third = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE });
         third.project("till").await;
         let taken = third.change(|draft| draft.take_over(&before)).await.unwrap();
         let told = taken.left.iter().find(|line| line.starts_with("project till")).unwrap();

@@ -155,23 +155,23 @@ pub struct Model {
 
 impl Model {
     /// Loads the current state. Changes run in `scope`, so that one reaches the snapshot even if its caller is dropped.
-    pub async fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
+    pub fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let block = store.meta().membership().ids();
-        Self::giving(block, store, scope).await
+        Self::giving(block, store, scope)
     }
 
     /// The same for a site that allocates ids from this block.
-    async fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
+    fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
         let mut snapshot = ModelSnapshot::new(mesh).giving(block);
         for of in IdOf::all() {
-            if let Some(last) = draft::LAST_IDS.get(store.meta(), &of.local()).await? {
+            if let Some(last) = draft::LAST_IDS.get(store.meta(), &of.local())? {
                 snapshot.given_out(of, last);
             }
         }
         let (turn, id_shares, changes) = Default::default();
         let this = Arc::new(Self { store, snapshot: CurrentSnapshot::new(snapshot), turn, id_shares, changes, scope });
-        this.refresh().await?;
+        this.refresh()?;
         Ok(this)
     }
 
@@ -185,10 +185,10 @@ impl Model {
     }
 
     /// Applies new entries, from this node's changes or from other sites' records.
-    pub async fn refresh(&self) -> Result<(), MetaError> {
+    pub fn refresh(&self) -> Result<(), MetaError> {
         loop {
             let last = self.read(ModelSnapshot::last);
-            let entries = self.store.meta().entries(last, PAGE).await?;
+            let entries = self.store.meta().entries(last, PAGE)?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
                 self.ingest(entries);
@@ -261,7 +261,7 @@ impl Model {
             })?;
             let Some(amend) = amend else { return Ok(value) };
             if let Some(copy) = &dry_run {
-                Box::pin(copy.commit(&self.store, amend.writes)).await?;
+                copy.commit(&self.store, amend.writes)?;
                 return Ok(value);
             }
             let this = Arc::clone(self);
@@ -336,17 +336,13 @@ impl Model {
     /// Loads a node's state before it joins with its data, and generates a nonce for recreating each of its projects.
     pub async fn before(meta: &MetaStore, entropy: &dyn Entropy) -> Result<ModelBeforeJoin, MetaError> {
         let mut snapshot = ModelSnapshot::new(MeshId::of(&meta.membership().root));
-        loop {
-            let entries = meta.entries(snapshot.last(), PAGE).await?;
-            let more = entries.len() == PAGE;
-            snapshot.take_all(entries);
-            if !more {
-                break;
-            }
+        let mut entries = meta.walk_entries();
+        while let Some(page) = entries.next_page().await? {
+            snapshot.take_all(page);
         }
         let mut verifiers = BTreeMap::new();
         for user in snapshot.users() {
-            let kept = users::VERIFIERS.get(meta, &verifier_name(&user.name, &user.is)).await?;
+            let kept = users::VERIFIERS.get(meta, &verifier_name(&user.name, &user.is))?;
             verifiers
                 .extend(kept.filter(|kept| user.is.is_checked_by(kept)).map(|kept| (Arc::clone(&user.name), kept)));
         }
@@ -388,14 +384,14 @@ impl Model {
                 }
             }
         }
-        self.refresh().await?;
+        self.refresh()?;
         Ok(amended)
     }
 
     /// Returns this node's verifier for a user's password. `None`: no password log-in is possible, because a new
     /// password was set elsewhere and its verifier is not here (yet).
-    pub async fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
-        let kept = users::VERIFIERS.get(self.store.meta(), &verifier_name(&user.name, &user.is)).await?;
+    pub fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
+        let kept = users::VERIFIERS.get(self.store.meta(), &verifier_name(&user.name, &user.is))?;
         Ok(kept.filter(|kept| user.is.is_checked_by(kept)))
     }
 }

@@ -26,18 +26,18 @@ pub(super) struct House {
 }
 
 impl House {
-    pub(super) async fn new() -> Self {
-        Self::over(Arc::new(MetaStore::in_memory())).await
+    pub(super) fn new() -> Self {
+        Self::over(Arc::new(MetaStore::in_memory()))
     }
 
-    async fn over(meta: Arc<MetaStore>) -> Self {
+    fn over(meta: Arc<MetaStore>) -> Self {
         let (store, test_disk) = Self::store(meta);
-        Self { model: Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _test_disk: test_disk }
+        Self { model: Model::open(Arc::clone(&store), TaskScope::new()).unwrap(), store, _test_disk: test_disk }
     }
 
-    pub(super) async fn of_block(block: IdBlock) -> Self {
+    pub(super) fn of_block(block: IdBlock) -> Self {
         let (store, test_disk) = Self::store(Arc::new(MetaStore::in_memory()));
-        let model = Model::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
+        let model = Model::giving(block, Arc::clone(&store), TaskScope::new()).unwrap();
         Self { model, store, _test_disk: test_disk }
     }
 
@@ -62,8 +62,8 @@ impl House {
         self.change(|draft| draft.create_robot(&new)).await.unwrap()
     }
 
-    async fn again(&self) -> Arc<Model> {
-        Model::open(Arc::clone(&self.store), TaskScope::new()).await.unwrap()
+    fn again(&self) -> Arc<Model> {
+        Model::open(Arc::clone(&self.store), TaskScope::new()).unwrap()
     }
 
     pub(super) async fn change<T>(
@@ -100,20 +100,20 @@ pub(super) fn member(entity: Entity) -> MemberKey {
 
 #[tokio::test]
 async fn ids_are_never_given_out_again_also_after_a_restart() {
-    let house = House::new().await;
+    let house = House::new();
     let first = house.user("ann").await.unwrap();
     house.change(|draft| draft.delete_user(first).or(Ok(()))).await.unwrap();
     let second = house.user("ben").await.unwrap();
     house.change(|draft| draft.delete_user(second)).await.unwrap();
     let profile = Profile { email: "c@example.org".into(), ..Profile::default() };
-    let again = house.again().await;
+    let again = house.again();
     let third = again.change(&act(), |draft| draft.create_user("ann2", &profile, false, vec![])).await;
     assert_eq!(third.map_err(|error: ModelError| error.to_string()), Ok(second + 1));
 }
 
 #[tokio::test]
 async fn names_and_addresses_are_one_persons() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("ann").await.unwrap();
     for taken in ["ann", "ANN"] {
         assert!(matches!(house.user(taken).await, Err(ModelError::Exists(_))), "{taken}");
@@ -128,7 +128,7 @@ async fn names_and_addresses_are_one_persons() {
 
 #[tokio::test]
 async fn the_built_in_administrator_stays() {
-    let house = House::new().await;
+    let house = House::new();
     assert_eq!(house.user("root").await.unwrap(), USER_ADMIN);
     let refused = [
         house.change(|draft| draft.delete_user(USER_ADMIN)).await,
@@ -140,7 +140,7 @@ async fn the_built_in_administrator_stays() {
 
 #[tokio::test]
 async fn memberships_die_with_whom_they_are_of() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
@@ -155,16 +155,16 @@ async fn memberships_die_with_whom_they_are_of() {
     house.change(|draft| draft.delete_group(crew)).await.unwrap();
     assert_eq!((members(), mine()), (1, 1));
     let entry = house.model.read(|snapshot| snapshot.user_by_id(ann).cloned()).unwrap();
-    let verifier = house.model.verifier(&entry).await;
+    let verifier = house.model.verifier(&entry);
     house.change(|draft| draft.delete_user(ann)).await.unwrap();
     assert_eq!((members(), mine()), (0, 0));
     assert!(verifier.unwrap().is_some());
-    assert_eq!(house.model.verifier(&entry).await.unwrap(), None, "nor is the password kept");
+    assert_eq!(house.model.verifier(&entry).unwrap(), None, "nor is the password kept");
 }
 
 #[tokio::test]
 async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
-    let house = House::new().await;
+    let house = House::new();
     let (shop, bank) = (house.project("shop").await, house.project("bank").await);
     let new = NewRobotEntry {
         name: "ci".into(),
@@ -195,7 +195,7 @@ async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
 
 #[tokio::test]
 async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_given_something_else() {
-    let house = House::new().await;
+    let house = House::new();
     let shop = house.project("shop").await;
     let id = house.robot("ferry").await;
     let give = |held: &[&str]| {
@@ -230,7 +230,7 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
 
 #[tokio::test]
 async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_here() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let ann = house.user("ann").await.unwrap();
     house.project("shop").await;
@@ -259,7 +259,7 @@ async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_h
 
 #[tokio::test]
 async fn what_must_end_log_ins_raises_the_generation() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let ann = house.user("ann").await.unwrap();
     let generation = || house.model.read(|snapshot| snapshot.user_by_id(ann).unwrap().is.generation);
@@ -316,8 +316,8 @@ fn when_no_id_is_left_nothing_is_made() {
 
 #[tokio::test]
 async fn a_change_decided_on_an_old_book_is_decided_again() {
-    let house = House::new().await;
-    let other = house.again().await;
+    let house = House::new();
+    let other = house.again();
     house.user("ann").await.unwrap();
     // The other does not know ann yet: its first attempt is stale, its second sees her.
     let profile = Profile { email: "other@example.org".into(), ..Profile::default() };
@@ -468,7 +468,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
     let mut before: Option<String> = None;
     for start in 0..3_u8 {
         let scope = TaskScope::new();
-        let house = House::over(open_redb(&dir, &scope)).await;
+        let house = House::over(open_redb(&dir, &scope));
         if let Some(before) = &before {
             assert_eq!(text(&house.model), *before, "start {start}");
         }
@@ -510,10 +510,10 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         house.change(|draft| draft.delete_project(&bank, true)).await.unwrap();
         house.change(|draft| draft.set_disabled(user, true)).await.unwrap();
         house.change(|draft| draft.set_verifier(user, vec![start])).await.unwrap();
-        assert_eq!(text(&house.model), text(&*house.again().await));
+        assert_eq!(text(&house.model), text(&house.again()));
         before = Some(text(&house.model));
         let entry = house.model.read(|snapshot| snapshot.user_by_id(user).cloned()).unwrap();
-        assert_eq!(house.model.verifier(&entry).await.unwrap(), Some(vec![start]));
+        assert_eq!(house.model.verifier(&entry).unwrap(), Some(vec![start]));
         drop(house);
         assert_eq!(scope.stop(std::time::Duration::from_secs(10)).await, 0, "the writer ended");
     }
@@ -522,8 +522,8 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
     let (dir, scope) = (Scratch::new(), TaskScope::new());
-    let house = House::over(open_redb(&dir, &scope)).await;
-    let others = [house.again().await, house.again().await];
+    let house = House::over(open_redb(&dir, &scope));
+    let others = [house.again(), house.again()];
     let work = |side: usize| {
         let model = Arc::clone(&others[side]);
         scope.run("one side", async move {
@@ -543,8 +543,8 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
     let mut made = [one.unwrap(), two.unwrap()].concat();
     made.sort_unstable();
     assert!(made.len() >= 40 && made.windows(2).all(|pair| pair[0].0 != pair[1].0), "{made:?}");
-    for model in [house.again().await, others[0].clone(), others[1].clone()] {
-        model.refresh().await.unwrap();
+    for model in [house.again(), others[0].clone(), others[1].clone()] {
+        model.refresh().unwrap();
         let mut known: Vec<_> =
             model.read(|snapshot| snapshot.users().map(|user| (user.is.id, user.name.to_string())).collect());
         known.sort_unstable();
@@ -555,8 +555,8 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_others_are_always_faster_than_is_given_up() {
     let (dir, scope) = (Scratch::new(), TaskScope::new());
-    let house = House::over(open_redb(&dir, &scope)).await;
-    let slow = house.again().await;
+    let house = House::over(open_redb(&dir, &scope));
+    let slow = house.again();
     let tries = std::sync::atomic::AtomicUsize::new(0);
     let profile = Profile { email: "late@example.org".into(), ..Profile::default() };
     let runtime = tokio::runtime::Handle::current();
@@ -582,11 +582,11 @@ proptest! {
     fn the_book_is_what_one_opened_anew_would_be(steps in prop::collection::vec(step(), 1..40)) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         runtime.block_on(async {
-            let house = House::new().await;
+            let house = House::new();
             for (n, step) in steps.iter().enumerate() {
                 house.take(step, n as u8).await;
             }
-            let again = house.again().await;
+            let again = house.again();
             assert_eq!(text(&house.model), text(&again));
         });
     }
@@ -594,13 +594,13 @@ proptest! {
 
 #[tokio::test]
 async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by_their_length() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let ann = house.user("ann").await.unwrap();
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
     house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
     let told = async || {
-        let events = house.store.meta().outbox(1000).await.unwrap();
+        let events = house.store.meta().outbox(1000).unwrap();
         let told = events.into_iter().filter_map(|event| {
             if let storage::meta::EventDetail::Governed(governed) = event.what { Some(*governed) } else { None }
         });
@@ -677,7 +677,7 @@ fn sites(names: &[&str]) -> SiteSelector {
 
 #[tokio::test]
 async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() {
-    let house = House::new().await;
+    let house = House::new();
     let model = &house.model;
     let act = act();
     for name in ["admin", "ann", "ben"] {
@@ -705,7 +705,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     // As a shop: verifiers not meant for it are deleted, and missing ones are reported.
     let shop = Shop(vec![scope]);
     assert_eq!(model.lacking(&shop).await.unwrap(), []);
-    assert_eq!(model.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
+    assert_eq!(model.verifiers(&asked).unwrap(), [None, Some(b"ann".to_vec()), None]);
     model.change(&act, |draft| draft.set_verifier(id("ann"), b"new".to_vec())).await.unwrap();
     let is = account("ann");
     let forget = |draft: &mut ModelTransaction<'_>| {
@@ -727,19 +727,19 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
 
 #[tokio::test]
 async fn a_site_that_is_in_no_mesh_any_more_forgets_nobody() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let ann = house.user("ann").await.unwrap();
     assert_eq!(house.model.lacking(&Alone).await.unwrap(), []);
     let ann = house.model.read(|snapshot| snapshot.user_by_id(ann).cloned()).unwrap();
-    assert!(house.model.verifier(&ann).await.unwrap().is_some(), "people log in there as before");
+    assert!(house.model.verifier(&ann).unwrap().is_some(), "people log in there as before");
     assert_eq!(house.model.lacking(&Shop(Vec::new())).await.unwrap(), []);
-    assert_eq!(house.model.verifier(&ann).await.unwrap(), None, "she has no role there");
+    assert_eq!(house.model.verifier(&ann).unwrap(), None, "she has no role there");
 }
 
 #[tokio::test]
 async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let (ann, team) = (house.user("ann").await.unwrap(), house.project("team").await);
     house.change(|draft| draft.add_member(&team, &member(Entity::User(ann)), 2)).await.unwrap();
@@ -759,9 +759,9 @@ async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles()
 
     write_record(ann, &["plant"]).await.unwrap();
     assert!(!knows(&shop, ann).await, "though it holds her project");
-    let held = house.model.verifier(&user(ann)).await.unwrap();
+    let held = house.model.verifier(&user(ann)).unwrap();
     assert!(held.is_some() && house.model.lacking(&shop).await.unwrap().is_empty());
-    assert_eq!(house.model.verifier(&user(ann)).await.unwrap(), None, "the shop forgets her");
+    assert_eq!(house.model.verifier(&user(ann)).unwrap(), None, "the shop forgets her");
     for named in [&["plant", "shop"][..], &["region=north"]] {
         write_record(ann, named).await.unwrap();
         assert!(knows(&shop, ann).await && knows(&Shop(Vec::new()), ann).await, "{named:?}");
@@ -773,7 +773,7 @@ async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles()
     write_record(ann, &[]).await.unwrap();
     assert!(!knows(&shop, ann).await, "the default: she administers the system now");
 
-    let again = house.again().await;
+    let again = house.again();
     assert_eq!(again.read(|snapshot| snapshot.login_at(&user(1)).cloned()), Some(sites(&["shop"])));
     let many: Vec<String> = (0..33).map(|n| format!("shop-{n}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
@@ -786,7 +786,7 @@ async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles()
 
 #[tokio::test]
 async fn fewer_sites_end_log_ins_and_more_do_not() {
-    let house = House::new().await;
+    let house = House::new();
     let ann = house.user("ann").await.unwrap();
     let mut seen = Vec::new();
     for said in [&["shop"][..], &["shop"], &["shop", "plant"], &["plant"], &[], &[]] {
@@ -798,7 +798,7 @@ async fn fewer_sites_end_log_ins_and_more_do_not() {
 
 #[tokio::test]
 async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
-    let house = House::new().await;
+    let house = House::new();
     house.user("root").await.unwrap();
     let ann = house.user("ann").await.unwrap();
     house.change(|draft| draft.set_login_at(ann, &sites(&["shop"]))).await.unwrap();
@@ -808,7 +808,7 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
         kind: RecordKind::CONFIGURATION,
         key: RecordKey::named("login_at/ann"),
     };
-    let said = house.model.store.meta().entries(0, 1000).await.unwrap();
+    let said = house.model.store.meta().entries(0, 1000).unwrap();
     let said = said.into_iter().find(|entry| entry.topic == topic).unwrap().value.unwrap();
     house.change(|draft| draft.delete_user(ann)).await.unwrap();
     assert_eq!(house.model.read(|snapshot| snapshot.login_at(&first).cloned()), None);
@@ -827,7 +827,7 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
 
 #[tokio::test]
 async fn a_long_read_does_not_delay_a_change() {
-    let house = House::new().await;
+    let house = House::new();
     let (model, (end, ended)) = (Arc::clone(&house.model), std::sync::mpsc::channel());
     let (begin, begun) = tokio::sync::oneshot::channel();
     let scope = TaskScope::new();

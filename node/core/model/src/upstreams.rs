@@ -162,7 +162,7 @@ mod tests {
 
     #[tokio::test]
     async fn docker_hub_is_asked_where_it_answers_and_called_as_runtimes_call_it() {
-        let house = House::new().await;
+        let house = House::new();
         let hub = Upstream { url: origin("https://Hub.docker.com/").unwrap(), ..Upstream::default() };
         let id = house.change(|draft| draft.save_item(None, None, hub.clone())).await.unwrap().id;
         house.model.read(|snapshot| {

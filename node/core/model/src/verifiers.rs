@@ -101,7 +101,7 @@ impl Model {
         if !here.is_in() {
             return Ok(Vec::new());
         }
-        let kept = BTreeMap::from_iter(VERIFIERS.list(self.store.meta(), "").await?);
+        let kept = BTreeMap::from_iter(VERIFIERS.list(self.store.meta(), "")?);
         let wanted = self.read(|snapshot| snapshot.verifiers_at(here));
         if kept.keys().any(|name| !wanted.contains_key(name)) {
             let act = self.own_context("log-ins");
@@ -131,12 +131,12 @@ impl Model {
     }
 
     /// Returns the local verifiers of these accounts, in order, where present.
-    pub async fn verifiers(&self, asked: &[Account]) -> Result<Vec<Option<Vec<u8>>>, MetaError> {
+    pub fn verifiers(&self, asked: &[Account]) -> Result<Vec<Option<Vec<u8>>>, MetaError> {
         let mut found = Vec::with_capacity(asked.len());
         for account in asked {
             let user = self.read(|snapshot| account.find(snapshot).cloned());
             found.push(match user {
-                Some(user) => self.verifier(&user).await?,
+                Some(user) => self.verifier(&user)?,
                 None => None,
             });
         }

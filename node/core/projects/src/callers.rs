@@ -18,8 +18,8 @@ use crate::Projects;
 
 impl Projects {
     /// Whether a project still has its name. Rows are found by name, so call this after reading them.
-    pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalError> {
-        Ok(self.store.meta().scope(name).await? == Some(project))
+    pub fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalError> {
+        Ok(self.store.meta().scope(name)? == Some(project))
     }
 
     /// Returns the caller's tenant for costly work. An account is one tenant from any address; anonymous callers are

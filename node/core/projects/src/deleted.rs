@@ -18,8 +18,8 @@ impl Projects {
         let gone = async {
             loop {
                 let is_here = match reference {
-                    Some(reference) => matches!(meta.artifact(name, reference).await, Ok(Some(_))),
-                    None => matches!(meta.repository(name).await, Ok(Some(view)) if view.artifacts > 0),
+                    Some(reference) => matches!(meta.artifact(name, reference), Ok(Some(_))),
+                    None => matches!(meta.repository(name), Ok(Some(view)) if view.artifacts > 0),
                 };
                 if !is_here || commits.changed().await.is_err() {
                     break;

@@ -23,10 +23,10 @@ impl Projects {
     }
 
     /// Refuses a push that would move an immutable tag, before its tags wait for a gate or go to their home site.
-    pub async fn refuse_second_digest(&self, publish: &PublishManifest) -> Result<(), InternalError> {
+    pub fn refuse_second_digest(&self, publish: &PublishManifest) -> Result<(), InternalError> {
         let (name, rules) = (&publish.repository, self.immutable_tags(&publish.repository));
         for tag in publish.tags.iter().filter(|_| !rules.is_empty() && !publish.tags_are_new) {
-            if let Some(old) = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await? {
+            if let Some(old) = self.store.meta().artifact(name, &Reference::Tag(tag.clone()))? {
                 rules.check((name, tag), old.digest, Some(publish.digest)).map_err(MetaError::Immutable)?;
             }
         }

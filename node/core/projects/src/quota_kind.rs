@@ -90,7 +90,7 @@ impl GovernedResource for QuotaKind {
             id: quota.id.into(),
             reference: reference.map(|(key, value)| (key.to_owned(), value)).into(),
             hard: storage(Self::shown_limit(quota.limit)),
-            used: storage(api_types::number(quota.usage(projects).await?)),
+            used: storage(api_types::number(quota.usage(projects)?)),
             creation_time: api_types::time(quota.created),
             update_time: api_types::time(quota.updated()),
         })
@@ -115,7 +115,7 @@ impl GovernedResource for QuotaKind {
         quotas.retain(|quota| accepts("reference", "project") && accepts("reference_id", &quota.id.to_string()));
         if filters.get("sort").is_some_and(|keys| keys.contains("used.storage")) {
             for quota in quotas {
-                quota.used = quota.usage(projects).await?;
+                quota.used = quota.usage(projects)?;
             }
         }
         Ok(())
@@ -176,9 +176,9 @@ impl ProjectQuota {
         self.set.map_or(self.created, |set| set.updated)
     }
 
-    async fn usage(&self, projects: &Projects) -> Result<u64, ModelError> {
+    fn usage(&self, projects: &Projects) -> Result<u64, ModelError> {
         let Some((name, _)) = &self.project else { return Ok(0) };
-        Ok(projects.store.meta().project_totals(name).await?.bytes)
+        Ok(projects.store.meta().project_totals(name)?.bytes)
     }
 }
 

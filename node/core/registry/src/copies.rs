@@ -141,18 +141,18 @@ impl Registry {
     }
 
     /// Whether a `HEAD` of an image at a follower depends on its copies at other sites.
-    pub(crate) async fn copies_need_leader(&self, permit: &Permit<PullRight>, image: &Digest) -> bool {
+    pub(crate) fn copies_need_leader(&self, permit: &Permit<PullRight>, image: &Digest) -> bool {
         if self.copies_needed(permit.repository()).is_none() {
             return false;
         }
         // A follower runs no worker that would find the rows.
         self.owed.is_used.store(true, Ordering::Relaxed);
-        permit.is_for_push() || self.owes_copies(permit, image).await.unwrap_or(true)
+        permit.is_for_push() || self.owes_copies(permit, image).unwrap_or(true)
     }
 
     /// Whether an image was pushed to this site, and still lacks copies.
-    pub async fn owes_copies(&self, permit: &Permit<PullRight>, image: &Digest) -> Result<bool, CopiesError> {
-        Ok(!OWED.keys(self.store.meta(), &rows_of(permit.repository(), image)).await?.is_empty())
+    pub fn owes_copies(&self, permit: &Permit<PullRight>, image: &Digest) -> Result<bool, CopiesError> {
+        Ok(!OWED.keys(self.store.meta(), &rows_of(permit.repository(), image))?.is_empty())
     }
 
     /// Whether an image has its copies, or gets them in a moment, so that a client may skip its push.
@@ -169,18 +169,16 @@ impl Registry {
     pub(crate) async fn follow_owed_copies(&self) {
         let mut pause = WORKER_PAUSE.first;
         loop {
-            if OWED.keys(self.store.meta(), "").await.is_ok_and(|rows| rows.is_empty()) {
+            if OWED.keys(self.store.meta(), "").is_ok_and(|rows| rows.is_empty()) {
                 self.owed.added.notified().await;
                 pause = WORKER_PAUSE.first;
             }
             self.owed.is_used.store(true, Ordering::Relaxed);
             self.clock.sleep(pause).await;
             pause = WORKER_PAUSE.after(pause);
-            for row in base::workers::report(
-                "the pushes that lack copies can't be read",
-                OWED.keys(self.store.meta(), "").await,
-            )
-            .unwrap_or_default()
+            for row in
+                base::workers::report("the pushes that lack copies can't be read", OWED.keys(self.store.meta(), ""))
+                    .unwrap_or_default()
             {
                 if let Err(error) = Box::pin(self.finish_owed(&row)).await {
                     tracing::warn!(%error, push = row, "a push could not be copied to other sites");
@@ -244,7 +242,7 @@ impl Copying<'_> {
                 let cause = format!("only {} may store it: {rule}", sites.len() + 1);
                 return Err(self.too_few(cause, "Add a site or lower the setting, and push again"));
             }
-            if self.has_tags().await? && self.attempt(sites).await? {
+            if self.has_tags()? && self.attempt(sites).await? {
                 return Ok(());
             }
             self.registry.clock.sleep(AGAIN).await;
@@ -252,10 +250,10 @@ impl Copying<'_> {
     }
 
     /// Whether the records of the tags are here.
-    async fn has_tags(&mut self) -> Result<bool, MetaError> {
+    fn has_tags(&mut self) -> Result<bool, MetaError> {
         let Some(home) = self.awaited_home.take() else { return Ok(true) };
         for tag in self.tags {
-            let tagged = self.registry.store.meta().artifact(self.repository, &Reference::Tag(tag.clone())).await?;
+            let tagged = self.registry.store.meta().artifact(self.repository, &Reference::Tag(tag.clone()))?;
             if tagged.is_none_or(|tagged| tagged.digest != self.image) {
                 self.states.insert(home.clone(), format!("its record of the tag {tag} has not arrived"));
                 self.awaited_home = Some(home);
@@ -323,7 +321,7 @@ impl Copying<'_> {
         }
         let mut records = Vec::new();
         for (kind, key) in keys {
-            let heads = self.registry.store.meta().heads(&Topic { scope: self.scope, kind, key }).await?;
+            let heads = self.registry.store.meta().heads(&Topic { scope: self.scope, kind, key })?;
             records.extend(heads.first().map(|head| head.record.id()));
             tokio::task::coop::consume_budget().await;
         }

@@ -80,20 +80,20 @@ impl Registry {
         let reference = overridden.as_ref().unwrap_or(reference);
         let digest = match reference {
             Reference::Digest(digest) => *digest,
-            Reference::Tag(_) => match meta.manifest(name, reference).await.map_err(InternalError::from)? {
+            Reference::Tag(_) => match meta.manifest(name, reference).map_err(InternalError::from)? {
                 Some(stored) => stored.digest,
-                None => return Ok(meta.absent_manifest(name, reference).await.map_err(InternalError::from)?.is_some()),
+                None => return Ok(meta.absent_manifest(name, reference).map_err(InternalError::from)?.is_some()),
             },
         };
-        Ok((head && self.copies_need_leader(permit, &digest).await)
+        Ok((head && self.copies_need_leader(permit, &digest))
             || self.lacks_parts(name, digest).await?
             || (self.gates.is_guarded(permit) && Box::pin(self.gates.objects_to(permit, &digest)).await?))
     }
 
     /// Whether a blob of a proxy project has to be fetched, or judged by the leader's index of the cache.
-    pub async fn cached_blob_needs_leader(&self, permit: &Permit<PullRight>, digest: &Digest) -> bool {
+    pub fn cached_blob_needs_leader(&self, permit: &Permit<PullRight>, digest: &Digest) -> bool {
         let Some(proxied) = self.cache.proxied(permit.repository()) else { return false };
-        let row = self.store.meta().blob(&proxied.repository, digest).await;
+        let row = self.store.meta().blob(&proxied.repository, digest);
         self.gates.is_guarded(permit) || !matches!(row, Ok(Some(row)) if row.quarantined.is_none())
     }
 
@@ -104,18 +104,17 @@ impl Registry {
     }
 
     /// Whether the leader may find or repair a blob that this node could not serve.
-    pub async fn leader_may_have_blob(&self, name: &RepositoryName, digest: &Digest) -> bool {
+    pub fn leader_may_have_blob(&self, name: &RepositoryName, digest: &Digest) -> bool {
         let meta = self.store.meta();
-        !matches!(meta.blob(name, digest).await, Ok(None))
-            || !matches!(meta.pinned_by(name, digest).await, Ok(None))
-            || !matches!(meta.recorded_blob(name, digest).await, Ok(None))
-            || !matches!(meta.remote_count().await, Ok(0))
+        !matches!(meta.blob(name, digest), Ok(None))
+            || !matches!(meta.pinned_by(name, digest), Ok(None))
+            || !matches!(meta.recorded_blob(name, digest), Ok(None))
+            || !matches!(meta.remote_count(), Ok(0))
     }
 
     /// Whether referrers of a manifest may be at an upstream or at another site.
-    pub async fn referrers_need_leader(&self, permit: &Permit<PullRight>, subject: &Digest) -> bool {
-        let has_remote = !matches!(self.store.meta().remote_count().await, Ok(0));
-        self.is_proxied(permit.repository())
-            || (has_remote && self.is_spoken_about(permit, subject).await.unwrap_or(true))
+    pub fn referrers_need_leader(&self, permit: &Permit<PullRight>, subject: &Digest) -> bool {
+        let has_remote = !matches!(self.store.meta().remote_count(), Ok(0));
+        self.is_proxied(permit.repository()) || (has_remote && self.is_spoken_about(permit, subject).unwrap_or(true))
     }
 }

@@ -100,7 +100,7 @@ impl Registry {
             return Ok(Some(served));
         }
         if let (Some(request), Err(ManifestError::Fetch(_))) = (&request, &newest)
-            && let Ok(Some(digest)) = Box::pin(self.newest_version(permit.repository(), request.tag)).await
+            && let Ok(Some(digest)) = self.newest_version(permit.repository(), request.tag)
         {
             self.gates.admit_digest(permit, &digest)?;
         }
@@ -164,8 +164,7 @@ impl Registry {
         repository: &RepositoryName,
         tag: &Tag,
     ) -> Result<WhyPull, ManifestError> {
-        let own =
-            self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
+        let own = self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).map_err(InternalError::from)?;
         let Some(proxied) = self.cache.proxied(repository).filter(|_| own.is_none()) else {
             return (own.is_some() || self.override_here(repository, tag).is_some())
                 .then(|| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })

@@ -133,7 +133,7 @@ mod tests {
         log.count(&repository(), digest, &Reference::Digest(digest), Timestamp(8));
         for _ in 0..2 {
             log.flush(&meta).await.unwrap();
-            let view = meta.repository(&repository()).await.unwrap().unwrap();
+            let view = meta.repository(&repository()).unwrap().unwrap();
             assert_eq!((view.pulls, view.last_pull), (4, Some(Timestamp(9))));
         }
     }
@@ -148,9 +148,9 @@ mod tests {
         log.count(&repository(), Digest::sha256(&0_usize.to_be_bytes()), &by, Timestamp(5));
         assert_eq!(log.dropped(), 7, "what is counted already has its room");
         log.flush(&meta).await.unwrap();
-        assert_eq!(meta.repository(&repository()).await.unwrap().unwrap().pulls, 0);
+        assert_eq!(meta.repository(&repository()).unwrap().unwrap().pulls, 0);
         log.count(&repository(), digest, &by, Timestamp(6));
         log.flush(&meta).await.unwrap();
-        assert_eq!(meta.repository(&repository()).await.unwrap().unwrap().pulls, 1);
+        assert_eq!(meta.repository(&repository()).unwrap().unwrap().pulls, 1);
     }
 }

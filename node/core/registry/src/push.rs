@@ -101,7 +101,7 @@ impl Registry {
             publish.source_pushed = Some(dated.await?);
         }
         if push.is_partial && !project.sparse {
-            Box::pin(self.content.omit_absent_children(&mut publish, true)).await?;
+            self.content.omit_absent_children(&mut publish, true)?;
         }
         let publish = PublishManifest {
             project: permit.project(),
@@ -114,7 +114,7 @@ impl Registry {
         let outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
             let push = (tags.as_slice(), &*permit.actor().name);
-            self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
+            self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err());
         }
         let is_held = outcome?;
         if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
@@ -155,7 +155,7 @@ impl Registry {
         name: &ProjectName,
         act: &AuditContext,
     ) -> Result<Option<StoredProject>, InternalError> {
-        if let Some(project) = self.store.meta().project(name).await? {
+        if let Some(project) = self.store.meta().project(name)? {
             return Ok(Some(project));
         }
         if self.project_creation == ProjectCreation::Explicit {
@@ -164,7 +164,7 @@ impl Registry {
         let made = self.projects.make_project(act, NewProject::named(name.clone()), None).await;
         match made {
             // A concurrent push may have created it.
-            Ok(_) | Err(ModelError::Exists(_)) => Ok(self.store.meta().project(name).await?),
+            Ok(_) | Err(ModelError::Exists(_)) => Ok(self.store.meta().project(name)?),
             // It must be created at a site that may govern.
             Err(ModelError::NotHere) => Ok(None),
             Err(ModelError::Meta(error)) => Err(error.into()),
@@ -176,7 +176,7 @@ impl Registry {
     /// arrive.
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.projects.check_region(permit.repository())?;
-        self.content.check_patterns(permit.repository(), digest).await?;
+        self.content.check_patterns(permit.repository(), digest)?;
         Box::pin(self.transfers.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalError::from)?;
         // A client that receives 404 uploads the blob again, which replaces a damaged copy.
@@ -184,7 +184,7 @@ impl Registry {
     }
 
     /// Logs that a push was rejected by the project's quota, or has nearly exhausted it.
-    pub(crate) async fn log_quota(
+    pub(crate) fn log_quota(
         &self,
         image: (&RepositoryName, Digest),
         (tags, by): (&[Tag], &str),
@@ -194,7 +194,7 @@ impl Registry {
         let (kind, message) = match refusal {
             Some(error @ ManifestError::OverQuota { .. }) => (RegistryEventType::QuotaExceed, error.to_string()),
             None if !tags.is_empty() => {
-                let used = self.store.meta().project_bytes(&image.0.project()).await.unwrap_or_default();
+                let used = self.store.meta().project_bytes(&image.0.project()).unwrap_or_default();
                 let percent = u128::from(used) * 100 / u128::from(limit.max(1));
                 if percent < WARNING_PERCENT {
                     return;

@@ -26,7 +26,7 @@ impl Registry {
     ) -> BoxFuture<'a, Result<Option<StoredManifest>, ManifestError>> {
         Box::pin(async move {
             let (meta, name) = (self.store.meta(), permit.repository());
-            let Some(stored) = meta.manifest(name, reference).await.map_err(InternalError::from)? else {
+            let Some(stored) = meta.manifest(name, reference).map_err(InternalError::from)? else {
                 return Ok(None);
             };
             let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
@@ -40,12 +40,7 @@ impl Registry {
             }
             for part in image.parts.iter().filter(|part| part.is_manifest) {
                 // Pulls read a manifest from the metadata, and other sites from its file.
-                if meta
-                    .held(&part.digest)
-                    .await
-                    .map_err(InternalError::from)?
-                    .is_some_and(|it| it.quarantined.is_some())
-                {
+                if meta.held(&part.digest).map_err(InternalError::from)?.is_some_and(|it| it.quarantined.is_some()) {
                     return Ok(None);
                 }
             }
@@ -54,7 +49,7 @@ impl Registry {
                 && self.projects.check_region(name).is_ok()
                 && !matches!(reference, Reference::Tag(tag) if self.is_tag_held(permit, tag))
                 // An index keeps a deleted child readable.
-                && meta.deleted_manifest(name, &stored.digest).await.map_err(InternalError::from)?.is_none()
+                && meta.deleted_manifest(name, &stored.digest).map_err(InternalError::from)?.is_none()
                 && self.gates.admit_push(name, &stored.digest, &blobs).await.is_ok();
             Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
         })
@@ -62,7 +57,7 @@ impl Registry {
 
     /// Whether a missing blob is damaged here, or was at the site that took its manifest.
     async fn was_uploaded(&self, name: &RepositoryName, blob: &Digest) -> Result<bool, ManifestError> {
-        Ok(self.store.meta().blob(name, blob).await.map_err(InternalError::from)?.is_some()
+        Ok(self.store.meta().blob(name, blob).map_err(InternalError::from)?.is_some()
             || self.transfers.wanted(name, blob).await?.is_some_and(|wanted| wanted.root.is_some()))
     }
 
@@ -80,8 +75,8 @@ impl Registry {
     /// The same for a blob. Unless a manifest needs it, only a pusher's `HEAD` keeps it from the garbage collector.
     pub async fn is_blob_same_for_all(&self, permit: &Permit<PullRight>, digest: &Digest) -> bool {
         let name = permit.repository();
-        matches!(self.content.blob_size(name, digest).await, Ok(Some(_)))
-            && matches!(self.store.meta().pinned_by(name, digest).await, Ok(Some(_)))
+        matches!(self.content.blob_size(name, digest), Ok(Some(_)))
+            && matches!(self.store.meta().pinned_by(name, digest), Ok(Some(_)))
             && self.gates.admit_blob(permit, digest).await.is_ok()
     }
 

@@ -3,16 +3,12 @@
 use std::sync::Arc;
 
 use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleRepositories};
-use base::workers::yield_now;
 use content::TagError;
 use protocol::{RepositoryName, Tag};
 use storage::error::InternalError;
-use storage::meta::{DeletedTag, Listing, Page};
+use storage::meta::{DeletedTag, Listing, Page, Pager};
 
 use crate::Registry;
-
-/// Names read at once while a page of the catalog fills.
-const LOOKED_AT_ONCE: usize = 64;
 
 impl Registry {
     /// A page of the tags of a repository, in ASCII order.
@@ -29,7 +25,7 @@ impl Registry {
         if let Some(tags) = self.content.cached_tags(permit, &page).await {
             return tags;
         }
-        let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalError::from)?;
+        let tags = self.store.meta().tags(permit.repository(), page).map_err(InternalError::from)?;
         self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
     }
 
@@ -60,33 +56,30 @@ impl Registry {
         after: Option<String>,
         limit: Option<usize>,
     ) -> Result<Listing<RepositoryName>, InternalError> {
-        let mut page = self.page(after, limit);
+        let page = self.page(after, limit);
         let mut seen = Listing { items: Vec::new(), more: false };
         let visibility = self.model.read(|snapshot| permit.visibility().repositories(snapshot, PULL, None));
         let projects = match &visibility {
             VisibleRepositories::Nothing => return Ok(seen),
-            VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page).await?),
+            VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page)?),
             VisibleRepositories::Parts(parts) => parts.projects(),
         };
-        let wanted = std::mem::replace(&mut page.limit, LOOKED_AT_ONCE);
-        loop {
-            let listing = self.store.meta().repositories(page.clone()).await?;
-            // The rest of a hidden project is skipped: no name has a character after the tilde.
-            page.after = listing.items.last().map(|name| {
-                if projects.contains(&name.project()) { name.to_string() } else { format!("{}/~", name.project_str()) }
-            });
-            for name in listing.items.into_iter().filter(|name| visibility.has(name)) {
-                if seen.items.len() == wanted {
-                    seen.more = true;
-                    return Ok(seen);
-                }
+        // The rest of a hidden project is skipped: no name has a character after the tilde.
+        let cursor = |name: &RepositoryName| {
+            if projects.contains(&name.project()) { name.to_string() } else { format!("{}/~", name.project_str()) }
+        };
+        let mut names = Pager::new(|last, limit| {
+            self.store.meta().repositories(Page { after: last.map(cursor).or_else(|| page.after.clone()), limit })
+        });
+        while !seen.more
+            && let Some(name) = names.next().await?
+        {
+            if visibility.has(&name) {
                 seen.items.push(name);
+                seen.more = seen.items.len() > page.limit;
             }
-            if !listing.more {
-                break;
-            }
-            yield_now().await;
         }
+        seen.items.truncate(page.limit);
         Ok(seen)
     }
 }

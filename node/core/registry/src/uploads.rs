@@ -229,7 +229,7 @@ impl Registry {
         principal: &Principal,
         digest: &Digest,
     ) -> Result<Option<RepositoryName>, InternalError> {
-        for holder in self.store.meta().blob_repositories(digest, usize::MAX).await? {
+        for holder in self.store.meta().blob_repositories(digest, usize::MAX)? {
             if self.mount_source(authorizer, principal, digest, &holder).await.is_some() {
                 return Ok(Some(holder));
             }
@@ -246,7 +246,7 @@ impl Registry {
         from: &RepositoryName,
     ) -> Option<Permit<PullRight>> {
         let allowed = authorizer.permit::<PullRight>(principal, from).ok()?;
-        self.content.check_patterns(from, digest).await.ok()?;
+        self.content.check_patterns(from, digest).ok()?;
         Box::pin(self.gates.admit_blob(&allowed, digest)).await.is_ok().then_some(allowed)
     }
 }

@@ -131,9 +131,9 @@ impl KindAccess {
 }
 
 /// The secret that this node keeps for an item at its present address.
-pub async fn secret_of<K: GovernedResource>(store: &Store, item: &K::Item) -> Result<Option<Vec<u8>>, MetaError> {
+pub fn secret_of<K: GovernedResource>(store: &Store, item: &K::Item) -> Result<Option<Vec<u8>>, MetaError> {
     let Some(slot) = K::SECRET.map(|rules| rules.slot(item)) else { return Ok(None) };
-    store.secrets().get(&slot).await
+    store.secrets().get(&slot)
 }
 
 fn existing<K: GovernedResource>(
@@ -250,7 +250,7 @@ impl Resources {
         let seen = self.model.read(|snapshot| K::Item::get(snapshot, scope, id?));
         K::before_save(service, seen.as_ref(), &mut change).await;
         let stored = match &seen {
-            Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(ModelError::from)?,
+            Some(seen) => secret_of::<K>(&self.store, seen).map_err(ModelError::from)?,
             None => None,
         };
         let touches_secret = K::SECRET.is_some_and(|rules| rules.is_touched_by(&change, id.is_some()));

@@ -185,9 +185,9 @@ impl VerifierExchange {
     }
 
     /// Returns the verifiers of those users who may log in at a peer.
-    pub async fn serve(self: Arc<Self>, peer: NodeKey, asked: Vec<Account>) -> io::Result<Vec<Option<Vec<u8>>>> {
+    pub fn serve(self: Arc<Self>, peer: NodeKey, asked: Vec<Account>) -> io::Result<Vec<Option<Vec<u8>>>> {
         let allowed = self.model.known_at(&At(&self.site.records().present(), peer), &asked);
-        let verifiers = self.model.verifiers(&asked).await.map_err(io::Error::other)?;
+        let verifiers = self.model.verifiers(&asked).map_err(io::Error::other)?;
         let given = asked.iter().zip(verifiers);
         Ok(given.map(|(account, verifier)| verifier.filter(|_| allowed.contains(account))).collect())
     }

@@ -52,11 +52,11 @@ impl SiteBlobs {
 
     /// Whether a repository of the project has these bytes and allows the peer's region.
     async fn is_in_reach(&self, peer: &NodeKey, scope: ScopeId, digest: Digest) -> io::Result<bool> {
-        if !self.site.is_in(&scope, &digest).await.map_err(io::Error::other)? {
+        if !self.site.is_in(&scope, &digest).map_err(io::Error::other)? {
             return Ok(false);
         }
         // A policy that came with the image may be stored and not yet in the model.
-        self.model.refresh().await.map_err(io::Error::other)?;
+        self.model.refresh().map_err(io::Error::other)?;
         let is_confined = self.model.read(|snapshot| {
             let rules = snapshot.placement_rules();
             rules.in_scope(None).chain(rules.in_scope(Some(scope))).any(|it| !it.policy().allowed_regions.is_empty())
@@ -66,7 +66,7 @@ impl SiteBlobs {
         }
         // Any account can put a blob into very many repositories.
         let store = Arc::clone(&self.store);
-        let holders = move || async move { store.meta().holders_in(&scope, &digest).await };
+        let holders = move || async move { store.meta().holders_in(&scope, &digest) };
         let holders = self.scope.drive("holders of a blob", holders).await.map_err(io::Error::other)?;
         for repository in holders.map_err(io::Error::other)? {
             if self.allows_region(peer, scope, &repository) {
@@ -104,7 +104,7 @@ pub async fn read_part(scope: &TaskScope, file: &Arc<dyn File>, offset: u64, len
 impl BlobSource for SiteBlobs {
     fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<BlobInfo>> {
         Box::pin(async move {
-            let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
+            let row = self.store.meta().held(digest).map_err(io::Error::other)?;
             let row = row.filter(|row| row.quarantined.is_none());
             Ok(row.map(|row| BlobInfo { size: row.size, root: row.root }))
         })
@@ -112,7 +112,7 @@ impl BlobSource for SiteBlobs {
 
     fn is_damaged<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async move {
-            let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
+            let row = self.store.meta().held(digest).map_err(io::Error::other)?;
             Ok(row.is_some_and(|row| row.quarantined.is_some()))
         })
     }
@@ -157,11 +157,11 @@ impl BlobRights for SiteBlobs {
             if roster.may_hold(peer, scope) && self.is_in_reach(peer, *scope, *digest).await? {
                 return Ok(true);
             }
-            let mut holders = meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)?;
+            let mut holders = meta.blob_repositories(digest, MOST_REPOSITORIES).map_err(io::Error::other)?;
             if holders.len() == MOST_REPOSITORIES {
                 // Any account can put a blob into that many repositories.
                 let (store, digest) = (Arc::clone(&self.store), *digest);
-                let all = move || async move { store.meta().blob_repositories(&digest, usize::MAX).await };
+                let all = move || async move { store.meta().blob_repositories(&digest, usize::MAX) };
                 let all = self.scope.drive("holders of a blob", all).await.map_err(io::Error::other)?;
                 holders = all.map_err(io::Error::other)?;
             }
@@ -169,7 +169,7 @@ impl BlobRights for SiteBlobs {
                 if at % 64 == 63 {
                     yield_now().await;
                 }
-                let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
+                let project = meta.scope(&repository.project()).map_err(io::Error::other)?;
                 if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
                     return Ok(roster.may_hold(peer, &project) && self.allows_region(peer, project, &repository));
                 }

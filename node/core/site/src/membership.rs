@@ -246,7 +246,7 @@ impl Site {
     pub fn register(self: &Arc<Self>, protocols: &mut PeerProtocols) {
         protocols.add(&renewal::RENEW, self, Self::renew_peer);
         protocols.add_streaming(&ping::PING, self, |_, _, frame, responder| ping::echo(frame, responder));
-        protocols.add(&positions::POSITIONS, self, |site, _, ()| site.report_positions());
+        protocols.add(&positions::POSITIONS, self, async |site, _, ()| site.report_positions());
         protocols.add(&positions::WRITTEN, self, Self::report_written);
         protocols.add(&links::LINKS, self, async |site, _, ()| Ok(site.report_links().await));
         protocols.add(&certify::CERTIFY, self, async |site, peer, key| Ok(site.certify_peer(peer, &key)));
@@ -423,15 +423,15 @@ impl Site {
     }
 
     /// Whether content with this digest belongs to a scope here.
-    pub async fn is_in(&self, scope: &ScopeId, digest: &protocol::Digest) -> Result<bool, MetaError> {
-        self.store.meta().is_in_project(digest, scope).await
+    pub fn is_in(&self, scope: &ScopeId, digest: &protocol::Digest) -> Result<bool, MetaError> {
+        self.store.meta().is_in_project(digest, scope)
     }
 
     /// For each digest, whether its content is stored here whole.
     pub async fn has(&self, scope: &ScopeId, digests: &[protocol::Digest]) -> Result<Vec<bool>, MetaError> {
         let mut had = Vec::with_capacity(digests.len());
         for few in digests.chunks(64) {
-            had.extend(self.store.meta().are_served(scope, few).await?);
+            had.extend(self.store.meta().are_served(scope, few)?);
             base::workers::yield_now().await;
         }
         Ok(had)

@@ -49,9 +49,9 @@ fn io(error: MetaError) -> std::io::Error {
 
 impl SiteRecords {
     /// The records of a store.
-    pub async fn open(store: Arc<Store>, model: Arc<Model>, clock: Arc<dyn Clock>) -> Result<Arc<Self>, MetaError> {
+    pub fn open(store: Arc<Store>, model: Arc<Model>, clock: Arc<dyn Clock>) -> Result<Arc<Self>, MetaError> {
         let (trust, me) = (store.meta().trust(), store.meta().author());
-        let scopes = store.meta().scopes().await?;
+        let scopes = store.meta().scopes()?;
         let roster = Mutex::new(Arc::new(SiteRoster::new(me, trust, &scopes, clock.now())));
         let this = Self { store, model, clock, roster, withdrawn: Default::default(), changes: watch::Sender::new(0) };
         this.follow_withdrawals(&this.present());
@@ -82,8 +82,8 @@ impl SiteRecords {
     }
 
     /// The roster after all that has been committed; [`SiteRecords::present`] follows a moment later.
-    pub async fn refreshed(&self) -> Arc<SiteRoster> {
-        self.renew(false).await;
+    pub fn refreshed(&self) -> Arc<SiteRoster> {
+        self.renew(false);
         self.present()
     }
 
@@ -99,12 +99,12 @@ impl SiteRecords {
                 },
                 () = &mut look => {
                     look = self.clock.sleep(LOOK);
-                    self.renew(true).await;
+                    self.renew(true);
                 }
             }
             // A site's revocation or a resolved conflict changes accounts without any record about them.
-            report("account changes can't be read", self.model.refresh().await);
-            self.renew(false).await;
+            report("account changes can't be read", self.model.refresh());
+            self.renew(false);
             self.changes.send_modify(|changes| *changes += 1);
         }
     }
@@ -118,17 +118,17 @@ impl SiteRecords {
             taken = ingest().await;
         }
         let taken = taken.map_err(io)?;
-        self.model.refresh().await.map_err(io)?;
-        self.renew(false).await;
+        self.model.refresh().map_err(io)?;
+        self.renew(false);
         Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers, dropped: taken.dropped })
     }
 
-    async fn renew(&self, by_time: bool) {
+    fn renew(&self, by_time: bool) {
         let (meta, known) = (self.store.meta(), self.present());
-        if !by_time && meta.scope_count().await.is_ok_and(|count| known.is_of(&meta.trust(), count)) {
+        if !by_time && meta.scope_count().is_ok_and(|count| known.is_of(&meta.trust(), count)) {
             return;
         }
-        let (trust, scopes) = match meta.scopes().await {
+        let (trust, scopes) = match meta.scopes() {
             Ok(scopes) => (meta.trust(), scopes),
             Err(error) => return tracing::warn!(%error, "the projects of the mesh can't be read"),
         };
@@ -167,14 +167,14 @@ impl RecordStore for SiteRecords {
 
     fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)> {
         Box::pin(async move {
-            let (held, last) = self.store.meta().kept(after, limit).await.map_err(io)?;
+            let (held, last) = self.store.meta().kept(after, limit).map_err(io)?;
             Ok((held.iter().map(RecordInfo::of).collect(), last))
         })
     }
 
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         Box::pin(async move {
-            let held = self.store.meta().records_to_send(records).await.map_err(io)?;
+            let held = self.store.meta().records_to_send(records).map_err(io)?;
             Ok(held.iter().map(EncodedRecord::of).collect())
         })
     }
@@ -207,7 +207,7 @@ impl RecordStore for SiteRecords {
 
     fn recall(&self) -> PortFuture<'_, SavedPeers> {
         Box::pin(async move {
-            let bytes = self.store.meta().setting(MEMORY).await.map_err(io)?;
+            let bytes = self.store.meta().setting(MEMORY).map_err(io)?;
             // Another version's format is ignored: this is only a cache.
             Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
         })

@@ -4,20 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::KeptManifests;
-use base::workers::{report, yield_now};
+use base::workers::report;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::MeshTrust;
-use storage::meta::MetaError;
+use storage::meta::{MetaError, MetaStore, Pager};
 use tokio::sync::Semaphore;
 
 use crate::Transfers;
 
 /// Manifests fetched at the same time.
 const AT_ONCE: usize = 8;
-
-/// Manifests read from the store at once.
-const PAGE: usize = 1024;
 
 /// The interval between checks for retries while nothing is written here.
 const LOOK: Duration = Duration::from_secs(20);
@@ -48,20 +45,15 @@ impl Transfers {
     }
 
     async fn start_due(&self, all: bool, slots: &Arc<Semaphore>) -> Result<(), MetaError> {
-        let (meta, mut after) = (self.0.parts.store.meta(), None);
-        loop {
-            let page = if all { meta.absent_manifests(after, PAGE) } else { meta.wanted_manifests(after, PAGE) };
-            let page = page.await?;
-            after = page.items.last().cloned();
-            for item in page.items.into_iter().filter(|(repository, _)| self.check_region(repository).is_ok()) {
+        let list = if all { MetaStore::absent_manifests } else { MetaStore::wanted_manifests };
+        let mut manifests = Pager::new(|last, limit| list(self.0.parts.store.meta(), last.cloned(), limit));
+        while let Some(page) = manifests.next_page().await? {
+            for item in page.into_iter().filter(|(repository, _)| self.check_region(repository).is_ok()) {
                 if self.0.manifests.retry_at(&item).is_none_or(|due| due <= self.0.parts.clock.monotonic()) {
                     self.start_in_turn(item, slots).await;
                 }
             }
-            if !page.more {
-                return Ok(());
-            }
-            yield_now().await;
         }
+        Ok(())
     }
 }

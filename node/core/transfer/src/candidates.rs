@@ -49,7 +49,7 @@ impl Transfers {
     ) -> Vec<NodeKey> {
         let known = member.candidates(scope, wanted.image.into_iter().chain([wanted.digest]).collect()).await;
         let pushers = match &wanted.image {
-            Some(image) => self.said(scope, &wanted.repository, image).await.unwrap_or_default().authors,
+            Some(image) => self.said(scope, &wanted.repository, image).unwrap_or_default().authors,
             None => Vec::new(),
         };
         let keepers = self.keepers(pushers.clone(), scope);

@@ -186,11 +186,11 @@ impl Inner {
     /// Returns the blob if the previous download finished between the caller's cache miss and the start of this one.
     async fn ended(&self, wanted: &WantedContent) -> Result<Option<OpenBlob>, FetchError> {
         let store = &self.parts.store;
-        let named = store.meta().scope(&wanted.repository.project()).await.map_err(StoreError::from)?;
+        let named = store.meta().scope(&wanted.repository.project()).map_err(StoreError::from)?;
         if wanted.project.is_some() && wanted.project != named {
             return Err(FetchError::Absent);
         }
-        let row = store.meta().blob(&wanted.repository, &wanted.digest).await.map_err(StoreError::from)?;
+        let row = store.meta().blob(&wanted.repository, &wanted.digest).map_err(StoreError::from)?;
         let Some(row) = row.filter(|row| row.quarantined.is_none()) else { return Ok(None) };
         Ok(store.load(&wanted.digest).await?.filter(|open| open.size == row.size))
     }

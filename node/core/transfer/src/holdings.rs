@@ -12,7 +12,7 @@ use mesh::member::MeshMember;
 use protocol::holdings::{HoldingState, MAX_ITEMS};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
-use storage::meta::{Listing, ManifestLocation, MetaError, Page};
+use storage::meta::{ManifestLocation, MetaError};
 
 use crate::Transfers;
 
@@ -21,9 +21,6 @@ const GATHER: Duration = Duration::from_secs(2);
 
 /// Wait after the store could not be read.
 const RETRY: Duration = Duration::from_secs(600);
-
-/// Repositories, or images of one, read at once.
-const PAGE: usize = 256;
 
 /// The announced images. A project has at most [`MAX_ITEMS`]; other sites find the rest by asking.
 #[derive(Debug, Default)]
@@ -98,27 +95,18 @@ impl Transfers {
         }
         self.announce(member, earlier, announced).await?;
         let meta = self.0.parts.store.meta();
-        let mut page = Page { after: None, limit: PAGE };
-        loop {
-            let Listing { items, more } = meta.repositories(page).await?;
-            for repository in &items {
-                let (scope, mut after) = (meta.scope(&repository.project()).await?, None);
-                while scope.is_some_and(|scope| !announced.is_full(&scope)) {
-                    let stored = meta.manifests_in(repository, ManifestLocation::Stored, after, PAGE).await?;
-                    after = stored.items.last().copied();
-                    let images = stored.items.into_iter().map(|image| (repository.clone(), image)).collect();
-                    self.announce(member, images, announced).await?;
-                    if !stored.more {
-                        break;
-                    }
-                }
+        let mut repositories = meta.walk_repositories(None);
+        while let Some(repository) = repositories.next().await? {
+            let Some(scope) = meta.scope(&repository.project())? else { continue };
+            let mut stored = meta.walk_manifests(&repository, ManifestLocation::Stored);
+            while !announced.is_full(&scope)
+                && let Some(page) = stored.next_page().await?
+            {
+                let images = page.into_iter().map(|image| (repository.clone(), image)).collect();
+                self.announce(member, images, announced).await?;
             }
-            yield_now().await;
-            if !more {
-                return Ok(());
-            }
-            page = Page { after: items.last().map(ToString::to_string), limit: PAGE };
         }
+        Ok(())
     }
 
     async fn announce(
@@ -128,8 +116,8 @@ impl Transfers {
         announced: &mut Announced,
     ) -> Result<(), MetaError> {
         for (repository, image) in images {
-            let scope = self.0.parts.store.meta().scope(&repository.project()).await?;
-            let now = scope.zip(self.holding(&repository, image).await?);
+            let scope = self.0.parts.store.meta().scope(&repository.project())?;
+            let now = scope.zip(self.holding(&repository, image)?);
             let before = announced.remove(&repository, &image);
             let after =
                 now.and_then(|(scope, state)| announced.insert(repository, image, scope, state).then_some(scope));
@@ -142,14 +130,14 @@ impl Transfers {
     }
 
     /// Returns how much of an image is stored. A manifest alone counts as nothing.
-    async fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<HoldingState>, MetaError> {
+    fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<HoldingState>, MetaError> {
         let meta = self.0.parts.store.meta();
-        if meta.manifest(repository, &Reference::Digest(image)).await?.is_none() {
+        if meta.manifest(repository, &Reference::Digest(image))?.is_none() {
             return Ok(None);
         }
         let (mut here, mut absent) = (0, 0);
-        for blob in meta.pinned_blobs(repository, &image).await? {
-            match meta.blob(repository, &blob).await? {
+        for blob in meta.pinned_blobs(repository, &image)? {
+            match meta.blob(repository, &blob)? {
                 Some(row) if row.quarantined.is_none() => here += 1,
                 Some(_) | None => absent += 1,
             }

@@ -97,7 +97,7 @@ impl Transfers {
     /// Makes sure that a manifest is stored here; `false` when no record keeps it alive.
     pub async fn manifest(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, FetchError> {
         let item = (repository.clone(), *digest);
-        if self.is_absent(&item).await? {
+        if self.is_absent(&item)? {
             self.check_region(repository)?;
             let arrival = async {
                 let tenant = self.scope_of(repository).map_or(Tenant::Operator, Tenant::Project);
@@ -121,7 +121,7 @@ impl Transfers {
                 return Ok(true);
             }
         }
-        Ok(self.0.parts.store.meta().manifest(repository, &Reference::Digest(*digest)).await?.is_some())
+        Ok(self.0.parts.store.meta().manifest(repository, &Reference::Digest(*digest))?.is_some())
     }
 
     /// Fetches a manifest for another site. A recent failure is not retried, so such requests can't loop.
@@ -132,8 +132,8 @@ impl Transfers {
         }
     }
 
-    pub(super) async fn is_absent(&self, (repository, digest): &Item) -> Result<bool, FetchError> {
-        Ok(self.0.parts.store.meta().absent_manifest(repository, &Reference::Digest(*digest)).await?.is_some())
+    pub(super) fn is_absent(&self, (repository, digest): &Item) -> Result<bool, FetchError> {
+        Ok(self.0.parts.store.meta().absent_manifest(repository, &Reference::Digest(*digest))?.is_some())
     }
 
     /// Joins the running download of a manifest, or starts one when one of `slots` is free.
@@ -182,14 +182,14 @@ impl Transfers {
         item: &Item,
         throttle: Throttle,
     ) -> Result<Option<Manifest>, FetchError> {
-        if !self.is_absent(item).await? {
+        if !self.is_absent(item)? {
             return Ok(None);
         }
         let (repository, digest) = item;
         let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers(throttle, Vec::new())) else {
             return Ok(None);
         };
-        let said = self.said(scope, repository, digest).await?;
+        let said = self.said(scope, repository, digest)?;
         if !said.has_record {
             return Ok(None);
         }

@@ -37,7 +37,7 @@ impl Transfers {
         }
         let mut missing = Vec::new();
         for item in items.into_iter().filter(|(repository, _)| self.check_region(repository).is_ok()) {
-            if self.is_absent(&item).await? || self.0.manifests.running(&item).is_some() {
+            if self.is_absent(&item)? || self.0.manifests.running(&item).is_some() {
                 missing.push(item);
             }
         }

@@ -208,7 +208,7 @@ impl Transfers {
         digest: &Digest,
         pace: Arc<dyn DownloadPace>,
     ) -> Result<(), FetchError> {
-        if self.0.parts.store.meta().blob(repository, digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+        if self.0.parts.store.meta().blob(repository, digest)?.is_some_and(|row| row.quarantined.is_none()) {
             return Ok(());
         }
         self.check_region(repository)?;
@@ -233,8 +233,8 @@ impl Transfers {
     ///
     /// # Errors
     /// [`FetchError::Unkept`] when the store can't be read.
-    pub async fn pushers(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, FetchError> {
+    pub fn pushers(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, FetchError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
-        Ok(self.said(scope, repository, manifest).await?.authors)
+        Ok(self.said(scope, repository, manifest)?.authors)
     }
 }

@@ -43,9 +43,9 @@ impl Transfers {
 
 impl Repair {
     /// The damaged copy, if it is this repository's: knowing a digest is no right to its bytes.
-    async fn salvage(&self, wanted: &WantedContent, from: u64, trail: &TransferTrail) -> Option<Salvage> {
+    fn salvage(&self, wanted: &WantedContent, from: u64, trail: &TransferTrail) -> Option<Salvage> {
         let store = &self.peers.fetch.0.parts.store;
-        let row = store.meta().blob(&wanted.repository, &wanted.digest).await.ok()??;
+        let row = store.meta().blob(&wanted.repository, &wanted.digest).ok()??;
         row.quarantined.filter(|_| !self.is_given_up.load(Ordering::Relaxed))?;
         let copy = store.open_damaged(&wanted.digest).ok()??;
         let wanted = WantedContent { size: Some(row.size), root: Some(row.root), ..wanted.clone() };
@@ -72,7 +72,7 @@ impl ContentSource for Repair {
         trail: &'a TransferTrail,
     ) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
-            let Some(salvage) = self.salvage(wanted, from, trail).await else {
+            let Some(salvage) = self.salvage(wanted, from, trail) else {
                 return self.peers.open(wanted, from, trail).await;
             };
             // A client gets an error, not half a body, if no site has the blob.

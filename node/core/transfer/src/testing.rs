@@ -41,8 +41,8 @@ pub async fn place_over(test_disk: TestDisk, store: Arc<Store>) -> TestSite {
         let project = StoredProject { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
         assert!(store.meta().create_project(project, act.clone()).await.unwrap());
     }
-    let model = Model::open(Arc::clone(&store), test_disk.scope.clone()).await.unwrap();
-    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&clock)).await.unwrap();
+    let model = Model::open(Arc::clone(&store), test_disk.scope.clone()).unwrap();
+    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&clock)).unwrap();
     let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
     let identity_files =
         IdentityFiles { fs: Arc::new(RealDisk), data: test_disk.dir.root().into(), entropy: Arc::clone(&entropy) };

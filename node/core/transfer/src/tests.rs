@@ -140,7 +140,7 @@ async fn many_read_one_download_while_it_comes() {
     assert_eq!(*source.asked.lock(), [0], "it came once");
     let digest = Digest::sha256(&bytes);
     for repository in ["a/x", "b/y"] {
-        let linked = place.store.meta().blob(&repository.parse().unwrap(), &digest).await.unwrap();
+        let linked = place.store.meta().blob(&repository.parse().unwrap(), &digest).unwrap();
         assert_eq!(linked.map(|row| row.size), Some(bytes.len() as u64), "{repository}");
     }
     assert_eq!(place.fetch.running(), 0);
@@ -184,9 +184,7 @@ async fn the_last_group_waits_for_the_digest_and_a_wrong_blob_is_never_whole() {
         assert!(at <= (size - size.min(GROUP)) as u64, "{at}");
         assert_eq!(source.blamed.load(Ordering::SeqCst), 1);
         let digest = Digest::sha256(&right);
-        assert!(
-            place.store.meta().held(&digest).await.unwrap().is_none() && place.store.open(&digest).unwrap().is_none()
-        );
+        assert!(place.store.meta().held(&digest).unwrap().is_none() && place.store.open(&digest).unwrap().is_none());
         assert_eq!(place.store.uploads().count(), 0, "nothing is left of it");
         // Another source still delivers it.
         let source = Scripted::new(size, [vec![give(&right)]]);
@@ -265,7 +263,7 @@ async fn a_digest_that_somebody_only_knows_brings_nobody_the_bytes_of_others() {
     assert!(matches!(other, Err(FetchError::Absent)), "{other:?}");
     go.notify_one();
     assert_eq!(read(own).await.unwrap(), bytes);
-    assert!(place.store.meta().blob(&"b/y".parse().unwrap(), &Digest::sha256(&bytes)).await.unwrap().is_none());
+    assert!(place.store.meta().blob(&"b/y".parse().unwrap(), &Digest::sha256(&bytes)).unwrap().is_none());
 }
 
 #[tokio::test]

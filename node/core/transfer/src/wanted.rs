@@ -52,14 +52,14 @@ impl Transfers {
         self.0.parts.model.read(|snapshot| Some(snapshot.project(&repository.project())?.scope))
     }
 
-    pub(super) async fn said(
+    pub(super) fn said(
         &self,
         scope: ScopeId,
         repository: &RepositoryName,
         manifest: &Digest,
     ) -> Result<Said, MetaError> {
         let topic = Topic::manifest(scope, repository, manifest);
-        let heads = self.0.parts.store.meta().heads(&topic).await?;
+        let heads = self.0.parts.store.meta().heads(&topic)?;
         let authors = heads.iter().map(|held| held.record.author()).collect();
         let mut said = Said { has_record: !heads.is_empty(), authors, ..Said::default() };
         for value in heads.iter().filter_map(|held| held.value.as_deref()) {
@@ -77,35 +77,36 @@ impl Transfers {
     }
 
     /// The sites that pushed a manifest.
-    pub async fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
+    pub fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
-        Ok(self.said(scope, repository, manifest).await?.authors)
+        Ok(self.said(scope, repository, manifest)?.authors)
     }
 
     /// Whether a client pushed a manifest to this site.
-    pub async fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
+    pub fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(false) };
-        Ok(self.said(scope, repository, manifest).await?.authors.contains(&self.0.parts.store.meta().author()))
+        Ok(self.said(scope, repository, manifest)?.authors.contains(&self.0.parts.store.meta().author()))
     }
 
     /// The blobs and the children of a manifest, by its records.
-    pub async fn recorded_parts(
+    pub fn recorded_parts(
         &self,
         repository: &RepositoryName,
         manifest: &Digest,
     ) -> Result<(Vec<Digest>, Vec<Digest>), MetaError> {
-        let (blobs, children) = self.recorded_contents(repository, manifest).await?;
+        let (blobs, children) = self.recorded_contents(repository, manifest)?;
         Ok((blobs.into_iter().map(|(digest, _)| digest).collect(), children))
     }
 
     /// The same, with the length of each blob.
-    pub async fn recorded_contents(
+    #[expect(clippy::type_complexity, reason = "blobs and children, as above")]
+    pub fn recorded_contents(
         &self,
         repository: &RepositoryName,
         manifest: &Digest,
     ) -> Result<(Vec<(Digest, u64)>, Vec<Digest>), MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Default::default()) };
-        let said = self.said(scope, repository, manifest).await?;
+        let said = self.said(scope, repository, manifest)?;
         Ok((said.blobs.iter().map(|claim| (claim.digest, claim.size)).collect(), said.children))
     }
 
@@ -124,8 +125,8 @@ impl Transfers {
         }
         let meta = self.0.parts.store.meta();
         let Some(scope) = self.scope_of(repository) else { return Ok(None) };
-        let (image, size) = if let Some(image) = meta.pinned_by(repository, digest).await? {
-            let Some(by) = meta.manifest(repository, &Reference::Digest(image)).await? else { return Ok(None) };
+        let (image, size) = if let Some(image) = meta.pinned_by(repository, digest)? {
+            let Some(by) = meta.manifest(repository, &Reference::Digest(image))? else { return Ok(None) };
             let parsed = if by.bytes.len() < LARGE {
                 Manifest::parse(&by.bytes, Some(&by.media_type)).ok()
             } else {
@@ -133,17 +134,17 @@ impl Transfers {
                 drop(by);
                 let turn = self.0.parsing.take(Tenant::Project(scope)).await;
                 let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
-                let Some(by) = meta.manifest(repository, &Reference::Digest(image)).await? else { return Ok(None) };
+                let Some(by) = meta.manifest(repository, &Reference::Digest(image))? else { return Ok(None) };
                 let parse = move || (Manifest::parse(&by.bytes, Some(&by.media_type)).ok(), turn);
                 self.0.parts.scope.run_blocking("parse a large manifest", parse).await?.0
             };
             (Some(image), parsed.and_then(|by| by.blobs().find(|blob| blob.digest == *digest).map(|blob| blob.size)))
         } else {
-            let Some(recorded) = meta.recorded_blob(repository, digest).await? else { return Ok(None) };
+            let Some(recorded) = meta.recorded_blob(repository, digest)? else { return Ok(None) };
             (recorded.manifest, recorded.size)
         };
         let mut claims = match &image {
-            Some(image) => self.said(scope, repository, image).await?.blobs,
+            Some(image) => self.said(scope, repository, image)?.blobs,
             None => Vec::new(),
         };
         claims.retain(|claim| claim.digest == *digest);
@@ -171,7 +172,7 @@ impl Transfers {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<WantedContent>, FetchError> {
-        if self.0.parts.store.meta().blob(repository, digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+        if self.0.parts.store.meta().blob(repository, digest)?.is_some_and(|row| row.quarantined.is_none()) {
             return Ok(None);
         }
         self.wanted(repository, digest).await

@@ -156,7 +156,7 @@ impl GovernedResource for LdapDirectoryKind {
     }
 
     async fn show(accounts: &Accounts, it: &LdapDirectory, _: Option<u32>) -> Result<Self::Answer, ModelError> {
-        let has_password = secret_of::<Self>(&accounts.store, it).await?.is_some();
+        let has_password = secret_of::<Self>(&accounts.store, it)?.is_some();
         let time = |at: protocol::Timestamp| api_types::Time::at(Duration::from_millis(at.0));
         let (refresh, timeout) = (Authenticator::refresh_period(it), Authenticator::directory_patience(it));
         let it = it.clone();

@@ -10,7 +10,7 @@ impl MetricSource for Accounts {
         if !out.is_for_operator() {
             return;
         }
-        let sources = self.source_states().await;
+        let sources = self.source_states();
         let known = sources.iter().filter(|source| source.has_problem || source.state == ANSWERS);
         let rows = known.map(|source| ([source.source.as_str()], u64::from(!source.has_problem)));
         let help = "1 if the LDAP directory or OIDC provider answered this site's last request; absent until then";

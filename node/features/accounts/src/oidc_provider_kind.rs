@@ -175,7 +175,7 @@ impl GovernedResource for OidcProviderKind {
     }
 
     async fn show(accounts: &Accounts, provider: &OidcProvider, _: Option<u32>) -> Result<Self::Answer, ModelError> {
-        let has_secret = accounts.client_secret(provider).await?.is_some();
+        let has_secret = accounts.client_secret(provider)?.is_some();
         let (refresh, provider) = (show_period(refresh_period(provider).as_secs()), provider.clone());
         Ok(OidcProviderInfo {
             people: accounts.model.read(|snapshot| snapshot.users_of(SourceId::Oidc(provider.id)).count()) as u64,
@@ -250,8 +250,8 @@ impl OidcProviderKind {
 
 impl Accounts {
     /// This node's client secret for a provider.
-    pub(crate) async fn client_secret(&self, provider: &OidcProvider) -> Result<Option<String>, ModelError> {
-        Ok(secret_of::<OidcProviderKind>(&self.store, provider).await?.and_then(|bytes| String::from_utf8(bytes).ok()))
+    pub(crate) fn client_secret(&self, provider: &OidcProvider) -> Result<Option<String>, ModelError> {
+        Ok(secret_of::<OidcProviderKind>(&self.store, provider)?.and_then(|bytes| String::from_utf8(bytes).ok()))
     }
 }
 

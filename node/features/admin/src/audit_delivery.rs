@@ -143,7 +143,7 @@ impl Admin {
     async fn deliver_to(&self, node: NodeKey, delivery: &mut Delivery) -> Result<(), AuditError> {
         let (log, key) = (self.audit.log(), node.to_string());
         for _ in 0..16 {
-            let confirmed = log.confirmed(node).await?;
+            let confirmed = log.confirmed(node)?;
             let batch = match self.batch_after(delivery.read_to.max(confirmed)).await {
                 // The index is being built.
                 Err(AuditError::Index(_)) => break,
@@ -177,7 +177,7 @@ impl Admin {
     /// Fetches a site's remaining changes. Returns the reason if some are still missing.
     pub(crate) async fn fetch_audit_of(&self, node: NodeKey) -> Result<Option<&'static str>, CallError> {
         const NOT_STORED: Option<&str> = Some("its entries can't be read or stored here");
-        let Ok(after) = self.audit.log().copies.position(node).await else { return Ok(NOT_STORED) };
+        let Ok(after) = self.audit.log().copies.position(node) else { return Ok(NOT_STORED) };
         let batch = Batch { after, ..self.site.call(&FETCH, node, &after).await? };
         let has_more = batch.has_more;
         if batch.entries.is_empty() && !has_more {

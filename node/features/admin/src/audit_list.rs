@@ -78,10 +78,10 @@ impl Admin {
     }
 
     /// The time of a site's removal. Without a revocation of its own, the last time at which it may have been a member.
-    async fn removal_time(&self, node: NodeKey, site: &SiteOverview) -> Timestamp {
+    fn removal_time(&self, node: NodeKey, site: &SiteOverview) -> Timestamp {
         let scope = ScopeId::trust(self.site.records().trust().mesh());
         let topic = Topic { scope, kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0) };
-        let heads = self.store.meta().heads(&topic).await.unwrap_or_default();
+        let heads = self.store.meta().heads(&topic).unwrap_or_default();
         let revoked = heads.iter().map(|held| held.record.time().moment()).max();
         revoked.or(site.last_contact).unwrap_or(Timestamp(site.grant_ends))
     }
@@ -100,7 +100,7 @@ impl Admin {
             };
             let is_relevant = projects.as_ref().is_none_or(|all| all.iter().any(has_held));
             let is_forgotten = site.state() == SiteState::Removed && {
-                let removed = self.removal_time(node, &site).await;
+                let removed = self.removal_time(node, &site);
                 self.clock.now().since(removed) > REMEMBERED
             };
             let reason = match site.state() {

@@ -37,8 +37,8 @@ pub(crate) struct LastBackups {
 }
 
 impl Admin {
-    pub(crate) async fn last_backups(&self) -> Result<LastBackups, MetaError> {
-        Ok(LAST.get(self.store.meta(), "").await?.unwrap_or_default())
+    pub(crate) fn last_backups(&self) -> Result<LastBackups, MetaError> {
+        Ok(LAST.get(self.store.meta(), "")?.unwrap_or_default())
     }
 
     /// Records that a back-up has just ended.
@@ -57,7 +57,7 @@ impl Admin {
     async fn store_backup_outcome(&self, error: Option<&str>) -> Result<LastBackups, MetaError> {
         let now = self.clock.now();
         let last = match error.map(|error| error.chars().take(MAX_ERROR).collect()) {
-            Some(error) => LastBackups { failed: Some((now, error)), ..self.last_backups().await? },
+            Some(error) => LastBackups { failed: Some((now, error)), ..self.last_backups()? },
             None => LastBackups { succeeded: Some(now), failed: None },
         };
         LAST.put(self.store.meta(), "", &last).await?;
@@ -166,7 +166,7 @@ impl JobKind for BackupJob {
 
     async fn default_schedule(admin: &Admin, config: &Config) -> Option<DefaultSchedule> {
         config.backup.location().ok()??;
-        let last_done = admin.last_backups().await.ok().and_then(|last| last.succeeded);
+        let last_done = admin.last_backups().ok().and_then(|last| last.succeeded);
         Some(DefaultSchedule { every: config.backup.every.0, last_done, ..DefaultSchedule::default() })
     }
 }

@@ -228,8 +228,8 @@ fn open_conflict(trust: &MeshTrust, snapshot: &ModelSnapshot, conflict: &Conflic
 
 impl Admin {
     /// Lists unresolved conflicts.
-    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalError> {
-        let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
+    pub fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalError> {
+        let (conflicts, trust) = (self.store.meta().conflicts(MOST)?, self.store.meta().trust());
         Ok(conflicts
             .iter()
             .map(|conflict| self.model.read(|snapshot| open_conflict(&trust, snapshot, conflict)))

@@ -16,14 +16,14 @@ use protocol::identity::NodeSecret;
 use protocol::io::Clock;
 use protocol::record::governed::{Entity, Member};
 use protocol::record::value::{ProjectLife, ProjectSettings, TagMode, Value};
-use protocol::record::{GrantAction, HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
+use protocol::record::{GrantAction, RecordKind, ScopeId, StoredRecord};
 use protocol::trust::MeshTrust;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
 use site::Site;
 use storage::Store;
 use storage::meta::local_table::Unreadable;
-use storage::meta::{ActorOrigin, AdoptManifest, AuditContext, MetaError, RecordAt};
+use storage::meta::{ActorOrigin, AdoptManifest, AuditContext, MetaError};
 
 use crate::Admin;
 use crate::replay::ReplaySource;
@@ -36,9 +36,6 @@ const MOST: usize = 10_000;
 
 /// The interval between checks.
 const LOOK: Duration = Duration::from_secs(5);
-
-/// Records read at once.
-const PAGE: usize = 256;
 
 /// The permission to see a project's content.
 const PULL: &str = "repository:pull";
@@ -96,16 +93,16 @@ impl DuplicateProjects {
 
     async fn look(&self) -> Result<(), MetaError> {
         let meta = self.store.meta();
-        let mut done = self.done().await?;
+        let mut done = self.done()?;
         let mut waits = BTreeMap::new();
-        for (name, scope) in meta.scopes().await? {
+        for (name, scope) in meta.scopes()? {
             let meant =
                 self.model.read(|snapshot| snapshot.project(&name).filter(|meant| meant.scope != scope).cloned());
             let Some(meant) = meant else { continue };
             if done.contains(&(scope, meant.scope)) {
                 continue;
             }
-            let Some(later) = self.open(&scope).await? else { continue };
+            let Some(later) = self.open(&scope)? else { continue };
             let why = self.model.read(|snapshot| withheld(snapshot, &meant, &scope, &later));
             let why = why.map(|why| format!("{why}. To merge them: portolan project merge {name}"));
             if let Some(why) = why.or_else(|| self.shut(&meant)) {
@@ -123,8 +120,8 @@ impl DuplicateProjects {
     }
 
     /// Returns the settings of a scope's project; `None` if no valid one was created, or it was deleted.
-    async fn open(&self, scope: &ScopeId) -> Result<Option<ProjectSettings>, MetaError> {
-        let heads = self.store.meta().heads(&Topic::project(*scope)).await?;
+    fn open(&self, scope: &ScopeId) -> Result<Option<ProjectSettings>, MetaError> {
+        let heads = self.store.meta().heads(&Topic::project(*scope))?;
         let read = |held: &StoredRecord| match Value::read(Topic::project(*scope).kind, held.value.as_deref()?) {
             Ok(Value::Project(project)) => Some(project.life),
             _ => None,
@@ -160,39 +157,27 @@ impl DuplicateProjects {
     /// Whether this site wrote any record in a scope.
     async fn has_said(&self, scope: &ScopeId) -> Result<bool, MetaError> {
         let (meta, me) = (self.store.meta(), self.secret.key());
-        let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
-        loop {
-            let page = meta.records(Some(after), PAGE).await?;
-            let there: Vec<&StoredRecord> =
-                page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
-            let is_content = |held: &&StoredRecord| {
-                let kind = held.record.body().map(|body| body.kind);
-                held.record.author() == me && matches!(kind, Some(RecordKind::MANIFEST | RecordKind::TAG))
-            };
-            if there.iter().any(is_content) {
+        let mut records = meta.walk_scope(*scope);
+        while let Some(StoredRecord { record, .. }) = records.next().await? {
+            if record.author() == me
+                && matches!(record.body().map(|body| body.kind), Some(RecordKind::MANIFEST | RecordKind::TAG))
+            {
                 return Ok(true);
             }
-            match there.last() {
-                Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
-                Some(_) | None => return Ok(false),
-            }
         }
+        Ok(false)
     }
 
     /// Replays this site's records; other sites replay their own.
     async fn repeat(&self, scope: &ScopeId, meant: &ProjectEntry) -> Result<(), MetaError> {
         let (meta, me) = (self.store.meta(), self.secret.key());
-        let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
-        let mut count = 0;
-        loop {
-            let page = meta.records(Some(after), PAGE).await?;
-            let there: Vec<&StoredRecord> =
-                page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
-            let own: Vec<&StoredRecord> = there.iter().copied().filter(|held| held.record.author() == me).collect();
+        let (mut records, mut count) = (meta.walk_scope(*scope), 0);
+        while let Some(page) = records.next_page().await? {
+            let own: Vec<&StoredRecord> = page.iter().filter(|held| held.record.author() == me).collect();
             let immutable = self.model.read(|snapshot| projects::immutable_in(snapshot, &meant.name));
             let source =
                 ReplaySource { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
-            let said = source.repeat(meant, &own, str::to_owned).await?;
+            let said = source.repeat(meant, &own, str::to_owned)?;
             count += said.len();
             if !said.is_empty() {
                 meta.ingest(said, self.store.due()).await?;
@@ -208,17 +193,13 @@ impl DuplicateProjects {
                 };
                 meta.adopt_manifest(AdoptManifest { repository, digest, from, due, act }).await?;
             }
-            match there.last() {
-                Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
-                Some(_) | None => break,
-            }
         }
         tracing::info!(project = %meant.name, records = count, "two projects with the same name were merged");
         Ok(())
     }
 
-    async fn done(&self) -> Result<BTreeSet<Pair>, MetaError> {
-        Ok(self.store.meta().setting_as(DONE, Unreadable::Fail).await?.unwrap_or_default())
+    fn done(&self) -> Result<BTreeSet<Pair>, MetaError> {
+        Ok(self.store.meta().setting_as(DONE, Unreadable::Fail)?.unwrap_or_default())
     }
 
     async fn keep(&self, done: &BTreeSet<Pair>) -> Result<(), MetaError> {

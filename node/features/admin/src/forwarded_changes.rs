@@ -111,7 +111,7 @@ impl Admin {
                 Some((repository, _)) => ("image", repository.to_string()),
                 None => ("tag", called(&topic)),
             };
-            for Reversal { head, digest, .. } in self.reversals(&topic, &compromised).await? {
+            for Reversal { head, digest, .. } in self.reversals(&topic, &compromised)? {
                 for (list, digest) in [(&mut preview.goes, named_digest(&head)), (&mut preview.returns, digest)] {
                     let Some(digest) = digest else { continue };
                     let item = AffectedItem { kind: kind.into(), name: name.clone(), digest: Some(digest.to_string()) };
@@ -150,7 +150,7 @@ impl Admin {
         // A tag needs its manifest.
         topics.sort_by_key(|topic| topic.kind == RecordKind::TAG);
         for topic in topics {
-            for Reversal { head, value, is_for_this_site, .. } in self.reversals(&topic, &progress.compromised).await? {
+            for Reversal { head, value, is_for_this_site, .. } in self.reversals(&topic, &progress.compromised)? {
                 if !is_for_this_site {
                     continue;
                 }
@@ -189,7 +189,7 @@ impl Admin {
     }
 
     /// The marked heads of a topic that differ from the last honest version.
-    async fn reversals(&self, topic: &Topic, compromised: &CompromisedSites) -> Result<Vec<Reversal>, MetaError> {
+    fn reversals(&self, topic: &Topic, compromised: &CompromisedSites) -> Result<Vec<Reversal>, MetaError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         let name = match topic.kind {
             RecordKind::TAG => topic.key.as_tag().map(|(repository, _)| repository.project()),
@@ -201,7 +201,7 @@ impl Admin {
             Some((project.settings.mode.clone(), project.settings.epoch))
         });
         let Some((mode, epoch)) = mode else { return Ok(found) };
-        let (trust, heads) = (meta.trust(), meta.heads(topic).await?);
+        let (trust, heads) = (meta.trust(), meta.heads(topic)?);
         let is_skipped = |stored: &StoredRecord| {
             is_undo(stored)
                 || compromised.requested(stored)
@@ -214,7 +214,7 @@ impl Admin {
                 // A delete of this head alone lets the honest one count.
                 (true, true, _) => None,
                 (false, true, _) | (false, _, true) => {
-                    match self.version_before(head.record.id(), &is_skipped).await? {
+                    match self.version_before(head.record.id(), &is_skipped)? {
                         // A reversal stands once the version that it restored has been cut.
                         (None, true) if is_undo(&head) => continue,
                         (before, _) => before,
@@ -240,7 +240,7 @@ impl Admin {
 
     /// The newest version that a record follows, apart from those that `skips` accepts, and whether a cut has removed
     /// one on the way.
-    async fn version_before(
+    fn version_before(
         &self,
         record: RecordId,
         skips: &(dyn Fn(&StoredRecord) -> bool + Sync),
@@ -248,12 +248,12 @@ impl Admin {
         let (mut open, mut seen, mut found) = (vec![record], BTreeSet::new(), Vec::new());
         let (mut topic, mut is_cut) = (None, false);
         while !open.is_empty() && seen.len() < MOST_VERSIONS {
-            for stored in self.store.meta().held_records(std::mem::take(&mut open)).await? {
+            for stored in self.store.meta().held_records(std::mem::take(&mut open))? {
                 let about = Topic::of(&stored.record);
                 if about != *topic.get_or_insert_with(|| about.clone()) {
                     continue;
                 }
-                is_cut |= self.store.meta().follows_removed(&stored).await?;
+                is_cut |= self.store.meta().follows_removed(&stored)?;
                 match stored.record.body() {
                     Some(body) if skips(&stored) => open.extend(body.prev.iter().filter(|id| seen.insert(**id))),
                     Some(_) | None => found.push(stored),

@@ -46,27 +46,27 @@ enum OldState {
 }
 
 /// The rows to add to `own`. `earlier` is the node's store from before it joined.
-pub(super) async fn rows(own: &MetaStore, earlier: Option<&MetaStore>) -> Result<JobRows, MetaError> {
+pub(super) fn rows(own: &MetaStore, earlier: Option<&MetaStore>) -> Result<JobRows, MetaError> {
     let mut rows = JobRows::new();
-    if stored_rows(own).await?.contains_key(DONE) {
+    if stored_rows(own)?.contains_key(DONE) {
         return Ok(rows);
     }
     if let Some(earlier) = earlier {
-        match before_joining(earlier).await {
+        match before_joining(earlier) {
             Ok(found) => rows = found,
             Err(error) => tracing::warn!(%error, "the jobs from before this node joined can't be read"),
         }
     }
-    rows.extend(old_purges(own).await?);
+    rows.extend(old_purges(own)?);
     if !rows.is_empty() {
         rows.insert(DONE.into(), Vec::new());
     }
     Ok(rows)
 }
 
-async fn before_joining(earlier: &MetaStore) -> Result<JobRows, MetaError> {
-    let stored = stored_rows(earlier).await?;
-    let mut rows = if stored.contains_key(DONE) { JobRows::new() } else { old_purges(earlier).await? };
+fn before_joining(earlier: &MetaStore) -> Result<JobRows, MetaError> {
+    let stored = stored_rows(earlier)?;
+    let mut rows = if stored.contains_key(DONE) { JobRows::new() } else { old_purges(earlier)? };
     // An unfinished job was not meant for the content of the mesh.
     let is_unfinished =
         |row: &[u8]| serde_json::from_slice(row).is_ok_and(|job: StoredJob| !job.info.state.has_ended());
@@ -74,10 +74,10 @@ async fn before_joining(earlier: &MetaStore) -> Result<JobRows, MetaError> {
     Ok(rows)
 }
 
-async fn old_purges(meta: &MetaStore) -> Result<JobRows, MetaError> {
-    let history: Vec<OldPurge> = setting(meta, OLD_HISTORY).await?.unwrap_or_default();
+fn old_purges(meta: &MetaStore) -> Result<JobRows, MetaError> {
+    let history: Vec<OldPurge> = setting(meta, OLD_HISTORY)?.unwrap_or_default();
     let mut rows: JobRows = history.into_iter().map(|purge| purge.into_job().row()).collect();
-    if let Some(OldSchedule { kind, cron, parameters, created, updated }) = setting(meta, OLD_SCHEDULE).await? {
+    if let Some(OldSchedule { kind, cron, parameters, created, updated }) = setting(meta, OLD_SCHEDULE)? {
         // The type `None` has an empty cron text.
         let when = JobTiming::cron(&cron).unwrap_or(JobTiming::Off);
         let parameters = (when != JobTiming::Off).then(|| parameters_of(&parameters));
@@ -88,8 +88,8 @@ async fn old_purges(meta: &MetaStore) -> Result<JobRows, MetaError> {
     Ok(rows)
 }
 
-async fn setting<T: DeserializeOwned>(meta: &MetaStore, name: &'static str) -> Result<Option<T>, MetaError> {
-    let Some(bytes) = meta.setting(name).await? else { return Ok(None) };
+fn setting<T: DeserializeOwned>(meta: &MetaStore, name: &'static str) -> Result<Option<T>, MetaError> {
+    let Some(bytes) = meta.setting(name)? else { return Ok(None) };
     Ok(serde_json::from_slice(&bytes)
         .inspect_err(|error| tracing::error!(name, %error, "skipped an unreadable setting"))
         .ok())
@@ -141,7 +141,7 @@ mod tests {
     #[tokio::test]
     async fn purges_in_the_released_form_are_taken_over_once_also_across_a_join() {
         let (old, joined) = (MetaStore::in_memory(), MetaStore::in_memory());
-        assert!(rows(&old, None).await.unwrap().is_empty(), "a new node writes nothing");
+        assert!(rows(&old, None).unwrap().is_empty(), "a new node writes nothing");
         let parameters = json!({ "audit_retention_hour": 9, "include_event_types": "login_user", "dry_run": false });
         let states = [
             (4, json!({ "done": PurgeReport::default() }), "succeeded"),
@@ -157,7 +157,7 @@ mod tests {
         old.put_setting(OLD_HISTORY, json!(history).to_string().into()).await.unwrap();
         old.put_setting(OLD_SCHEDULE, schedule.to_string().into()).await.unwrap();
 
-        let taken = rows(&old, None).await.unwrap();
+        let taken = rows(&old, None).unwrap();
         let row = |name: &str| serde_json::from_slice::<Value>(&taken[&format!("audit-purge.{name}")]).unwrap();
         for (id, _, state) in states {
             assert_eq!(row(&format!("run.{id}"))["info"]["state"], state);
@@ -165,12 +165,12 @@ mod tests {
         let expected =
             json!({ "when": "0 0 0 * * *", "label": "Daily", "parameters": parameters, "created": 1, "updated": 2 });
         assert_eq!(row("schedule"), expected);
-        assert_eq!(rows(&joined, Some(&old)).await.unwrap(), taken);
+        assert_eq!(rows(&joined, Some(&old)).unwrap(), taken);
 
         old.put_locals(taken.iter().map(|(key, row)| (format!("jobs.{key}"), Some(row.clone()))).collect())
             .await
             .unwrap();
-        assert!(rows(&old, None).await.unwrap().is_empty());
-        assert_eq!(rows(&joined, Some(&old)).await.unwrap(), taken);
+        assert!(rows(&old, None).unwrap().is_empty());
+        assert_eq!(rows(&joined, Some(&old)).unwrap(), taken);
     }
 }

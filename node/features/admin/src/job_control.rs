@@ -18,7 +18,7 @@ impl Admin {
     /// Loads the stored jobs and schedules and resumes unfinished jobs. Call it once, before the node serves requests.
     pub async fn open_jobs(&self, kinds: Vec<JobKindEntry>, config: &Config) -> Result<(), MetaError> {
         let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
-        let inherited = inherited_jobs::rows(self.store.meta(), earlier).await?;
+        let inherited = inherited_jobs::rows(self.store.meta(), earlier)?;
         self.jobs.open(kinds, config, inherited).await
     }
 

@@ -14,9 +14,9 @@ impl MetricSource for Admin {
     async fn collect(&self, out: &mut Scrape) {
         if let Ok(status) = self.local_status().await {
             store(&status, out);
-            self.collect_storage(&status, out).await;
+            self.collect_storage(&status, out);
         }
-        if let Ok(last) = self.last_backups().await {
+        if let Ok(last) = self.last_backups() {
             let (at, help) = (last.succeeded.map_or(0, Timestamp::as_secs), "End of the last good back-up; 0 if none");
             out.gauge("portolan_backup_last_success_timestamp_seconds", help, at);
             out.gauge("portolan_backup_failing", "1 if the last back-up failed", u64::from(last.failed.is_some()));

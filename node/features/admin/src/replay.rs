@@ -36,7 +36,7 @@ pub(super) struct ReplaySource<'a> {
 impl ReplaySource<'_> {
     /// Replays these records into `project`, skipping those that are obsolete or already there. `actor` maps the
     /// original actor's name.
-    pub(super) async fn repeat(
+    pub(super) fn repeat(
         &self,
         project: &ProjectEntry,
         records: &[&StoredRecord],
@@ -51,11 +51,11 @@ impl ReplaySource<'_> {
         let incarnation = Incarnation(u64::from_le_bytes([a, b, c, d, e, f, g, h]));
         let mut said: Vec<StoredRecord> = Vec::new();
         for held in records {
-            let Some((topic, value)) = self.anew(project, held).await? else { continue };
+            let Some((topic, value)) = self.anew(project, held)? else { continue };
             let Some(body) = held.record.body() else { continue };
             let draft = RecordDraft {
                 scope: topic.scope,
-                time: held.record.time().min(self.latest_time(&topic).await?),
+                time: held.record.time().min(self.latest_time(&topic)?),
                 kind: topic.kind,
                 key: topic.key,
                 value: Some(&value),
@@ -73,40 +73,40 @@ impl ReplaySource<'_> {
     }
 
     /// The latest time that a record may have: now, or just before the version of an immutable tag, which then stays in force.
-    async fn latest_time(&self, topic: &Topic) -> Result<HybridTime, MetaError> {
+    fn latest_time(&self, topic: &Topic) -> Result<HybridTime, MetaError> {
         let (now, tag) = (HybridTime::at(self.now), topic.key.as_tag().filter(|_| topic.kind == RecordKind::TAG));
         if tag.is_none_or(|(repository, tag)| self.immutable.rule_for(&repository, tag.as_str()).is_none()) {
             return Ok(now);
         }
-        let heads = self.into.heads(topic).await?;
+        let heads = self.into.heads(topic)?;
         let live = heads.first().filter(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
         Ok(live.map_or(now, |live| now.min(HybridTime(live.record.time().0.saturating_sub(1)))))
     }
 
     /// Translates a record for another project; `None` if it is already there or obsolete.
-    async fn anew(&self, project: &ProjectEntry, held: &StoredRecord) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
+    fn anew(&self, project: &ProjectEntry, held: &StoredRecord) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
         let Some(old) = Topic::of(&held.record) else { return Ok(None) };
         if !matches!(old.kind, RecordKind::MANIFEST | RecordKind::TAG) {
             return Ok(None);
         }
-        let heads = self.from.heads(&old).await?;
+        let heads = self.from.heads(&old)?;
         let is_live = heads.first().is_some_and(|live| live.record.id() == held.record.id());
         let Some(value) = held.value.as_deref().filter(|_| is_live) else { return Ok(None) };
         let topic = Topic { scope: project.scope, ..old };
-        let there = self.into.heads(&topic).await?;
+        let there = self.into.heads(&topic)?;
         match Value::read(topic.kind, value) {
             Ok(Value::Pushed(_)) if pushed_as(held).is_some() => {
                 let is_there = there.iter().any(|head| pushed_as(head).is_some());
                 let reads_fields = self.into.trust().levels(self.secret.key()).keeps_unknown_fields();
                 let value = ManifestValue::undated(value).filter(|_| !reads_fields).unwrap_or_else(|| value.to_vec());
-                Ok((!is_there && !self.was_said(&there, held).await?).then_some((topic, value)))
+                Ok((!is_there && !self.was_said(&there, held)?).then_some((topic, value)))
             }
             Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
                 let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };
                 let names_one = there.iter().any(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
                 if !there.is_empty() {
                     let (at, history) =
-                        (held.record.time().moment(), self.into.tag_history(&repository, &tag, HISTORY).await?);
+                        (held.record.time().moment(), self.into.tag_history(&repository, &tag, HISTORY)?);
                     // Skip if the target has moved on from the same image, or the record was already replayed.
                     if history.iter().any(|was| was.digest == Some(digest) && (names_one || was.at == at)) {
                         return Ok(None);
@@ -121,10 +121,10 @@ impl ReplaySource<'_> {
     }
 
     /// Whether this node replayed a record before and `heads` are the deletion of that replay.
-    async fn was_said(&self, heads: &[StoredRecord], held: &StoredRecord) -> Result<bool, MetaError> {
+    fn was_said(&self, heads: &[StoredRecord], held: &StoredRecord) -> Result<bool, MetaError> {
         let deleted = heads.iter().filter_map(|head| head.record.body()).flat_map(|body| body.prev.clone()).collect();
         let (me, time) = (self.secret.key(), held.record.time());
         let is_it = |was: &StoredRecord| was.record.author() == me && was.record.time() == time;
-        Ok(self.into.held_records(deleted).await?.iter().any(is_it))
+        Ok(self.into.held_records(deleted)?.iter().any(is_it))
     }
 }

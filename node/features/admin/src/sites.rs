@@ -88,8 +88,8 @@ impl Admin {
     }
 
     /// Lists pending join requests, and the invitations and keys that admit other machines.
-    pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
-        self.site.pending().await
+    pub fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
+        self.site.pending()
     }
 
     /// Approves a machine's join request. Returns its site's name.
@@ -137,7 +137,7 @@ impl Admin {
             Box::pin(self.fetch_audit_of(node)).await.ok();
         }
         let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
-        self.artifacts.refresh_accounts().await;
+        self.artifacts.refresh_accounts();
         Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
         let had = self.scopes_of(&ended.node);
         let trust = self.store.meta().trust();

@@ -37,14 +37,14 @@ impl Admin {
             yield_now().await;
         }
         if self.model.read(|snapshot| visibility.sees_all(snapshot)) {
-            found.bytes = self.store.meta().counts().await?.bytes;
+            found.bytes = self.store.meta().counts()?.bytes;
         }
         Ok(found)
     }
 
     /// Counts the images: the top-level artifacts, less those that a tag attaches to another.
-    pub async fn summary(&self, _permit: &AdminPermit) -> Result<MeshSummary, InternalError> {
-        Ok(MeshSummary { images: self.store.meta().list_totals(None).await?.images, more_images: false })
+    pub fn summary(&self, _permit: &AdminPermit) -> Result<MeshSummary, InternalError> {
+        Ok(MeshSummary { images: self.store.meta().list_totals(None)?.images, more_images: false })
     }
 
     /// The faults of the metadata, the uploads and the audit log, in words that anybody may read.

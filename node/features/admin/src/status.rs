@@ -33,7 +33,7 @@ impl Admin {
     pub async fn local_status(&self) -> Result<Status, StoreError> {
         let coming = if self.store.is_tight() { Some(self.store.coming().await?) } else { None };
         let status = self.quick_status().await?;
-        let history = Some(Box::pin(self.history_status()).await?);
+        let history = Some(self.history_status()?);
         Ok(Status { disk: DiskStatus { coming, ..status.disk }, history, ..status })
     }
 
@@ -49,7 +49,7 @@ impl Admin {
             https: self.site.https_status(),
             data: self.data.clone(),
             read_only: self.store.health().read_only().map(|fallen| fallen.cause.clone()),
-            counts: self.store.meta().counts().await?,
+            counts: self.store.meta().counts()?,
             disk: self.disk.status().map(disk_status).unwrap_or_default(),
             uploads: self.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
@@ -69,7 +69,7 @@ impl Admin {
             silent_proxy: None,
             outbound_proxy: None,
             catching_up: false,
-            recovering: self.site.records().present().keys().len() > 1 && self.store.is_recovering().await,
+            recovering: self.site.records().present().keys().len() > 1 && self.store.is_recovering(),
             clock_jump_days: if let Err(site::MeshError::ClockJump(days)) = self.site.check_clock() {
                 Some(days)
             } else {
@@ -78,7 +78,7 @@ impl Admin {
             in_use: None,
             outage: Default::default(),
             cluster: self.cluster_status(),
-            bucket: self.bucket_status().await?,
+            bucket: self.bucket_status()?,
             history: None,
             uplink: self.site.uplink_usage(),
             workers: self.supervisor.health().into_iter().map(worker_status).collect(),
@@ -96,7 +96,7 @@ impl Admin {
         let (shown, made_twice) = (self.site.shown().await, self.duplicates.waiting());
         let taken_out = site::taken_out(&shown);
         let mut other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
-        other_sites.extend(self.store.recovery().await?.filter(|it| !it.is_restore).map(|recovery| {
+        other_sites.extend(self.store.recovery()?.filter(|it| !it.is_restore).map(|recovery| {
             let state = if recovery.is_pending {
                 "it collects no garbage until its records have returned"
             } else {
@@ -109,7 +109,7 @@ impl Admin {
         }));
         let out_of_mesh = self.site.kept_out().or(taken_out);
         let (scanning, unscanned) = Box::pin(self.scanning.scanning_status()).await;
-        let (held, deleted_unseen) = (self.store.on_hold().await?, self.lifecycle.deleted_unseen().await?);
+        let (held, deleted_unseen) = (self.store.on_hold()?, self.lifecycle.deleted_unseen()?);
         let (catching_up, outage, copies) =
             (self.site.is_catching_up(), self.registry.outage_status(), self.placement.copy_counts());
         self.placement.review_images_in_use().await?;

@@ -46,8 +46,8 @@ impl Admin {
         Some(ClusterStatus { node: status.name, leader, cut_off, term, nodes, database })
     }
 
-    pub(crate) async fn bucket_status(&self) -> Result<Option<BucketStatus>, StoreError> {
-        let Some((bucket, usage)) = self.store.bucket().zip(self.store.bucket_usage().await?) else { return Ok(None) };
+    pub(crate) fn bucket_status(&self) -> Result<Option<BucketStatus>, StoreError> {
+        let Some((bucket, usage)) = self.store.bucket().zip(self.store.bucket_usage()?) else { return Ok(None) };
         let status = bucket.status();
         Ok(Some(BucketStatus {
             url: bucket.url().to_string(),
@@ -62,8 +62,8 @@ impl Admin {
         }))
     }
 
-    pub(crate) async fn history_status(&self) -> Result<HistoryStatus, StoreError> {
-        let status = self.site.history_status().await?;
+    pub(crate) fn history_status(&self) -> Result<HistoryStatus, StoreError> {
+        let status = self.site.history_status()?;
         Ok(HistoryStatus {
             window_seconds: self.history_window.as_secs(),
             delete_hold_seconds: self.delete_hold.as_secs(),

@@ -9,7 +9,7 @@ use content::{ArtifactError, MAX_LOOKED, ManifestError};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 use storage::error::InternalError;
 use storage::meta::{
-    ArtifactView, CountedPage, ListingRange, MAX_ID, Page, RepositoryKey, RepositoryView, StoredManifest, TagView,
+    ArtifactView, CountedPage, ListingRange, MAX_ID, RepositoryKey, RepositoryView, StoredManifest, TagView,
 };
 
 use crate::Artifacts;
@@ -17,9 +17,6 @@ use crate::repositories::RepositoryQuery;
 
 /// The most images of one repository that are read for a list, taking the newest.
 pub(super) const MAX_IMAGES: usize = 2000;
-
-/// Names of repositories that are read at once.
-const NAMES_AT_ONCE: usize = 1000;
 
 /// Derives an id from a text, in the range of counter-assigned ids.
 fn number(of: &str) -> u32 {
@@ -119,7 +116,7 @@ impl Artifacts {
         };
         let has_images = |name: &RepositoryName| !self.cache.images(name).is_empty();
         let read = |name: RepositoryName| async move {
-            let own = self.store.meta().repository(&name).await?;
+            let own = self.store.meta().repository(&name)?;
             Ok(self.with_cached(&name, own))
         };
         let names = Vec::from_iter(names);
@@ -128,15 +125,7 @@ impl Artifacts {
 
     /// The names of a project's repositories in the store, without their rows.
     async fn stored_repositories(&self, project: &ProjectName) -> Result<Vec<RepositoryName>, InternalError> {
-        let (below, mut names) = (format!("{project}/"), Vec::new());
-        let mut after = Some(below.clone());
-        while after.is_some() && names.len() < MAX_LOOKED {
-            let page = self.store.meta().repositories(Page { after, limit: NAMES_AT_ONCE }).await?;
-            after = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(&below));
-            names.extend(page.items.into_iter().filter(|name| name.as_str().starts_with(&below)));
-            yield_now().await;
-        }
-        Ok(names)
+        Ok(self.store.meta().walk_repositories(Some(project)).collect(MAX_LOOKED).await?)
     }
 
     /// Returns a cached image as an artifact; `None` if it was just evicted.
@@ -189,7 +178,7 @@ impl Artifacts {
 
     /// Looks up a pushed or cached artifact by reference.
     pub async fn look_up(&self, name: &RepositoryName, reference: &Reference) -> Result<ArtifactView, ArtifactError> {
-        let why = match self.resolve(name, reference).await {
+        let why = match self.resolve(name, reference) {
             Err(why @ ArtifactError::UnknownArtifact) => why,
             found => return found,
         };
@@ -206,7 +195,7 @@ impl Artifacts {
         if self.projects.check_region(name).is_err() {
             return Ok(None);
         }
-        if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalError::from)? {
+        if let Some(own) = self.store.meta().manifest(name, reference).map_err(InternalError::from)? {
             return Ok(Some(own));
         }
         let Some(image) = self.content.cached_image(name, reference) else { return Ok(None) };

@@ -115,14 +115,14 @@ impl Artifacts {
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, DELETE_TAG, name)?;
-        let artifact = match self.resolve(name, reference).await {
+        let artifact = match self.resolve(name, reference) {
             Err(ArtifactError::UnknownArtifact) => {
                 self.is_own(name)?;
                 return Err(ArtifactError::UnknownArtifact);
             }
             found => found?,
         };
-        let named = self.resolve(name, &Reference::Tag(tag.clone())).await;
+        let named = self.resolve(name, &Reference::Tag(tag.clone()));
         match named {
             Ok(named) if named.digest == artifact.digest => {}
             Ok(_) | Err(ArtifactError::UnknownArtifact) => return Err(ArtifactError::UnknownTag),
@@ -151,20 +151,20 @@ impl Artifacts {
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, DELETE, name)?;
-        let root = match self.resolve(name, reference).await {
+        let root = match self.resolve(name, reference) {
             Err(ArtifactError::UnknownArtifact) => {
                 let was_cached = self.registry.delete_cached(permit.actor(), name, Some(reference), request).await?;
                 return if was_cached { Ok(()) } else { Err(ArtifactError::UnknownArtifact) };
             }
             found => found?,
         };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalError::from)? {
+        if let Some(index) = self.store.meta().named_by(name, &root.digest).map_err(InternalError::from)? {
             return Err(ArtifactError::Needed(index));
         }
         self.store.make_room();
         let mut doomed = vec![(root.digest, 0_usize)];
         while let Some((digest, depth)) = doomed.pop() {
-            if !self.projects.keeps_name(permit.project().scope, permit.name()).await? {
+            if !self.projects.keeps_name(permit.project().scope, permit.name())? {
                 return Err(ArtifactError::UnknownArtifact);
             }
             let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
@@ -193,8 +193,8 @@ impl Artifacts {
     /// Returns the manifests to delete with an artifact: its accessories and its untagged children.
     async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ArtifactError> {
         let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
-        for child in self.content.parts_named(name, digest).await?.1 {
-            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalError::from)?.is_empty() {
+        for child in self.content.parts_named(name, digest)?.1 {
+            if self.store.meta().tags_of(name, &child, 1).map_err(InternalError::from)?.is_empty() {
                 goes.push(child);
             }
         }

@@ -122,8 +122,8 @@ impl Artifacts {
             return Err(ArtifactError::Unreadable("an administrator has blocked its digest"));
         }
         self.transfers.try_small_blob(name, layer, MAX_ARCHIVE).await;
-        let row = self.store.meta().blob(name, layer).await.map_err(InternalError::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, layer).await.is_err() {
+        let row = self.store.meta().blob(name, layer).map_err(InternalError::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, layer).is_err() {
             return Err(ArtifactError::Unreadable("its archive is not here"));
         }
         // A caller that waits here holds no resources.

@@ -54,7 +54,7 @@ impl Artifacts {
     ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
         proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
         let cache = self.cache.proxied(source.repository);
-        let is_pushed = self.resolve(source.repository, source.reference).await.is_ok();
+        let is_pushed = self.resolve(source.repository, source.reference).is_ok();
         let source = CopySource {
             repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
             ..source
@@ -65,7 +65,7 @@ impl Artifacts {
             for (digest, mut tags) in order {
                 let stored = self.in_source(&source, digest).await?;
                 self.mount_blobs(permit, &source, to, &stored, request).await?;
-                let pushed = self.content.first_pushed(source.repository, &digest).await?;
+                let pushed = self.content.first_pushed(source.repository, &digest)?;
                 while tags.len() > TAGS_AT_ONCE {
                     let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
                     self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
@@ -92,7 +92,7 @@ impl Artifacts {
         let regions = self.projects.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
         regions.map_err(ManifestError::from)?;
         let (from, sparse) = (source.repository, permit.project().settings.sparse);
-        let (root, subject) = match (self.resolve(from, source.reference).await, self.cache.proxied(from)) {
+        let (root, subject) = match (self.resolve(from, source.reference), self.cache.proxied(from)) {
             (Err(ArtifactError::UnknownArtifact), Some(cache)) => {
                 (Box::pin(self.complete_cached(&cache, source.reference, sparse)).await?, None)
             }
@@ -143,7 +143,7 @@ impl Artifacts {
             .stored_manifest(source.repository, self.cache.proxied(source.repository).as_ref(), &digest)
             .await?;
         // During a download, the source's name may have passed to another project.
-        let named = meta.scope(source.permit.name()).await.map_err(InternalError::from)?;
+        let named = meta.scope(source.permit.name()).map_err(InternalError::from)?;
         found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ArtifactError::UnknownArtifact)
     }
 
@@ -155,7 +155,7 @@ impl Artifacts {
         root: &Digest,
     ) -> Result<(Vec<Tag>, Vec<Tag>), ArtifactError> {
         let (meta, mut copied, mut taken) = (self.store.meta(), Vec::new(), Vec::new());
-        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1).await.map_err(InternalError::from)?;
+        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1).map_err(InternalError::from)?;
         if pushed.len() > MAX_LOOKED {
             return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
         }
@@ -164,9 +164,9 @@ impl Artifacts {
         tags.extend(pushed.into_iter().map(|tag| tag.name));
         for tag in tags {
             let reference = Reference::Tag(tag.clone());
-            let there = match meta.artifact(to, &reference).await.map_err(InternalError::from)? {
+            let there = match meta.artifact(to, &reference).map_err(InternalError::from)? {
                 Some(view) => Some(view.digest),
-                None => meta.absent_manifest(to, &reference).await.map_err(InternalError::from)?,
+                None => meta.absent_manifest(to, &reference).map_err(InternalError::from)?,
             };
             let is_taken = reference != *source.reference && there.is_some_and(|other| other != *root);
             if is_taken {
@@ -217,10 +217,9 @@ impl Artifacts {
             // A sparse index names children that are absent; publishing decides whether that is allowed.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
-            let there = self.content.attached(to, &digest).await?;
-            let mut attached = Vec::from_iter(
-                self.content.attached(from, &digest).await?.into_iter().map(|(tag, view)| (tag, view.digest)),
-            );
+            let there = self.content.attached(to, &digest)?;
+            let mut attached =
+                Vec::from_iter(self.content.attached(from, &digest)?.into_iter().map(|(tag, view)| (tag, view.digest)));
             if let Some(cache) = &cache {
                 for found in Box::pin(self.cache.known_attachments(cache, &digest)).await {
                     let names = self.cache.tags_of(cache, &found);
@@ -262,7 +261,7 @@ impl Artifacts {
         }
         let mut sizes = BTreeMap::new();
         for blob in manifest.blobs() {
-            let size = self.content.blob_size(from, &blob.digest).await.map_err(InternalError::from)?;
+            let size = self.content.blob_size(from, &blob.digest).map_err(InternalError::from)?;
             sizes.extend(size.map(|size| (blob.digest, size)));
         }
         Ok(sizes)

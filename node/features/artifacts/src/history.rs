@@ -123,14 +123,14 @@ impl Artifacts {
     ///
     /// # Errors
     /// [`RecordsError::Unknown`] if the tag has no records.
-    pub async fn tag_history(
+    pub fn tag_history(
         &self,
         _permit: &AdminPermit,
         repository: &RepositoryName,
         tag: &Tag,
         limit: usize,
     ) -> Result<Vec<HistoryEntry>, RecordsError> {
-        let versions = self.tag_versions(repository, tag, limit.clamp(1, MOST)).await?;
+        let versions = self.tag_versions(repository, tag, limit.clamp(1, MOST))?;
         if versions.is_empty() {
             return Err(RecordsError::Unknown);
         }
@@ -138,21 +138,18 @@ impl Artifacts {
     }
 
     /// The newest versions of a tag, including void ones.
-    pub async fn tag_versions(
+    pub fn tag_versions(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
         limit: usize,
     ) -> Result<Vec<HistoryEntry>, MetaError> {
         let meta = self.store.meta();
-        let ids = meta.tag_history(repository, tag, limit).await?.iter().map(|version| version.record).collect();
-        let (records, trust) = (meta.held_records(ids).await?, meta.trust());
+        let ids = meta.tag_history(repository, tag, limit)?.iter().map(|version| version.record).collect();
+        let (records, trust) = (meta.held_records(ids)?, meta.trust());
         let mut versions = Vec::new();
         for held in &records {
-            versions.push(HistoryEntry {
-                earlier_removed: meta.follows_removed(held).await?,
-                ..history_entry(&trust, held)
-            });
+            versions.push(HistoryEntry { earlier_removed: meta.follows_removed(held)?, ..history_entry(&trust, held) });
         }
         Ok(versions)
     }
@@ -204,7 +201,7 @@ impl Artifacts {
         let (act, due) = (self.audit.act(permit.actor(), request), self.store.due());
         match self.store.meta().choose_head(ChooseHead { record, due, act }).await? {
             ChooseHeadOutcome::Done => {
-                self.refresh_accounts().await;
+                self.refresh_accounts();
                 Ok(())
             }
             ChooseHeadOutcome::Unknown => Err(RecordsError::Unknown),
@@ -214,8 +211,8 @@ impl Artifacts {
     }
 
     /// Refreshes the model, so that accounts reflect a decision before the caller gets the response.
-    pub async fn refresh_accounts(&self) {
-        if let Err(error) = self.model.refresh().await {
+    pub fn refresh_accounts(&self) {
+        if let Err(error) = self.model.refresh() {
             tracing::warn!(%error, "account changes can't be read yet");
         }
     }
@@ -245,15 +242,14 @@ impl Artifacts {
         levels: u8,
     ) -> Result<(), RecordsError> {
         let meta = self.store.meta();
-        let project = meta.project(&repository.project()).await?.ok_or(RecordsError::Unknown)?;
-        let scope = meta.scope(&project.name).await?.ok_or(RecordsError::Unknown)?;
-        let hold = meta.hold_of(&LinkOf { repository: repository.clone(), project: scope }, digest).await?;
+        let project = meta.project(&repository.project())?.ok_or(RecordsError::Unknown)?;
+        let scope = meta.scope(&project.name)?.ok_or(RecordsError::Unknown)?;
+        let hold = meta.hold_of(&LinkOf { repository: repository.clone(), project: scope }, digest)?;
         // This site may never have fetched some parts. The sites that hold them restore them when they receive this
         // change.
         let is_held = hold.is_some();
-        let Some(media_type) = meta.deleted_manifest(repository, digest).await?.or(hold.map(|hold| hold.media_type))
-        else {
-            let is_here = meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some();
+        let Some(media_type) = meta.deleted_manifest(repository, digest)?.or(hold.map(|hold| hold.media_type)) else {
+            let is_here = meta.manifest(repository, &Reference::Digest(*digest))?.is_some();
             return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
         };
         self.store
@@ -271,7 +267,7 @@ impl Artifacts {
             }
         }
         let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act);
-        if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish).await? {
+        if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish)? {
             return Err(RecordsError::BytesGone);
         }
         Ok(self
@@ -281,9 +277,9 @@ impl Artifacts {
     }
 
     /// Whether a recent version names the root of these bytes. A forged one could name the digest of a private manifest.
-    async fn was_pushed(&self, manifest: &Topic, publish: &PublishManifest) -> Result<bool, RecordsError> {
+    fn was_pushed(&self, manifest: &Topic, publish: &PublishManifest) -> Result<bool, RecordsError> {
         const GENERATIONS: usize = 8;
-        let mut versions = self.store.meta().heads(manifest).await?;
+        let mut versions = self.store.meta().heads(manifest)?;
         for _ in 0..GENERATIONS {
             let mut values = versions.iter().filter_map(|held| ManifestValue::decode(held.value.as_deref()?).ok());
             if values.any(|(value, _)| value.root == publish.root) {
@@ -291,7 +287,7 @@ impl Artifacts {
             }
             let earlier = versions.iter().filter_map(|held| held.record.body()).flat_map(|body| &body.prev);
             let earlier = earlier.copied().take(MAX_PREV).collect();
-            versions = self.store.meta().held_records(earlier).await?;
+            versions = self.store.meta().held_records(earlier)?;
         }
         Ok(false)
     }

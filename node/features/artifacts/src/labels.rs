@@ -27,7 +27,7 @@ impl Artifacts {
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, PUT_ON, repository)?;
-        let digest = self.resolve(repository, reference).await?.digest;
+        let digest = self.resolve(repository, reference)?.digest;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
             recheck_permit(draft.snapshot, permit)?;
@@ -48,7 +48,7 @@ impl Artifacts {
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, TAKE_OFF, repository)?;
-        let digest = self.resolve(repository, reference).await?.digest;
+        let digest = self.resolve(repository, reference)?.digest;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
             recheck_permit(draft.snapshot, permit)?;

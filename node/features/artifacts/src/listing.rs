@@ -9,7 +9,7 @@ use content::{ArtifactError, MAX_LOOKED, ManifestError, proven};
 use model::LabelEntry;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{ArtifactView, CountedPage, ListingRange, Page, RepositoryView, StoredManifest, TagView};
+use storage::meta::{ArtifactView, CountedPage, ListingRange, Page, Pager, RepositoryView, StoredManifest, TagView};
 
 use crate::describe::{Described, MADE_BY, ReadBudget, SBOM_TYPES};
 use crate::repositories::{MAX_PAGE, part};
@@ -108,19 +108,15 @@ impl Artifacts {
     ) -> Result<Artifact, ArtifactError> {
         proven(permit, READ_ARTIFACT, name)?;
         let view = self.look_up(name, reference).await?;
-        let repository = Arc::new(self.repository_view(name).await?);
+        let repository = Arc::new(self.repository_view(name)?);
         let candidate = [Candidate { view, repository, tags: Vec::new(), types: None }];
         self.fetch_for_details(&candidate, with).await?;
         let [Candidate { view, repository, .. }] = candidate;
         self.detailed(view, repository, with, (&mut ReadBudget::default(), &self.images(name))).await
     }
 
-    pub(super) async fn resolve(
-        &self,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<ArtifactView, ArtifactError> {
-        let found = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
+    pub(super) fn resolve(&self, name: &RepositoryName, reference: &Reference) -> Result<ArtifactView, ArtifactError> {
+        let found = self.store.meta().artifact(name, reference).map_err(InternalError::from)?;
         found.ok_or(ArtifactError::UnknownArtifact)
     }
 
@@ -134,21 +130,17 @@ impl Artifacts {
         let (meta, name) = (self.store.meta(), &repository.name);
         // Its manifest may have been fetched since it was listed.
         if view.artifact_type.is_none() {
-            view = meta
-                .artifact(name, &Reference::Digest(view.digest))
-                .await
-                .map_err(InternalError::from)?
-                .unwrap_or(view);
+            view = meta.artifact(name, &Reference::Digest(view.digest)).map_err(InternalError::from)?.unwrap_or(view);
         }
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
-            tags = meta.tags_of(name, &view.digest, budget.tags()).await.map_err(InternalError::from)?;
+            tags = meta.tags_of(name, &view.digest, budget.tags()).map_err(InternalError::from)?;
             budget.has_tags(tags.len());
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
         if with.accessories {
             accessories = self.accessory_views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
-            accessories.extend(self.content.attached_accessories(name, &view.digest).await?);
+            accessories.extend(self.content.attached_accessories(name, &view.digest)?);
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
         let labels = if with.labels {
@@ -169,14 +161,14 @@ impl Artifacts {
             described = Described::read(&stored);
             self.add_config(name, &mut described, budget).await?;
             for child in described.children.iter_mut().filter(|_| budget.takes_child()) {
-                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(InternalError::from)?;
+                let view = meta.artifact(name, &Reference::Digest(child.digest)).map_err(InternalError::from)?;
                 child.id = view.map_or(0, |view| view.id);
             }
         }
         budget.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
         let immutable =
             budget.immutable.get_or_insert_with(|| (name.project(), self.projects.immutable_tags(name))).1.clone();
-        let source_pushed = self.content.source_pushed(name, &view.digest).await?;
+        let source_pushed = self.content.source_pushed(name, &view.digest)?;
         Ok(Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed })
     }
 
@@ -257,8 +249,8 @@ impl Artifacts {
         proven(permit, LIST_ACCESSORIES, name)?;
         let subject = self.look_up(name, subject).await?;
         let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
-        self.content.fetch_for_page(name, &self.content.attached_digests(name, &subject.digest).await?).await?;
-        let mut others = self.content.attached_accessories(name, &subject.digest).await?;
+        self.content.fetch_for_page(name, &self.content.attached_digests(name, &subject.digest)?).await?;
+        let mut others = self.content.attached_accessories(name, &subject.digest)?;
         others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
         let total = own.len() + others.len();
         let all = ListingRange { offset: 0, limit: total };
@@ -280,17 +272,9 @@ impl Artifacts {
         subject: &Digest,
         most: usize,
     ) -> Result<Vec<Digest>, ArtifactError> {
-        let (mut about, mut after) = (Vec::new(), None);
-        loop {
-            let page = Page { after, limit: most - about.len() };
-            let listing = self.store.meta().referring(name, subject, page).await.map_err(InternalError::from)?;
-            after = listing.items.last().map(ToString::to_string);
-            about.extend(listing.items);
-            if !listing.more || after.is_none() || about.len() >= most {
-                return Ok(about);
-            }
-            yield_now().await;
-        }
+        let referrers =
+            Pager::new(|last, limit| self.store.meta().referring(name, subject, Page::after(last, limit.min(most))));
+        Ok(referrers.collect(most).await.map_err(InternalError::from)?)
     }
 
     pub(super) async fn views(
@@ -301,9 +285,7 @@ impl Artifacts {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
             // It may have been deleted since its digest was read.
-            views.extend(
-                self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalError::from)?,
-            );
+            views.extend(self.store.meta().artifact(name, &Reference::Digest(*digest)).map_err(InternalError::from)?);
             yield_now().await;
         }
         Ok(views)
@@ -321,9 +303,8 @@ impl Artifacts {
     ) -> Result<(Arc<RepositoryView>, ArtifactView, Vec<TagView>), ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
         let artifact = self.look_up(name, reference).await?;
-        let repository = Arc::new(self.repository_view(name).await?);
-        let mut tags =
-            self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalError::from)?;
+        let repository = Arc::new(self.repository_view(name)?);
+        let mut tags = self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).map_err(InternalError::from)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
     }
@@ -341,7 +322,7 @@ impl Artifacts {
         if with.accessories {
             for Candidate { view, repository, .. } in page {
                 let mut accessories = self.about(&repository.name, &view.digest, MAX_PAGE).await?;
-                accessories.extend(self.content.attached_digests(&repository.name, &view.digest).await?);
+                accessories.extend(self.content.attached_digests(&repository.name, &view.digest)?);
                 items.extend(accessories.into_iter().map(|digest| (repository.name.clone(), digest)));
             }
         }

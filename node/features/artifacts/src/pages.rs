@@ -23,13 +23,13 @@ impl Artifacts {
         (page, size): (u64, usize),
     ) -> Result<CountedPage<Candidate>, ArtifactError> {
         proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = match self.repository_view(name).await {
+        let repository = match self.repository_view(name) {
             Err(ArtifactError::UnknownRepository) => return Ok(CountedPage { items: Vec::new(), total: 0 }),
             found => Arc::new(found?),
         };
         let mut cached = self.cached_artifacts(name, false).await?;
         let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
-        let shown = self.store.meta().artifacts(name, ArtifactOrder::Listed { oldest_first }, slice).await;
+        let shown = self.store.meta().artifacts(name, ArtifactOrder::Listed { oldest_first }, slice);
         let CountedPage { items, total } = match shown.map_err(InternalError::from)? {
             Some(shown) if cached.is_empty() => shown,
             // The project had these artifacts before it became a proxy.
@@ -46,7 +46,7 @@ impl Artifacts {
     }
 
     /// Returns a page of a project's top-level artifacts, newest first, to a caller who may list all of them.
-    pub async fn project_artifacts(
+    pub fn project_artifacts(
         &self,
         permit: &ProjectPermit,
         visibility: &Visibility,
@@ -57,16 +57,16 @@ impl Artifacts {
         if !sees_all || self.content.is_proxy_project(project) || slice.offset >= MAX_LOOKED as u64 {
             return Ok(None);
         }
-        let (found, mut items) = (meta.project_artifacts(project, slice).await?, Vec::new());
+        let (found, mut items) = (meta.project_artifacts(project, slice)?, Vec::new());
         for (name, view) in found.items {
-            let repository = meta.repository(&name).await?.map(Arc::new);
+            let repository = meta.repository(&name)?.map(Arc::new);
             items.extend(repository.map(|repository| Candidate { view, repository, tags: Vec::new(), types: None }));
         }
         Ok(Some(CountedPage { items, total: found.total }))
     }
 
     /// Returns a page of a repository's tags by a key, descending or not.
-    pub async fn tag_page(
+    pub fn tag_page(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
@@ -77,19 +77,18 @@ impl Artifacts {
         if self.content.is_proxy_project(permit.name()) {
             return Ok(None);
         }
-        Ok(self.store.meta().ordered_tags(name, order, part(page, size)).await.map_err(InternalError::from)?)
+        Ok(self.store.meta().ordered_tags(name, order, part(page, size)).map_err(InternalError::from)?)
     }
 
     /// The top-level artifact that a reference names, with its tags.
-    pub(super) async fn candidate(
+    pub(super) fn candidate(
         &self,
         repository: Arc<RepositoryView>,
         reference: &Reference,
     ) -> Result<Option<Candidate>, InternalError> {
         let (meta, name) = (self.store.meta(), &repository.name);
-        let Some(view) = meta.listed_artifact(name, reference).await? else { return Ok(None) };
-        let mut tags =
-            Vec::from_iter(meta.tags_of(name, &view.digest, MAX_LOOKED).await?.into_iter().map(|tag| tag.name));
+        let Some(view) = meta.listed_artifact(name, reference)? else { return Ok(None) };
+        let mut tags = Vec::from_iter(meta.tags_of(name, &view.digest, MAX_LOOKED)?.into_iter().map(|tag| tag.name));
         if let Reference::Tag(tag) = reference
             && !tags.contains(tag)
         {

@@ -136,17 +136,13 @@ impl Artifacts {
     ///
     /// # Errors
     /// `ArtifactError::UnknownRepository`.
-    pub async fn repository(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-    ) -> Result<RepositoryView, ArtifactError> {
+    pub fn repository(&self, permit: &ProjectPermit, name: &RepositoryName) -> Result<RepositoryView, ArtifactError> {
         proven(permit, READ, name)?;
-        self.repository_view(name).await
+        self.repository_view(name)
     }
 
-    pub(super) async fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ArtifactError> {
-        let found = self.store.meta().repository(name).await.map_err(InternalError::from)?;
+    pub(super) fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ArtifactError> {
+        let found = self.store.meta().repository(name).map_err(InternalError::from)?;
         self.with_cached(name, found).ok_or(ArtifactError::UnknownRepository)
     }
 
@@ -177,12 +173,12 @@ impl Artifacts {
     }
 
     /// Completes the descriptions of repositories from [`Artifacts::survey_repositories`].
-    pub async fn with_whole_descriptions(
+    pub fn with_whole_descriptions(
         &self,
         mut views: Vec<RepositoryView>,
     ) -> Result<Vec<RepositoryView>, InternalError> {
         for view in views.iter_mut().filter(|view| !view.description.is_empty()) {
-            if let Some(whole) = self.store.meta().repository(&view.name).await?.filter(|whole| whole.id == view.id) {
+            if let Some(whole) = self.store.meta().repository(&view.name)?.filter(|whole| whole.id == view.id) {
                 view.description = whole.description;
             }
         }
@@ -205,7 +201,7 @@ impl Artifacts {
         let mut asked = asked;
         if let Some(blob) = &asked.blob {
             // A limit would count hidden repositories too, and so reveal them.
-            let holders = self.store.meta().blob_repositories(blob, usize::MAX).await?;
+            let holders = self.store.meta().blob_repositories(blob, usize::MAX)?;
             // Harbor mounts from the first one named, and does not notice when the mount is declined.
             let pulled = self.model.read(|snapshot| visibility.repositories(snapshot, PULL, project));
             let holders = holders.into_iter().filter(|holder| pulled.has(holder)).collect();
@@ -223,7 +219,7 @@ impl Artifacts {
         };
         let RepositoryQuery { contains, by, descending, counted, .. } = asked;
         let find = FindRepositories { contains, projects, wanted, by, descending, slice, counted };
-        Ok(self.store.meta().find_repositories(find).await?)
+        Ok(self.store.meta().find_repositories(find)?)
     }
 
     /// Counts a project's repositories. For a caller who sees only some of them, counts those.
@@ -233,15 +229,15 @@ impl Artifacts {
         project: &ProjectEntry,
     ) -> Result<u64, InternalError> {
         if self.model.read(|snapshot| visibility.sees_whole(snapshot, project)) {
-            return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
+            return Ok(self.store.meta().project_totals(&project.name)?.repositories);
         }
         let asked = RepositoryQuery { counted: true, ..RepositoryQuery::containing(String::new(), 1) };
         Ok(self.repositories(visibility, Some(&project.name), asked).await?.total)
     }
 
     /// Returns a project's totals.
-    pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalError> {
-        Ok(self.store.meta().project_totals(permit.name()).await?)
+    pub fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalError> {
+        Ok(self.store.meta().project_totals(permit.name())?)
     }
 
     /// Sets a repository's description.

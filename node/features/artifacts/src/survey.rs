@@ -11,17 +11,14 @@ use content::{ArtifactError, MAX_LOOKED, ManifestError, manifests_unavailable, p
 use protocol::{Reference, RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{
-    ArtifactOrder, ArtifactView, FindRepositories, ListingRange, ManifestLocation, RepositoryKey, RepositoryView,
-    TagView,
+    ArtifactOrder, ArtifactView, FindRepositories, ListingRange, ManifestLocation, Pager, RepositoryKey,
+    RepositoryView, TagView,
 };
 
 use crate::{Artifacts, LIST_TAGS, cached};
 
 /// The most items of a survey that reads only rows. One that needs manifests takes [`MAX_LOOKED`].
 const MAX_SURVEYED: usize = 1_000_000;
-
-/// Rows in one read, and remote manifests in one fetch.
-const BATCH: usize = 256;
 
 const NO_ITEMS: ListingRange = ListingRange { offset: 0, limit: 0 };
 
@@ -77,13 +74,13 @@ impl Artifacts {
         sink: SurveySink<'_, Candidate>,
     ) -> Result<(), ArtifactError> {
         proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = match self.repository_view(name).await {
+        let repository = match self.repository_view(name) {
             Err(ArtifactError::UnknownRepository) => return Ok(()),
             found => found?,
         };
         let needs_all = fields.all || fields.needs_manifests() || self.content.is_proxy_project(permit.name());
         match only.filter(|_| !needs_all) {
-            Some(only) => sink(Vec::from_iter(self.candidate(Arc::new(repository), &only).await?)),
+            Some(only) => sink(Vec::from_iter(self.candidate(Arc::new(repository), &only)?)),
             None => self.survey_all(vec![repository], fields, sink).await,
         }
     }
@@ -111,7 +108,7 @@ impl Artifacts {
         };
         let read = |slice| {
             let find = FindRepositories { slice, ..find.clone() };
-            async move { Ok(self.store.meta().find_repositories(find).await?) }
+            async move { Ok(self.store.meta().find_repositories(find)?) }
         };
         let repositories = crate::repositories::survey(read, |_| true).await?;
         self.survey_all(repositories, fields, sink).await
@@ -128,23 +125,19 @@ impl Artifacts {
         sink: SurveySink<'_, TagView>,
     ) -> Result<(), ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
-        check_count("tags", self.repository_view(name).await?.tags, MAX_SURVEYED)?;
+        check_count("tags", self.repository_view(name)?.tags, MAX_SURVEYED)?;
         let mut cached: BTreeMap<_, _> =
             self.images(name).iter().flat_map(cached::tags).map(|tag| (tag.name.clone(), tag)).collect();
-        let mut after = None;
-        loop {
-            let batch = self.store.meta().tag_batch(name, after.as_ref(), BATCH).await.map_err(InternalError::from)?;
+        let mut tags =
+            Pager::<TagView>::new(|last, limit| self.store.meta().tag_batch(name, last.map(|it| &it.name), limit));
+        while let Some(page) = tags.next_page().await.map_err(InternalError::from)? {
             // A pull prefers what was pushed before the project became a cache.
-            for pushed in &batch.items {
+            for pushed in &page {
                 cached.remove(&pushed.name);
             }
-            after = batch.items.last().map(|tag| tag.name.clone());
-            sink(batch.items)?;
-            if !batch.more {
-                return sink(cached.into_values().collect());
-            }
-            yield_now().await;
+            sink(page)?;
         }
+        sink(cached.into_values().collect())
     }
 
     async fn survey_all(
@@ -156,7 +149,7 @@ impl Artifacts {
         let order = if fields.all { ArtifactOrder::Digest } else { ArtifactOrder::Listed { oldest_first: false } };
         let (most, mut count) = (if fields.needs_manifests() { MAX_LOOKED } else { MAX_SURVEYED }, 0);
         for RepositoryView { name, .. } in &repositories {
-            let pushed = self.store.meta().artifacts(name, order, NO_ITEMS).await.map_err(InternalError::from)?;
+            let pushed = self.store.meta().artifacts(name, order, NO_ITEMS).map_err(InternalError::from)?;
             let cached = self.images(name).iter().filter(|image| fields.all || image.is_listed).count();
             count += pushed.map_or(0, |page| page.total) + cached.min(cached::MAX_IMAGES) as u64;
             check_count("artifacts", count, most)?;
@@ -181,17 +174,14 @@ impl Artifacts {
     ) -> Result<(), ArtifactError> {
         let (name, most_tags) = (&repository.name, if fields.tags { MAX_LOOKED + 1 } else { 0 });
         let mut cached_tags: HashMap<_, _> = self.images(name).into_iter().map(|it| (it.digest, it.tags)).collect();
-        let mut after = None;
-        loop {
-            let batch = self.store.meta().artifact_batch(name, fields.all, after.as_ref(), (BATCH, most_tags)).await;
-            let mut batch = batch.map_err(InternalError::from)?;
-            after = batch.items.last().map(|(view, _)| view.clone());
-            if !batch.more {
-                let cached = self.cached_artifacts(name, fields.all).await?;
-                batch.items.extend(cached.into_iter().map(|view| (view, Vec::new())));
-            }
-            let mut candidates = Vec::with_capacity(batch.items.len());
-            for (view, mut tags) in batch.items {
+        let mut pushed = Pager::<(_, _)>::new(|last, limit| {
+            self.store.meta().artifact_batch(name, fields.all, last.map(|it| &it.0), (limit, most_tags))
+        });
+        let cached = self.cached_artifacts(name, fields.all).await?;
+        let mut cached = Some(Vec::from_iter(cached.into_iter().map(|view| (view, Vec::new()))));
+        while let Some(page) = pushed.next_page().await.map_err(InternalError::from)?.or_else(|| cached.take()) {
+            let mut candidates = Vec::with_capacity(page.len());
+            for (view, mut tags) in page {
                 check_count("tags of one artifact", tags.len() as u64, MAX_LOOKED)?;
                 tags.extend(cached_tags.remove(&view.digest).unwrap_or_default());
                 let mut types = None;
@@ -202,26 +192,18 @@ impl Artifacts {
                 candidates.push(Candidate { view, repository: Arc::clone(&repository), tags, types });
             }
             sink(candidates)?;
-            yield_now().await;
-            if !batch.more {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 
     /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
     async fn fetch_remote_manifests(&self, name: &RepositoryName) -> Result<(), ManifestError> {
-        let mut after = None;
-        loop {
-            let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, BATCH).await;
-            let remote = remote.map_err(InternalError::from)?;
-            if !self.content.fetch_for_page(name, &remote.items).await? {
+        let mut remote = self.store.meta().walk_manifests(name, ManifestLocation::Remote);
+        while let Some(page) = remote.next_page().await.map_err(InternalError::from)? {
+            if !self.content.fetch_for_page(name, &page).await? {
                 return Err(manifests_unavailable());
             }
-            if !remote.more {
-                return Ok(());
-            }
-            after = remote.items.last().copied();
         }
+        Ok(())
     }
 }

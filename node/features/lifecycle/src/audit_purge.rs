@@ -48,7 +48,7 @@ impl JobKind for AuditPurgeJob {
         // The size of this site's log is no reason to remove the copies, which have quotas of their own.
         rules.includes_copies = job.info().trigger != JobTrigger::Condition;
         let audit = lifecycle.audit.log();
-        let read_up_to = lifecycle.webhooks.audit_read_up_to().await?;
+        let read_up_to = lifecycle.webhooks.audit_read_up_to()?;
         let unread = read_up_to.map_or(0, |position| audit.last().saturating_sub(position));
         if unread > 0 && audit.purge_to_fit(MAX_LOG_BYTES).await?.is_some() {
             tracing::warn!(unread, "the audit log is full: old entries are purged also if they were not forwarded");

@@ -18,14 +18,11 @@ use storage::audit::{AuditEvent, AuditResource};
 use storage::error::InternalError;
 use storage::meta::closed::ClosedProject;
 use storage::meta::holds::ManifestHold;
-use storage::meta::{MetaError, Operation, Page};
+use storage::meta::{MetaError, Operation, Page, Pager};
 use storage::store::{GcMode, GcReport};
 
 use crate::Lifecycle;
 use crate::direct_orders::MaintenanceOrder;
-
-/// Holds or tags read at once.
-const PAGE: usize = 256;
 
 /// The newest tags of a deleted project, among which the pushes of other sites are looked for.
 const NEWEST_TAGS: usize = 10_000;
@@ -43,18 +40,14 @@ fn project_id(scope: &ScopeId) -> String {
 
 impl Lifecycle {
     /// The deleted project with this name and ID.
-    pub(super) async fn deleted_project(
-        &self,
-        name: &ProjectName,
-        id: &str,
-    ) -> Result<Option<ClosedProject>, MetaError> {
-        let closed = self.store.meta().closed_projects(0).await?;
+    pub(super) fn deleted_project(&self, name: &ProjectName, id: &str) -> Result<Option<ClosedProject>, MetaError> {
+        let closed = self.store.meta().closed_projects(0)?;
         Ok(closed.into_iter().find(|project| project.name == *name && project_id(&project.scope) == id))
     }
 
     /// The names of the projects that were deleted with unseen pushes.
-    pub async fn deleted_unseen(&self) -> Result<Vec<String>, MetaError> {
-        let closed = self.store.meta().closed_projects(0).await?;
+    pub fn deleted_unseen(&self) -> Result<Vec<String>, MetaError> {
+        let closed = self.store.meta().closed_projects(0)?;
         Ok(closed.iter().filter(|project| project.unseen).map(|project| project.name.to_string()).collect())
     }
 
@@ -67,9 +60,9 @@ impl Lifecycle {
     ) -> Result<DeletedContent, InternalError> {
         let is_meant = |name: &str| project.is_none_or(|project| project.as_str() == name);
         let (meta, mut list) = (self.store.meta(), DeletedContent::default());
-        let closed = meta.closed_projects(NEWEST_TAGS).await?;
+        let closed = meta.closed_projects(NEWEST_TAGS)?;
         for closed in closed.iter().filter(|closed| is_meant(closed.name.as_str())) {
-            let mut shown = self.show_deleted_project(closed).await?;
+            let mut shown = self.show_deleted_project(closed)?;
             list.more |= shown.pushes.len() > limit;
             shown.pushes.truncate(limit);
             list.projects.push(shown);
@@ -79,19 +72,13 @@ impl Lifecycle {
         list.more |= list.projects.len() > limit;
         list.projects.truncate(limit);
 
-        let (mut newest, mut after) = (VecDeque::new(), None);
-        loop {
-            let page = meta.holds(after, PAGE).await?;
-            let Some((last, _)) = page.last() else { break };
-            after = Some(last.clone());
-            for (hold, is_part) in page {
-                if !is_part && is_meant(hold.repository.project_str()) {
-                    newest.push_front(hold);
-                }
+        let (mut newest, mut holds) = (VecDeque::new(), meta.walk_holds());
+        while let Some((hold, is_part)) = holds.next().await? {
+            if !is_part && is_meant(hold.repository.project_str()) {
+                newest.push_front(hold);
             }
             list.more |= newest.len() > limit;
             newest.truncate(limit);
-            yield_now().await;
         }
         let mut tags = BTreeMap::new();
         for hold in newest {
@@ -109,12 +96,12 @@ impl Lifecycle {
                 until,
             };
             let repository = &image.repository;
-            if meta.scope(&repository.project()).await? == Some(project) {
+            if meta.scope(&repository.project())? == Some(project) {
                 if !tags.contains_key(repository) {
                     tags.insert(repository.clone(), self.last_tags(repository).await?);
                 }
                 image.tags = tags.get_mut(repository).and_then(|tags| tags.remove(&digest)).unwrap_or_default();
-                let deletes = meta.heads(&Topic::manifest(project, repository, &digest)).await?;
+                let deletes = meta.heads(&Topic::manifest(project, repository, &digest))?;
                 image.deleted = deletes.first().map(|delete| self.change_origin(delete));
             }
             list.images.push(image);
@@ -126,7 +113,7 @@ impl Lifecycle {
     async fn stored_size(&self, hold: &ManifestHold) -> Result<u64, InternalError> {
         let (mut open, mut seen, mut bytes) = (vec![(hold.digest, Some(hold.media_type.clone()))], BTreeSet::new(), 0);
         while let Some((digest, manifest_type)) = open.pop() {
-            let Some(row) = self.store.meta().held(&digest).await? else { continue };
+            let Some(row) = self.store.meta().held(&digest)? else { continue };
             bytes += row.size;
             let Some(media_type) = manifest_type else { continue };
             let body = self.store.read_whole(&digest, manifest::MAX_BYTES as u64, &self.scope).await?;
@@ -144,13 +131,13 @@ impl Lifecycle {
         Ok(bytes)
     }
 
-    async fn show_deleted_project(&self, closed: &ClosedProject) -> Result<DeletedProject, MetaError> {
+    fn show_deleted_project(&self, closed: &ClosedProject) -> Result<DeletedProject, MetaError> {
         let meta = self.store.meta();
-        let mut closings = meta.held_records(closed.closings.clone()).await?;
+        let mut closings = meta.held_records(closed.closings.clone())?;
         closings.sort_by_key(|closing| closing.record.time());
         let mut pushes = Vec::new();
         for (_, repository, tag) in closed.tags.iter().rev() {
-            let heads = meta.heads(&Topic::tag(closed.scope, repository, tag)).await?;
+            let heads = meta.heads(&Topic::tag(closed.scope, repository, tag))?;
             // A delete has only a fingerprint of what its site saw. That site did see its own pushes.
             let is_of_other =
                 |push: &&StoredRecord| closings.iter().all(|by| by.record.author() != push.record.author());
@@ -165,7 +152,7 @@ impl Lifecycle {
             name: closed.name.clone(),
             id: project_id(&closed.scope),
             deleted: closings.iter().map(|closing| self.change_origin(closing)).collect(),
-            name_taken: meta.scope(&closed.name).await?.is_some(),
+            name_taken: meta.scope(&closed.name)?.is_some(),
             unseen: closed.unseen,
             pushes,
         })
@@ -178,30 +165,24 @@ impl Lifecycle {
 
     /// The deleted tags of a repository, by the digest that each pointed to last, and the tags of void pushes.
     async fn last_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Vec<String>>, MetaError> {
-        let (meta, mut found, mut after) = (self.store.meta(), BTreeMap::<Digest, Vec<String>>::new(), None);
-        loop {
-            let page = meta.tags_ever(repository, Page { after, limit: PAGE }).await?;
-            for tag in &page.items {
-                let versions = match self.artifacts.tag_versions(repository, tag, VERSIONS).await {
-                    // A version that another site wrote may be unreadable.
-                    Err(MetaError::Damaged(_)) => continue,
-                    versions => versions?,
-                };
-                let (void, valid): (Vec<_>, Vec<_>) = versions.into_iter().partition(|version| version.void);
-                let mut digests: BTreeSet<Digest> = void.iter().filter_map(|version| version.digest).collect();
-                if valid.first().is_some_and(|newest| newest.digest.is_none()) {
-                    digests.extend(valid.iter().find_map(|version| version.digest));
-                }
-                for digest in digests {
-                    found.entry(digest).or_default().push(tag.to_string());
-                }
+        let mut found = BTreeMap::<Digest, Vec<String>>::new();
+        let mut tags = Pager::new(|last, limit| self.store.meta().tags_ever(repository, Page::after(last, limit)));
+        while let Some(tag) = &tags.next().await? {
+            let versions = match self.artifacts.tag_versions(repository, tag, VERSIONS) {
+                // A version that another site wrote may be unreadable.
+                Err(MetaError::Damaged(_)) => continue,
+                versions => versions?,
+            };
+            let (void, valid): (Vec<_>, Vec<_>) = versions.into_iter().partition(|version| version.void);
+            let mut digests: BTreeSet<Digest> = void.iter().filter_map(|version| version.digest).collect();
+            if valid.first().is_some_and(|newest| newest.digest.is_none()) {
+                digests.extend(valid.iter().find_map(|version| version.digest));
             }
-            if !page.more {
-                return Ok(found);
+            for digest in digests {
+                found.entry(digest).or_default().push(tag.to_string());
             }
-            after = page.items.last().map(ToString::to_string);
-            yield_now().await;
         }
+        Ok(found)
     }
 
     /// Ends this site's holds, in all projects or in those of one name, and collects garbage.

@@ -94,11 +94,11 @@ impl JobKind for GcJob {
             job.progress(examined.fetch_add(1, Ordering::Relaxed) + 1, None, "candidates");
             job.should_stop()
         };
-        let is_recovering = lifecycle.store.is_recovering().await;
+        let is_recovering = lifecycle.store.is_recovering();
         let mut report = lifecycle.store.collect_garbage(haste, before_each).await?;
         if is_recovering {
             job.log("nothing is collected until this site's records have returned from the others");
-            report.held = lifecycle.store.on_hold().await?;
+            report.held = lifecycle.store.on_hold()?;
         }
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
@@ -141,7 +141,7 @@ impl JobKind for GcJob {
             return None;
         }
         let coming = lifecycle.store.coming().await.ok()?;
-        let on_hold = lifecycle.store.meta().hold_totals(0).await.ok()?.manifests;
+        let on_hold = lifecycle.store.meta().hold_totals(0).ok()?.manifests;
         (coming.waiting.blobs + coming.trash.blobs + on_hold > 0).then(Self::default)
     }
 }

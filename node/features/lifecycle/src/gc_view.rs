@@ -61,7 +61,7 @@ impl Lifecycle {
 
     /// Describes the deleted content that a collection starting now would not free.
     pub async fn gc_delay(&self, _permit: &SystemPermit) -> Option<String> {
-        crate::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
+        crate::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().ok()?)
     }
 
     /// The garbage collections, the newest first.

@@ -38,7 +38,7 @@ impl Lifecycle {
     pub(super) async fn late_records(&self, age: Duration) -> Result<LateRecords, MetaError> {
         let age = u64::try_from(age.max(ON_TIME).as_millis()).unwrap_or(u64::MAX);
         let moment = Timestamp(self.clock.now().0.saturating_sub(age));
-        let mut late = LateRecords { moment, place: self.site.arrived_by(moment).await?, dates: BTreeMap::new() };
+        let mut late = LateRecords { moment, place: self.site.arrived_by(moment)?, dates: BTreeMap::new() };
         self.read_late_records(&mut late).await?;
         Ok(late)
     }

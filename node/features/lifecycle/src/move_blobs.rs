@@ -56,7 +56,7 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
 
     /// Blobs that are in the wrong place move without an order.
     async fn needed(lifecycle: &Lifecycle) -> Option<Self> {
-        let usage = lifecycle.store.bucket_usage().await.ok()??;
+        let usage = lifecycle.store.bucket_usage().ok()??;
         let left = if TO_BUCKET { usage.only_on_disk } else { usage.objects };
         (usage.is_leaving != TO_BUCKET && left > 0 && !lifecycle.jobs.is_busy::<Self>()).then_some(Self {})
     }

@@ -37,7 +37,7 @@ impl JobKind for ScrubJob {
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<ScrubReport, InternalError> {
         let Lifecycle { store, clock, metrics, scrub_rate, .. } = lifecycle;
-        let total = store.meta().counts().await?.blobs;
+        let total = store.meta().counts()?.blobs;
         // A scrub ends early when its scope stops, so it gets its own.
         let (scope, (progress, mut read)) = (TaskScope::new(), watch::channel(0));
         let scrub = Scrub::new(Arc::clone(store), Arc::clone(clock), scope.clone(), *scrub_rate);
@@ -66,7 +66,7 @@ impl JobKind for ScrubJob {
     }
 
     async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
-        let stored = lifecycle.store.meta().setting(SCRUBBED).await.ok().flatten();
+        let stored = lifecycle.store.meta().setting(SCRUBBED).ok().flatten();
         let last_done = stored.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes).map(Timestamp);
         Some(DefaultSchedule { every: config.scrub.every.0, last_done, ..DefaultSchedule::default() })
     }

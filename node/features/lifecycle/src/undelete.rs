@@ -8,18 +8,14 @@ use std::sync::Arc;
 
 use api_types::mesh::Undeleted;
 use auth::policy::{AdminPermit, recheck_admin_permit};
-use base::workers::yield_now;
 use model::ModelError;
 use protocol::record::value::{ManifestValue, Value};
-use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
 use storage::error::InternalError;
-use storage::meta::{AuditContext, MetaError, PublishManifest, RecordAt};
+use storage::meta::{AuditContext, MetaError, PublishManifest};
 
 use crate::Lifecycle;
-
-/// Records read at once.
-const PAGE: usize = 256;
 
 impl Lifecycle {
     /// Restores a deleted project: the one with this ID, or else the last of this name. For an open project, restores
@@ -35,7 +31,7 @@ impl Lifecycle {
     ) -> Result<Undeleted, ModelError> {
         let act = self.audit.act(permit.actor(), request);
         let scope = match id {
-            Some(id) => Some(self.deleted_project(name, id).await?.ok_or(ModelError::Absent("project"))?.scope),
+            Some(id) => Some(self.deleted_project(name, id)?.ok_or(ModelError::Absent("project"))?.scope),
             None => None,
         };
         let open = self.model.change(&act, |draft| {
@@ -51,7 +47,7 @@ impl Lifecycle {
             Err(error) => return Err(error),
         };
         // Another site's delete may have arrived meanwhile.
-        let scope = self.store.meta().scope(name).await?.ok_or(ModelError::Contended)?;
+        let scope = self.store.meta().scope(name)?.ok_or(ModelError::Contended)?;
         let this = self.clone();
         let work = async move { Box::pin(this.restore_content(scope, &act)).await };
         // This continues if the client disconnects.
@@ -65,17 +61,15 @@ impl Lifecycle {
     async fn restore_content(&self, scope: ScopeId, act: &AuditContext) -> Result<(Undeleted, bool), InternalError> {
         let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
         let in_mesh = self.holds_deletes();
-        let (mut seen, mut next) = (BTreeSet::new(), Some(start_of(scope)));
-        while let Some(after) = next {
-            let pushes;
-            (pushes, next) = self.pushes_after(after).await?;
-            for (repository, digest, pushed) in pushes {
+        let (mut seen, mut records) = (BTreeSet::new(), self.store.meta().walk_scope(scope));
+        while let Some(page) = records.next_page().await? {
+            for (repository, digest, pushed) in page.iter().filter_map(push_of) {
                 let reference = Reference::Digest(digest);
                 if !seen.insert((repository.clone(), digest)) {
                     continue;
                 }
-                if meta.absent_manifest(&repository, &reference).await?.is_none() {
-                    back.manifests += i64::from(meta.manifest(&repository, &reference).await?.is_some());
+                if meta.absent_manifest(&repository, &reference)?.is_none() {
+                    back.manifests += i64::from(meta.manifest(&repository, &reference)?.is_some());
                     continue;
                 }
                 let found = self.find_on_disk((&repository, scope), digest, &pushed, act).await?;
@@ -93,20 +87,6 @@ impl Lifecycle {
         Ok((back, found_any))
     }
 
-    /// The pushes of manifests in one page of a project's records, and where the next page starts.
-    pub(super) async fn pushes_after(
-        &self,
-        after: RecordAt,
-    ) -> Result<(Vec<(RepositoryName, Digest, ManifestValue)>, Option<RecordAt>), MetaError> {
-        yield_now().await;
-        let page = self.store.meta().records(Some(after), PAGE).await?;
-        let next = page.items.last().map(RecordAt::of).filter(|last| page.more && last.scope == after.scope);
-        Ok((
-            page.items.iter().filter(|stored| stored.record.scope() == after.scope).filter_map(push_of).collect(),
-            next,
-        ))
-    }
-
     /// Finds a manifest of a restored project on the disk or in the trash, and links its blobs again. `None` if the manifest
     /// is gone, or a blob that it was pushed with.
     async fn find_on_disk(
@@ -118,7 +98,7 @@ impl Lifecycle {
     ) -> Result<Option<PublishManifest>, InternalError> {
         self.store.take_from_trash((repository, from, from), &digest, act, &self.scope).await?;
         for blob in pushed.blobs.iter().filter(|blob| blob.root.is_some()) {
-            if self.store.meta().blob(repository, &blob.digest).await?.is_none_or(|row| row.quarantined.is_some()) {
+            if self.store.meta().blob(repository, &blob.digest)?.is_none_or(|row| row.quarantined.is_some()) {
                 return Ok(None);
             }
         }
@@ -152,7 +132,7 @@ impl Lifecycle {
         (name, id): (&ProjectName, &str),
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
-        let closed = self.deleted_project(name, id).await?.filter(|closed| closed.unseen);
+        let closed = self.deleted_project(name, id)?.filter(|closed| closed.unseen);
         let scope = closed.ok_or(ModelError::Absent("deleted project with unseen pushes"))?.scope;
         let act = self.audit.act(permit.actor(), request);
         let discard = self.model.change(&act, |draft| {
@@ -162,10 +142,6 @@ impl Lifecycle {
         });
         discard.await
     }
-}
-
-pub(super) fn start_of(scope: ScopeId) -> RecordAt {
-    RecordAt { scope, time: HybridTime::default(), id: RecordId([0; 32]) }
 }
 
 /// Decodes a record if it is the push of a manifest.

@@ -13,7 +13,7 @@ use storage::error::InternalError;
 use storage::meta::{AuditContext, PublishManifest, TagVersion};
 
 use crate::Lifecycle;
-use crate::undelete::{push_of, start_of};
+use crate::undelete::push_of;
 
 /// Levels of indexes within indexes that are copied.
 const LEVELS: u8 = 4;
@@ -49,7 +49,7 @@ impl Lifecycle {
         request: &Arc<str>,
     ) -> Result<Digest, CopyError<RecordsError>> {
         let act = self.audit.act(permit.actor(), request);
-        let place = self.same_name(repository, id, act).await.map_err(CopyError::Refused)?;
+        let place = self.same_name(repository, id, act).map_err(CopyError::Refused)?;
         let rescue = Box::pin(self.plan_rescue(&place, reference)).await;
         let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
         let copy = async {
@@ -57,7 +57,7 @@ impl Lifecycle {
                 let projects = (repository, place.from, place.into);
                 let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
                 taken.map_err(InternalError::from)?;
-                let pushed = self.last_push(&place, digest).await?;
+                let pushed = self.last_push(&place, digest)?;
                 let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
                 let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
                 let tags = tag.iter().filter(|_| digest == image).cloned().collect();
@@ -72,15 +72,15 @@ impl Lifecycle {
         Ok(image)
     }
 
-    async fn same_name<'a>(
+    fn same_name<'a>(
         &self,
         repository: &'a RepositoryName,
         id: &str,
         act: AuditContext,
     ) -> Result<SameNameProjects<'a>, RecordsError> {
         let name = repository.project();
-        let from = self.deleted_project(&name, id).await?.ok_or(RecordsError::Unknown)?.scope;
-        let into = self.store.meta().scope(&name).await?.ok_or(RecordsError::ProjectDeleted(name))?;
+        let from = self.deleted_project(&name, id)?.ok_or(RecordsError::Unknown)?.scope;
+        let into = self.store.meta().scope(&name)?.ok_or(RecordsError::ProjectDeleted(name))?;
         Ok(SameNameProjects { repository, from, into, act })
     }
 
@@ -91,10 +91,10 @@ impl Lifecycle {
         let (image, tag) = match &reference {
             Reference::Digest(digest) => (*digest, None),
             Reference::Tag(tag) => {
-                let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag)).await?;
+                let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag))?;
                 let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
                 let digest = digest.ok_or(RecordsError::Unknown)?;
-                if self.content.lists(place.repository, &reference).await? {
+                if self.content.lists(place.repository, &reference)? {
                     return Err(ManifestError::TagExists(tag.clone()).into());
                 }
                 (digest, Some(tag.clone()))
@@ -102,11 +102,9 @@ impl Lifecycle {
         };
         let mut rescue = Rescue { image, tag, plan: CopyPlan::new(place.repository, false), order: Vec::new() };
         self.plan_tree(place, &mut rescue, image, LEVELS).await?;
-        let mut next = Some(start_of(place.from));
-        while let Some(after) = next {
-            let pushes;
-            (pushes, next) = self.pushes_after(after).await?;
-            for (repository, referrer, pushed) in pushes {
+        let mut records = self.store.meta().walk_scope(place.from);
+        while let Some(page) = records.next_page().await? {
+            for (repository, referrer, pushed) in page.iter().filter_map(push_of) {
                 if repository == *place.repository && pushed.subject.is_some_and(|subject| rescue.plan.has(&subject)) {
                     match self.plan_tree(place, &mut rescue, referrer, LEVELS).await {
                         Ok(()) | Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
@@ -129,7 +127,7 @@ impl Lifecycle {
         if rescue.plan.has(&digest) {
             return Ok(());
         }
-        let pushed = self.last_push(place, digest).await?;
+        let pushed = self.last_push(place, digest)?;
         let offered = self.store.look_into_trash((place.repository, place.from), &digest, &self.scope).await;
         let offered = offered.map_err(InternalError::from)?;
         let found = self.read_pushed(place.repository, digest, &pushed, &place.act).await?;
@@ -154,8 +152,8 @@ impl Lifecycle {
     }
 
     /// The record of a manifest that was alive when its project was deleted.
-    async fn last_push(&self, place: &SameNameProjects<'_>, digest: Digest) -> Result<ManifestValue, RecordsError> {
-        let heads = self.store.meta().heads(&Topic::manifest(place.from, place.repository, &digest)).await?;
+    fn last_push(&self, place: &SameNameProjects<'_>, digest: Digest) -> Result<ManifestValue, RecordsError> {
+        let heads = self.store.meta().heads(&Topic::manifest(place.from, place.repository, &digest))?;
         heads.first().and_then(push_of).map(|(_, _, pushed)| pushed).ok_or(RecordsError::Unknown)
     }
 }

@@ -16,13 +16,10 @@ use content::KeepReason;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 use storage::error::InternalError;
-use storage::meta::{AuditContext, LinkOf, Page};
+use storage::meta::{AuditContext, LinkOf, Page, Pager};
 
 use crate::Lifecycle;
 use crate::late_records::LateRecords;
-
-/// Names and manifests read at once.
-const PAGE: usize = 256;
 
 /// Most versions of a tag that are read to find when it left a manifest.
 const HISTORY: usize = 1000;
@@ -63,24 +60,15 @@ impl Lifecycle {
         act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalError> {
-        let below = untagged.project.as_ref().map(|project| format!("{project}/"));
-        let (mut after, mut deleted) = (below.clone(), 0);
+        let (mut repositories, mut deleted) = (self.store.meta().walk_repositories(untagged.project.as_ref()), 0);
         let mut late = self.late_records(untagged.older_than).await?;
-        loop {
-            let page = self.store.meta().repositories(Page { after: after.take(), limit: PAGE }).await?;
-            for repository in &page.items {
-                let is_meant = below.as_ref().is_none_or(|below| repository.as_str().starts_with(below));
-                if !is_meant || stop() {
-                    return Ok(deleted);
-                }
-                deleted +=
-                    self.delete_untagged_of(repository, (untagged.older_than, &mut late), dry_run, act, stop).await?;
-            }
-            after = page.items.last().map(ToString::to_string).filter(|_| page.more);
-            if after.is_none() {
-                return Ok(deleted);
-            }
+        while !stop()
+            && let Some(repository) = &repositories.next().await?
+        {
+            deleted +=
+                self.delete_untagged_of(repository, (untagged.older_than, &mut late), dry_run, act, stop).await?;
         }
+        Ok(deleted)
     }
 
     async fn delete_untagged_of(
@@ -101,11 +89,13 @@ impl Lifecycle {
             along.extend(orphans.into_iter().map(|orphan| (orphan, Timestamp(u64::MAX))));
         }
         loop {
-            let (mut after, before) = (None, deleted);
-            loop {
-                let page = self.store.meta().untagged(repository, after, PAGE).await?;
+            let before = deleted;
+            let mut untagged = Pager::<(Digest, _)>::new(|last, limit| {
+                self.store.meta().untagged(repository, last.map(|it| it.0), limit)
+            });
+            while let Some(page) = untagged.next_page().await? {
                 self.read_late_records(late).await?;
-                for (digest, pushed) in &page.items {
+                for (digest, pushed) in &page {
                     let mut goes = along.get(digest).is_some_and(|by| pushed <= by);
                     if !goes {
                         let left = match &left {
@@ -117,7 +107,7 @@ impl Lifecycle {
                             && !late.any_between(repository, *pushed, since);
                     }
                     goes = goes && !self.is_kept(repository, digest, &placed, None);
-                    goes = goes && !self.waits_for_subject(repository, digest, late).await?;
+                    goes = goes && !self.waits_for_subject(repository, digest, late)?;
                     if goes && needed.is_none() {
                         match Box::pin(self.needed_at_sites(repository)).await {
                             Ok(found) => needed = Some(found),
@@ -132,8 +122,7 @@ impl Lifecycle {
                         deleted += 1;
                     }
                 }
-                after = page.items.last().map(|(digest, _)| *digest);
-                if !page.more || stop() {
+                if stop() {
                     break;
                 }
             }
@@ -173,7 +162,7 @@ impl Lifecycle {
     }
 
     /// Whether a manifest is a referrer of a deleted image that may yet come back.
-    async fn waits_for_subject(
+    fn waits_for_subject(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -182,9 +171,9 @@ impl Lifecycle {
         if !self.holds_deletes() {
             return Ok(false);
         }
-        let view = self.store.meta().artifact(repository, &Reference::Digest(*digest)).await?;
+        let view = self.store.meta().artifact(repository, &Reference::Digest(*digest))?;
         let Some(subject) = view.and_then(|view| view.subject) else { return Ok(false) };
-        Ok(self.fate_of(repository, &subject, Duration::ZERO, late).await? == SubjectFate::MayBeUsed)
+        Ok(self.fate_of(repository, &subject, Duration::ZERO, late)? == SubjectFate::MayBeUsed)
     }
 
     /// Removes the attachment tags of images that are gone, and returns the manifests that have no tag left.
@@ -198,10 +187,10 @@ impl Lifecycle {
         let (mut orphans, mut after) = (Vec::new(), None);
         loop {
             let subjects;
-            (subjects, after) = self.content.attached_subjects(repository, after).await?;
+            (subjects, after) = self.content.attached_subjects(repository, after)?;
             for subject in subjects {
                 self.read_late_records(late).await?;
-                if self.fate_of(repository, &subject, older_than, late).await? == SubjectFate::Gone {
+                if self.fate_of(repository, &subject, older_than, late)? == SubjectFate::Gone {
                     self.store.make_room();
                     let act = AuditContext { at: self.clock.now(), ..act.clone() };
                     orphans.extend(self.content.detach(repository, &subject, &act).await?);
@@ -215,7 +204,7 @@ impl Lifecycle {
     }
 
     /// Returns the state of an attachment's subject. It counts as gone no sooner than `wait` after its delete.
-    async fn fate_of(
+    fn fate_of(
         &self,
         repository: &RepositoryName,
         subject: &Digest,
@@ -223,13 +212,13 @@ impl Lifecycle {
         late: &LateRecords,
     ) -> Result<SubjectFate, InternalError> {
         let meta = self.store.meta();
-        let Some(project) = meta.scope(&repository.project()).await? else { return Ok(SubjectFate::Unknown) };
-        if self.content.lists(repository, &Reference::Digest(*subject)).await?
-            || meta.hold_of(&LinkOf { repository: repository.clone(), project }, subject).await?.is_some()
+        let Some(project) = meta.scope(&repository.project())? else { return Ok(SubjectFate::Unknown) };
+        if self.content.lists(repository, &Reference::Digest(*subject))?
+            || meta.hold_of(&LinkOf { repository: repository.clone(), project }, subject)?.is_some()
         {
             return Ok(SubjectFate::MayBeUsed);
         }
-        let heads = meta.heads(&Topic::manifest(project, repository, subject)).await?;
+        let heads = meta.heads(&Topic::manifest(project, repository, subject))?;
         let Some(deleted) = heads.iter().map(|head| head.record.time().moment()).max() else {
             return Ok(SubjectFate::Unknown);
         };
@@ -241,25 +230,19 @@ impl Lifecycle {
     /// Returns, for each manifest, the last time that a tag moved away from it or was deleted.
     async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, InternalError> {
         let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
-        let mut after = None;
-        loop {
-            let tags = self.store.meta().tags_ever(repository, Page { after, limit: PAGE }).await?;
-            after = tags.items.last().map(ToString::to_string);
-            for tag in tags.items {
-                yield_now().await;
-                let mut next: Option<Timestamp> = None;
-                for version in self.store.meta().tag_history(repository, &tag, HISTORY).await? {
-                    if let (Some(digest), Some(next)) = (version.digest, next) {
-                        let last = left.entry(digest).or_insert(next);
-                        *last = next.max(*last);
-                    }
-                    next = Some(version.at);
+        let mut tags = Pager::new(|last, limit| self.store.meta().tags_ever(repository, Page::after(last, limit)));
+        while let Some(tag) = tags.next().await? {
+            yield_now().await;
+            let mut next: Option<Timestamp> = None;
+            for version in self.store.meta().tag_history(repository, &tag, HISTORY)? {
+                if let (Some(digest), Some(next)) = (version.digest, next) {
+                    let last = left.entry(digest).or_insert(next);
+                    *last = next.max(*last);
                 }
-            }
-            if !tags.more {
-                return Ok(left);
+                next = Some(version.at);
             }
         }
+        Ok(left)
     }
 
     /// Deletes a manifest if it is still unreferenced. Its children follow, and on a single node its attachments.
@@ -271,8 +254,8 @@ impl Lifecycle {
         act: &AuditContext,
     ) -> Result<bool, InternalError> {
         let meta = self.store.meta();
-        let (_, children) = self.content.parts_named(repository, digest).await?;
-        let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY }).await?;
+        let (_, children) = self.content.parts_named(repository, digest)?;
+        let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY })?;
         self.store.make_room();
         let act = AuditContext { at: self.clock.now(), ..act.clone() };
         let deleted = meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await;

@@ -92,12 +92,12 @@ impl Placement {
         if sites.is_empty() {
             return Err(ModelError::Absent("site").into());
         }
-        let lineage = self.lineage(name, reference).await?;
+        let lineage = self.lineage(name, reference)?;
         let images = self.inventory_for(view.rules(), name, Some(lineage.as_slice())).await?.images;
         let found = lineage.iter().find_map(|digest| images.iter().enumerate().find(|(_, it)| it.digest == *digest));
         let (index, image) = found.ok_or(ArtifactError::UnknownArtifact)?;
         let (placement, place, now) = (view.for_project(&project), (project.scope, name), self.clock.now());
-        let (pushers, mut ledger) = (self.pushed_by(place, &image.digest).await?, PartLedger::default());
+        let (pushers, mut ledger) = (self.pushed_by(place, &image.digest)?, PartLedger::default());
         if placement.rules_of(name.path()).any(|rule| !rule.policy().platforms.is_empty()) {
             self.content.fetch_for_page(name, &[image.digest]).await?;
         }
@@ -146,19 +146,15 @@ impl Placement {
     }
 
     /// The manifest that a reference names, and then those that it belongs to. The first image among them stands for it.
-    pub(super) async fn lineage(
-        &self,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Vec<Digest>, InternalError> {
+    pub(super) fn lineage(&self, name: &RepositoryName, reference: &Reference) -> Result<Vec<Digest>, InternalError> {
         let (meta, mut reference, mut lineage) = (self.store.meta(), reference.clone(), Vec::<Digest>::new());
         for _ in 0..MAX_DEPTH {
-            let Some(view) = meta.artifact(name, &reference).await?.filter(|it| !lineage.contains(&it.digest)) else {
+            let Some(view) = meta.artifact(name, &reference)?.filter(|it| !lineage.contains(&it.digest)) else {
                 break;
             };
             lineage.push(view.digest);
-            let attached = meta.tags_of(name, &view.digest, 1).await?.first().and_then(|tag| attached_to(&tag.name));
-            let Some(above) = view.subject.or(attached).or(meta.named_by(name, &view.digest).await?) else { break };
+            let attached = meta.tags_of(name, &view.digest, 1)?.first().and_then(|tag| attached_to(&tag.name));
+            let Some(above) = view.subject.or(attached).or(meta.named_by(name, &view.digest)?) else { break };
             reference = Reference::Digest(above);
         }
         Ok(lineage)

@@ -11,13 +11,9 @@ use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use site::before;
 use storage::error::InternalError;
-use storage::meta::Page;
 
 use crate::Placement;
 use crate::ledger::{HeldParts, PartLedger};
-
-/// Tags read at once.
-const PAGE: usize = 256;
 
 /// Allows for a site that went on running after it was last seen.
 const UNSEEN: Duration = Duration::from_secs(60);
@@ -55,16 +51,11 @@ impl Placement {
     pub async fn fallbacks_at_sites(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>, ArtifactError> {
         let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let (Some(project), Some(member)) = (project, self.site.member()) else { return Ok(BTreeSet::new()) };
-        let (mut ledger, mut histories, mut after) = (PartLedger::default(), Vec::new(), None);
-        while let Some(page) =
-            self.store.meta().tags(name, Page { after, limit: PAGE }).await.map_err(InternalError::from)?
-        {
-            for tag in page.items.iter().filter(|tag| self.registry.may_fall_back(name, tag)) {
+        let (mut ledger, mut histories, mut tags) =
+            (PartLedger::default(), Vec::new(), self.store.meta().walk_tags(name));
+        while let Some(tag) = &tags.next().await.map_err(InternalError::from)? {
+            if self.registry.may_fall_back(name, tag) {
                 histories.extend(self.live_versions((project.scope, name), tag, &mut ledger).await?);
-            }
-            after = page.items.last().map(ToString::to_string);
-            if !page.more {
-                break;
             }
         }
         if histories.is_empty() {
@@ -102,16 +93,16 @@ impl Placement {
         tag: &Tag,
         ledger: &mut PartLedger,
     ) -> Result<Option<Vec<Version>>, ArtifactError> {
-        let newest = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await;
+        let newest = self.store.meta().artifact(name, &Reference::Tag(tag.clone()));
         let Some(newest) = newest.map_err(InternalError::from)?.map(|view| view.digest) else { return Ok(None) };
-        let mut history = self.registry.valid_versions(name, tag).await?;
+        let mut history = self.registry.valid_versions(name, tag)?;
         if history.iter().all(|(digest, _)| *digest == newest) {
             return Ok(None);
         }
         history.sort_by_key(|(digest, _)| *digest != newest);
         let mut versions = Vec::new();
         for (digest, written) in history {
-            if self.content.lists(name, &Reference::Digest(digest)).await.map_err(InternalError::from)? {
+            if self.content.lists(name, &Reference::Digest(digest)).map_err(InternalError::from)? {
                 let parts = self.content.platform_parts(name, digest).await?;
                 for &digest in &parts.all {
                     let part = ImagePart {

@@ -125,7 +125,7 @@ impl Placement {
     async fn records_of_policy(&self, scope: ScopeId, id: u32) -> Result<Vec<PolicyRecord>, InternalError> {
         let (meta, key) = (self.store.meta(), RecordKey::named(&id.to_string()));
         let (topic, trust) = (Topic { scope, kind: RecordKind::PLACEMENT, key }, meta.trust());
-        let mut next = meta.heads(&topic).await?;
+        let mut next = meta.heads(&topic)?;
         let heads: BTreeSet<_> = next.iter().map(|head| head.record.id()).collect();
         let (mut seen, mut found) = (heads.clone(), Vec::new());
         while !next.is_empty() && seen.len() <= MAX_VERSIONS {
@@ -146,7 +146,7 @@ impl Placement {
                     found.push(PolicyRecord { id, is_head: heads.contains(&held.record.id()), held, policy });
                 }
             }
-            next = meta.held_records(earlier).await?;
+            next = meta.held_records(earlier)?;
             yield_now().await;
         }
         found.sort_by_key(|record| record.held.record.time());

@@ -80,7 +80,7 @@ impl Placement {
             return Ok(CoveredRepositories::default());
         }
         yield_now().await;
-        let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE }).await?;
+        let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE })?;
         let next = page.items.last().filter(|_| page.more).cloned();
         let cached = self.all_cached_tags(view.rules()).into_iter().map(|((name, _), _)| name);
         let cached = cached.filter(|name| Some(name) > after && next.as_ref().is_none_or(|last| name <= last));
@@ -128,7 +128,7 @@ impl Placement {
         let mut covering = rules.of_project(&project);
         covering.retain(|rule| rule.covers_repository(name.path()));
         if let Some(proxied) = self.cache.proxied(name).filter(|_| !covering.is_empty()) {
-            let images = Box::pin(self.cached_images(&proxied, &covering)).await?;
+            let images = self.cached_images(&proxied, &covering)?;
             return Ok(RepositoryInventory { images, ..RepositoryInventory::default() });
         }
         let only = only.filter(|_| covering.iter().all(|rule| rule.policy().newest == 0));
@@ -158,12 +158,12 @@ impl Placement {
     }
 
     /// The sites at which clients pushed a manifest.
-    pub(super) async fn pushed_by(
+    pub(super) fn pushed_by(
         &self,
         (scope, name): (ScopeId, &RepositoryName),
         digest: &Digest,
     ) -> Result<BTreeSet<NodeKey>, InternalError> {
-        let heads = self.store.meta().heads(&Topic::manifest(scope, name, digest)).await?;
+        let heads = self.store.meta().heads(&Topic::manifest(scope, name, digest))?;
         Ok(heads.iter().filter(|head| head.value.is_some()).map(|head| head.record.author()).collect())
     }
 
@@ -173,13 +173,13 @@ impl Placement {
         name: &RepositoryName,
         only: Option<&[Digest]>,
     ) -> Result<RepositoryInventory, ArtifactError> {
-        let repository = self.store.meta().repository(name).await.map_err(InternalError::from)?;
+        let repository = self.store.meta().repository(name).map_err(InternalError::from)?;
         let Some(repository) = repository else { return Ok(RepositoryInventory::default()) };
         if repository.artifacts.max(repository.tags) > MAX_IMAGES as u64 {
             return Err(ArtifactError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
         }
         let (store, own, only) = (Arc::clone(&self.store), name.clone(), only.map(<[Digest]>::to_vec));
-        let read = move || async move { read_images(&store, scope, &own, only).await };
+        let read = move || async move { read_images(&store, scope, &own, only) };
         let found = if repository.artifacts + repository.tags <= SMALL {
             read().await
         } else {
@@ -197,7 +197,7 @@ impl Placement {
 }
 
 /// The images of a repository without their labels. Each list is one read, so a push can't make a page skip an image.
-async fn read_images(
+fn read_images(
     store: &Store,
     scope: ScopeId,
     name: &RepositoryName,
@@ -207,20 +207,20 @@ async fn read_images(
     let (mut listed, mut all_tags) = ((Vec::<PlacedImage>::new(), Vec::<ImageDetails>::new()), Vec::<TagView>::new());
     if let Some(only) = only {
         for digest in only {
-            listed.extend(meta.listed_artifact(name, &Reference::Digest(digest)).await?.map(untagged_image));
-            all_tags.extend(meta.tags_of(name, &digest, all.limit).await?);
+            listed.extend(meta.listed_artifact(name, &Reference::Digest(digest))?.map(untagged_image));
+            all_tags.extend(meta.tags_of(name, &digest, all.limit)?);
         }
     } else {
-        let views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
+        let views = meta.artifacts(name, ArtifactOrder::Newest, all)?.map(|page| page.items).unwrap_or_default();
         listed.extend(views.into_iter().map(untagged_image));
-        all_tags = meta.shown_tags(name, all).await?.map(|page| page.items).unwrap_or_default();
+        all_tags = meta.shown_tags(name, all)?.map(|page| page.items).unwrap_or_default();
     }
     all_tags.sort_unstable_by(|one, other| (&one.digest, one.name.as_str()).cmp(&(&other.digest, other.name.as_str())));
     let ((mut images, mut details), mut attachments) = (listed, BTreeSet::new());
     for page in images.chunks_mut(PAGE) {
         let digests: Vec<_> = page.iter().map(|image| image.digest).collect();
-        for (image, (heads, is_child)) in page.iter_mut().zip(meta.manifest_heads((scope, name), &digests).await?) {
-            let Some(tags) = own_tags(meta, name, image.digest, &all_tags).await? else {
+        for (image, (heads, is_child)) in page.iter_mut().zip(meta.manifest_heads((scope, name), &digests)?) {
+            let Some(tags) = own_tags(meta, name, image.digest, &all_tags)? else {
                 attachments.insert(image.digest);
                 continue;
             };
@@ -230,7 +230,7 @@ async fn read_images(
             image.first_pushed = pushes.first_pushed(image.pushed);
             image.tags = tags.iter().map(|tag| tag.name.to_string()).collect();
             if is_child {
-                image.indexes = indexes_of(meta, name, image.digest).await?;
+                image.indexes = indexes_of(meta, name, image.digest)?;
             }
         }
     }
@@ -248,7 +248,7 @@ fn untagged_image(view: ArtifactView) -> (PlacedImage, ImageDetails) {
 }
 
 /// The tags of a manifest among `all`, which are sorted by digest. `None` if they only attach it to another image.
-async fn own_tags<'a>(
+fn own_tags<'a>(
     meta: &MetaStore,
     name: &RepositoryName,
     digest: Digest,
@@ -260,7 +260,7 @@ async fn own_tags<'a>(
     for tag in &all[start..end] {
         // A signature whose image is in another repository counts as an image of its own.
         match attached_to(&tag.name).filter(|subject| *subject != digest) {
-            Some(subject) if meta.artifact(name, &Reference::Digest(subject)).await?.is_some() => is_attached = true,
+            Some(subject) if meta.artifact(name, &Reference::Digest(subject))?.is_some() => is_attached = true,
             _ => tags.push(tag),
         }
     }
@@ -268,10 +268,10 @@ async fn own_tags<'a>(
 }
 
 /// The indexes that name a manifest, directly or through others, by digest.
-async fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
+fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
     let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
     while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
-        let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len()).await?;
+        let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len())?;
         open.extend(parents.into_iter().filter(|parent| found.insert(*parent)));
     }
     Ok(Vec::from_iter(found))

@@ -57,8 +57,8 @@ impl JobKind for RebuildJob {
         }
         let written = placement.site.repositories_written_by(&earlier).await.map_err(InternalError::from)?;
         let mut run = Rebuild { placement, job, earlier, written, report: SiteRebuildReport::default() };
-        let mut repositories = RepositoryWalk::default();
-        while let Some((project, name)) = repositories.next(placement).await? {
+        let mut repositories = RepositoryWalk::new(placement);
+        while let Some((project, name)) = repositories.next().await? {
             if project.proxied.is_none() {
                 Box::pin(run.repository(&project, &name)).await?;
             }
@@ -87,10 +87,10 @@ impl Placement {
     async fn until_records_are_here(&self, job: &JobHandle) -> Result<(), InternalError> {
         let Some(member) = self.site.member() else { return Ok(()) };
         while member.picture().await.is_none_or(|picture| picture.agreed.is_none()) {
-            job.progress(self.store.meta().counts().await?.manifests, None, "manifests listed, waiting for records");
+            job.progress(self.store.meta().counts()?.manifests, None, "manifests listed, waiting for records");
             self.clock.sleep(LOOK).await;
         }
-        self.model.refresh().await?;
+        self.model.refresh()?;
         Ok(())
     }
 }
@@ -117,10 +117,10 @@ impl Rebuild<'_> {
         let unit = format!("images, at {name}");
         self.job.progress(self.report.images, None, &unit);
         let inventory = service.inventory(view.rules(), name).await?;
-        let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory).await?;
+        let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory)?;
         for (at, image) in inventory.images.iter().enumerate() {
             base::workers::yield_now().await;
-            let pushers = service.transfers.pushers_of(name, &image.digest).await.map_err(InternalError::from)?;
+            let pushers = service.transfers.pushers_of(name, &image.digest).map_err(InternalError::from)?;
             let rules = wanted.remove(&at).unwrap_or_default();
             let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
                 BTreeSet::new()

@@ -44,7 +44,7 @@ impl Placement {
         if self.site.member().is_none() || self.transfers.is_metered_here() {
             return false;
         }
-        for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
+        for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).unwrap_or_default() {
             if matches!(self.transfers.wanted(&repository, digest).await, Ok(None)) {
                 continue;
             }

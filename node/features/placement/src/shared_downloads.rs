@@ -25,7 +25,7 @@ impl SharedDownloads for Placement {
     fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
         Box::pin(async move {
             // A policy that came with the image may be stored and not yet in the model.
-            self.model.refresh().await.map_err(io::Error::other)?;
+            self.model.refresh().map_err(io::Error::other)?;
             let download = match &request.terms.supply {
                 Supply::Fetch(order) if self.transfers.may_serve(&peer, &request.scope, &order.repository) => {
                     Box::pin(self.follow_order(peer, request, order)).await

@@ -85,9 +85,9 @@ impl SiteQuery<'_> {
 impl Placement {
     /// All sites that ever joined, by name. No site is asked.
     pub async fn site_list(&self) -> Vec<ListedSite> {
-        let (totals, versions) = (self.site_totals().await, self.site_versions().await);
+        let (totals, versions) = (self.site_totals().await, self.site_versions());
         let shown = self.site.shown().await.sites;
-        let in_use = self.in_use_at(&shown).await.unwrap_or_default();
+        let in_use = self.in_use_at(&shown).unwrap_or_default();
         let mut sites: Vec<_> = shown.into_iter().map(ListedSite::from).collect();
         for site in &mut sites {
             site.in_use = in_use.get(&site.overview.node).copied();

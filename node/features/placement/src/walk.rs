@@ -8,12 +8,9 @@ use model::{PlacementRules, ProjectEntry};
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ListingRange, Page};
+use storage::meta::{ArtifactOrder, ListingRange, Pager};
 
 use crate::Placement;
-
-/// Repositories that are listed at once.
-const PAGE: usize = 256;
 
 /// Manifests of one repository that are listed.
 const MAX_MANIFESTS: usize = 1_000_000;
@@ -22,30 +19,24 @@ const MAX_MANIFESTS: usize = 1_000_000;
 const BATCH_PARTS: usize = 4096;
 
 /// A walk over all repositories, by name.
-#[derive(Default)]
-pub(super) struct RepositoryWalk {
-    page: VecDeque<RepositoryName>,
-    after: Option<String>,
-    is_on_last_page: bool,
+pub(super) struct RepositoryWalk<'a> {
+    placement: &'a Placement,
+    names: Pager<'a, RepositoryName>,
 }
 
-impl RepositoryWalk {
-    pub(super) async fn next(
-        &mut self,
-        placement: &Placement,
-    ) -> Result<Option<(Arc<ProjectEntry>, RepositoryName)>, InternalError> {
-        loop {
-            base::workers::yield_now().await;
-            if self.page.is_empty() && !self.is_on_last_page {
-                let page = placement.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await?;
-                (self.after, self.is_on_last_page) = (page.items.last().map(ToString::to_string), !page.more);
-                self.page = page.items.into();
-            }
-            let Some(name) = self.page.pop_front() else { return Ok(None) };
-            if let Some(project) = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned()) {
+impl<'a> RepositoryWalk<'a> {
+    pub(super) fn new(placement: &'a Placement) -> Self {
+        Self { placement, names: placement.store.meta().walk_repositories(None) }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<(Arc<ProjectEntry>, RepositoryName)>, InternalError> {
+        base::workers::yield_now().await;
+        while let Some(name) = self.names.next().await? {
+            if let Some(project) = self.placement.model.read(|snapshot| snapshot.project(&name.project()).cloned()) {
                 return Ok(Some((project, name)));
             }
         }
+        Ok(None)
     }
 }
 
@@ -88,7 +79,7 @@ impl ImageWalk {
         name: &RepositoryName,
     ) -> Result<Self, ArtifactError> {
         let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
-        let all = placement.store.meta().artifacts(name, ArtifactOrder::Digest, all).await;
+        let all = placement.store.meta().artifacts(name, ArtifactOrder::Digest, all);
         let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
         let (unreached, mut images) = (all.map(|view| view.digest).collect(), VecDeque::new());
         for image in Box::pin(placement.inventory(&PlacementRules::default(), name)).await?.images {

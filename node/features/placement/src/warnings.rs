@@ -145,7 +145,7 @@ impl PlanWarnings {
         }
         let mut authors = BTreeSet::new();
         for image in images {
-            authors.extend(placement.pushed_by((scope, name), &image.digest).await?);
+            authors.extend(placement.pushed_by((scope, name), &image.digest)?);
             tokio::task::coop::consume_budget().await;
         }
         for site in authors.iter().filter_map(|key| view.site(key)).filter(|site| !regions.contains(site.region())) {

@@ -76,7 +76,7 @@ impl Attempt<'_> {
         let _turn = of.run.blob_turns.acquire().await.map_err(TransferError::lasting)?;
         if of.run.order.dry_run {
             let is_there = if of.run.rule.pulls {
-                of.run.replication.store.meta().blob(&of.here, digest).await?.is_some()
+                of.run.replication.store.meta().blob(&of.here, digest)?.is_some()
             } else {
                 self.client.has_blob(&of.there, digest).await?
             };
@@ -97,7 +97,7 @@ impl Attempt<'_> {
         let (note, mut holder) = (upload_note(of, digest), None);
         // It may have been begun for another repository. Then it is finished there, and mounted.
         if size > PIECE
-            && let Some(stored) = UPLOADS.get(of.run.replication.store.meta(), &note).await?
+            && let Some(stored) = UPLOADS.get(of.run.replication.store.meta(), &note)?
             && let Ok(there) = stored.repository.parse::<RemoteName>()
             && let Some(upload) = self.client.resume_upload(&there, &stored.address).await?
             && upload.offset <= size
@@ -194,7 +194,7 @@ impl Attempt<'_> {
         holder: Option<RemoteName>,
     ) -> Result<Option<RemoteUpload>, TransferError> {
         let (of, selection) = (self.of, &self.of.run.selection);
-        let holders = of.run.replication.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let holders = of.run.replication.store.meta().blob_repositories(digest, HOLDERS)?;
         let others = holders.iter().filter(|name| **name != of.here && selection.takes_repository(name.as_str()));
         let mut others: Vec<RemoteName> =
             others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
@@ -278,7 +278,7 @@ impl Attempt<'_> {
     /// blob of any other repository by naming its digest.
     async fn mount_here(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<bool, TransferError> {
         let (of, replication) = (self.of, self.of.run.replication);
-        let holders = replication.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let holders = replication.store.meta().blob_repositories(digest, HOLDERS)?;
         let is_sibling = |name: &RepositoryName| {
             *name != of.here
                 && name.project_str() == of.here.project_str()

@@ -28,7 +28,7 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn delete_tag(&self, tag: &Tag) -> Result<(), TransferError> {
-        let (of, reference, history) = (self.of, Reference::Tag(tag.clone()), self.history(tag).await?);
+        let (of, reference, history) = (self.of, Reference::Tag(tag.clone()), self.history(tag)?);
         // A tag whose manifest has not arrived yet is absent too.
         let Some(deleted) = history.first().filter(|newest| of.run.rule.deletes && newest.digest.is_none()) else {
             return Ok(());
@@ -83,9 +83,9 @@ impl Attempt<'_> {
         let reference = Reference::Digest(digest);
         if !self.of.run.rule.deletes
             || !self.of.run.selection.takes_whole_repositories()
-            || self.digest_here(&reference).await?.is_some()
+            || self.digest_here(&reference)?.is_some()
             // A record that is void, or of another project, can name any manifest.
-            || self.of.run.replication.store.meta().deleted_manifest(&self.of.here, &digest).await?.is_none()
+            || self.of.run.replication.store.meta().deleted_manifest(&self.of.here, &digest)?.is_none()
             || self.at_destination(&reference).await?.is_none()
             || !Box::pin(self.is_selected_there(digest)).await?
         {

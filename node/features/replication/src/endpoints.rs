@@ -155,7 +155,7 @@ impl Attempt<'_> {
     pub(super) async fn source_time(&self, digest: &Digest) -> Result<Option<SourceTime>, TransferError> {
         let (of, run) = (self.of, self.of.run);
         if !run.rule.pulls {
-            return Ok(run.replication.content.first_pushed(&of.here, digest).await?.map(SourceTime::Pushed));
+            return Ok(run.replication.content.first_pushed(&of.here, digest)?.map(SourceTime::Pushed));
         }
         let pushed = if run.order.dry_run { None } else { self.pushed_there(digest).await? };
         Ok(Some(pushed.map_or_else(|| SourceTime::Copied(run.job.created()), SourceTime::Pushed)))
@@ -168,8 +168,9 @@ impl Attempt<'_> {
             let page = if there {
                 self.client.tags(&of.there, tags.last(), 10 * PAGE).await?.map(|page| (page.tags, page.more))
             } else {
-                let page = Page { after: tags.last().map(ToString::to_string), limit: PAGE };
-                of.run.replication.store.meta().tags(&of.here, page).await?.map(|page| (page.items, page.more))
+                base::workers::yield_now().await;
+                let page = Page::after(tags.last(), PAGE);
+                of.run.replication.store.meta().tags(&of.here, page)?.map(|page| (page.items, page.more))
             };
             let Some((page, more)) = page else { return Ok(None) };
             let before = tags.len();
@@ -207,8 +208,8 @@ impl Attempt<'_> {
         of.check_project()
     }
 
-    pub(super) async fn digest_here(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        Ok(self.of.run.replication.store.meta().artifact(&self.of.here, reference).await?.map(|view| view.digest))
+    pub(super) fn digest_here(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
+        Ok(self.of.run.replication.store.meta().artifact(&self.of.here, reference)?.map(|view| view.digest))
     }
 
     async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
@@ -244,11 +245,11 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn at_source(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        if self.of.run.rule.pulls { self.digest_there(reference).await } else { self.digest_here(reference).await }
+        if self.of.run.rule.pulls { self.digest_there(reference).await } else { self.digest_here(reference) }
     }
 
     pub(super) async fn at_destination(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        if self.of.run.rule.pulls { self.digest_here(reference).await } else { self.digest_there(reference).await }
+        if self.of.run.rule.pulls { self.digest_here(reference) } else { self.digest_there(reference).await }
     }
 
     pub(super) async fn manifest_there(&self, reference: &Reference) -> Result<Option<StoredManifest>, TransferError> {
@@ -262,7 +263,7 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn is_image_at_source(&self, digest: Digest) -> Result<bool, TransferError> {
-        match self.of.run.replication.store.meta().artifact(&self.of.here, &Reference::Digest(digest)).await? {
+        match self.of.run.replication.store.meta().artifact(&self.of.here, &Reference::Digest(digest))? {
             Some(view) => Ok(is_image(view.artifact_type.as_ref())),
             None => Ok(is_image(parsed(&self.source_manifest(digest).await?)?.artifact_type())),
         }
@@ -275,7 +276,7 @@ impl Attempt<'_> {
                 CachedManifest::Here(stored) => Some(stored),
                 CachedManifest::Described { .. } => None,
             }
-        } else if let Some(stored) = of.run.replication.store.meta().manifest(&of.here, &reference).await? {
+        } else if let Some(stored) = of.run.replication.store.meta().manifest(&of.here, &reference)? {
             Some(stored)
         } else {
             self.manifest_there(&reference).await?
@@ -286,15 +287,15 @@ impl Attempt<'_> {
     /// Returns a manifest's children, from local data if possible, because some registries count every manifest that is
     /// read.
     pub(super) async fn children_of(&self, digest: Digest) -> Result<Vec<Digest>, TransferError> {
-        if !self.of.run.rule.pulls && self.digest_here(&Reference::Digest(digest)).await?.is_some() {
-            return Ok(self.of.run.replication.content.parts_named(&self.of.here, &digest).await?.1);
+        if !self.of.run.rule.pulls && self.digest_here(&Reference::Digest(digest))?.is_some() {
+            return Ok(self.of.run.replication.content.parts_named(&self.of.here, &digest)?.1);
         }
         self.selected_children(&self.source_manifest(digest).await?)
     }
 
-    async fn referrers_here(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
+    fn referrers_here(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
         let page = Page { after: None, limit: protocol::manifest::MAX_DESCRIPTORS };
-        let listing = self.of.run.replication.store.meta().referring(&self.of.here, subject, page).await?;
+        let listing = self.of.run.replication.store.meta().referring(&self.of.here, subject, page)?;
         if listing.more {
             return Err(TransferError::Lasting(format!("{subject} has more than {} referrers", listing.items.len())));
         }
@@ -311,8 +312,8 @@ impl Attempt<'_> {
     pub(super) async fn source_referrers(&self, subject: &Digest) -> Result<Vec<TypedReferrer>, TransferError> {
         let (of, mut alive) = (self.of, Vec::new());
         if !of.run.rule.pulls {
-            for digest in self.referrers_here(subject).await? {
-                let view = of.run.replication.store.meta().artifact(&of.here, &Reference::Digest(digest)).await?;
+            for digest in self.referrers_here(subject)? {
+                let view = of.run.replication.store.meta().artifact(&of.here, &Reference::Digest(digest))?;
                 alive.push((digest, view.and_then(|view| view.artifact_type)));
             }
             return Ok(alive);
@@ -320,7 +321,7 @@ impl Attempt<'_> {
         for (digest, kind) in self.referrers_there(subject).await? {
             // A referrers tag may still list a manifest that was deleted. One that is refused fails when it is copied.
             let reference = Reference::Digest(digest);
-            let is_alive = self.digest_here(&reference).await?.is_some()
+            let is_alive = self.digest_here(&reference)?.is_some()
                 || match self.digest_there(&reference).await {
                     Err(error) if error.is_passing() => return Err(error),
                     found => !matches!(found, Ok(None)),
@@ -334,7 +335,7 @@ impl Attempt<'_> {
 
     pub(super) async fn destination_referrers(&self, subject: &Digest) -> Result<BTreeSet<Digest>, TransferError> {
         if self.of.run.rule.pulls {
-            return Ok(self.referrers_here(subject).await?.into_iter().collect());
+            return Ok(self.referrers_here(subject)?.into_iter().collect());
         }
         Ok(self.referrers_there(subject).await?.into_iter().map(|(digest, _)| digest).collect())
     }

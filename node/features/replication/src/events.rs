@@ -38,7 +38,7 @@ pub(super) struct News {
 }
 
 impl Watcher<'_> {
-    pub(super) async fn read(&self, held: &StoredRecord, news: &mut News) -> Result<(), MetaError> {
+    pub(super) fn read(&self, held: &StoredRecord, news: &mut News) -> Result<(), MetaError> {
         let Some(body) = held.record.body() else { return Ok(()) };
         let named = match body.kind {
             RecordKind::TAG => body.key.as_tag().map(|(name, tag)| (name, Reference::Tag(tag))),
@@ -58,11 +58,11 @@ impl Watcher<'_> {
         {
             return Ok(());
         }
-        let present = self.replication.store.meta().artifact(&name, &reference).await?;
+        let present = self.replication.store.meta().artifact(&name, &reference)?;
         let mut change = Change { repository: name.to_string(), reference: reference.to_string(), origin: None };
         match (reference, present) {
             _ if body.kind == RecordKind::VERDICT => drop(news.evaluated.insert(change.repository)),
-            (Reference::Digest(digest), Some(_)) => self.add_tags_above(&name, digest, news).await?,
+            (Reference::Digest(digest), Some(_)) => self.add_tags_above(&name, digest, news)?,
             (Reference::Digest(_), None) => {
                 if self.rule.deletes && self.selection.takes_whole_repositories() && is_deleted_manifest(held) {
                     change.origin = first;
@@ -70,7 +70,7 @@ impl Watcher<'_> {
                 }
             }
             (Reference::Tag(tag), Some(view)) => match subject_of(&tag) {
-                Some(subject) => self.add_tags_above(&name, subject, news).await?,
+                Some(subject) => self.add_tags_above(&name, subject, news)?,
                 None if self.selection.takes_tag(&tag) && self.takes_labels(&name, &view.digest) => {
                     news.changes.insert(change);
                 }
@@ -90,13 +90,13 @@ impl Watcher<'_> {
     }
 
     /// Adds the selected tags that a manifest is copied with: its own, and those of its indexes and subjects.
-    async fn add_tags_above(&self, name: &RepositoryName, start: Digest, news: &mut News) -> Result<(), MetaError> {
+    fn add_tags_above(&self, name: &RepositoryName, start: Digest, news: &mut News) -> Result<(), MetaError> {
         let (meta, mut open, mut seen) = (self.replication.store.meta(), vec![start], BTreeSet::new());
         while let Some(digest) = open.pop() {
             if seen.len() >= MAX_CLIMBED || !seen.insert(digest) {
                 continue;
             }
-            for tag in meta.tags_of(name, &digest, MAX_TAGS).await? {
+            for tag in meta.tags_of(name, &digest, MAX_TAGS)? {
                 open.extend(subject_of(&tag.name));
                 if self.selection.takes_tag(&tag.name) && self.takes_labels(name, &digest) {
                     news.changes.insert(Change {
@@ -106,8 +106,8 @@ impl Watcher<'_> {
                     });
                 }
             }
-            open.extend(meta.parents_of(name, &digest, MAX_CLIMBED).await?);
-            open.extend(meta.artifact(name, &Reference::Digest(digest)).await?.and_then(|view| view.subject));
+            open.extend(meta.parents_of(name, &digest, MAX_CLIMBED)?);
+            open.extend(meta.artifact(name, &Reference::Digest(digest))?.and_then(|view| view.subject));
         }
         Ok(())
     }

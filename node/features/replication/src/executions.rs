@@ -192,33 +192,29 @@ impl Replication {
     }
 
     /// The executions at this site, the newest first.
-    pub async fn executions(&self, permit: &SystemPermit) -> Result<Vec<ReplicationExecution>, ExecutionError> {
+    pub fn executions(&self, permit: &SystemPermit) -> Result<Vec<ReplicationExecution>, ExecutionError> {
         self.check_visibility(permit)?;
         let jobs = self.replication_jobs();
-        let mut tallies = self.tallies().await?;
+        let mut tallies = self.tallies()?;
         Ok(jobs.iter().filter_map(|job| shown(job, tallies.remove(&job.number).unwrap_or_default())).collect())
     }
 
     /// One execution.
-    pub async fn execution(&self, permit: &SystemPermit, id: u64) -> Result<ReplicationExecution, ExecutionError> {
+    pub fn execution(&self, permit: &SystemPermit, id: u64) -> Result<ReplicationExecution, ExecutionError> {
         let job = self.execution_job(permit, id)?;
-        shown(&job, self.tally(id).await?).ok_or(ExecutionError::Absent("execution"))
+        shown(&job, self.tally(id)?).ok_or(ExecutionError::Absent("execution"))
     }
 
     /// The tasks of an execution. There may be many, so run it as a list query.
-    pub async fn execution_tasks(
-        &self,
-        permit: &SystemPermit,
-        id: u64,
-    ) -> Result<Vec<ReplicationTask>, ExecutionError> {
+    pub fn execution_tasks(&self, permit: &SystemPermit, id: u64) -> Result<Vec<ReplicationTask>, ExecutionError> {
         let job = self.execution_job(permit, id)?;
-        Ok(self.stored_tasks(id).await?.into_iter().map(|task| shown_task(&job, task)).collect())
+        Ok(self.stored_tasks(id)?.into_iter().map(|task| shown_task(&job, task)).collect())
     }
 
     /// The log of a task.
-    pub async fn task_log(&self, permit: &SystemPermit, id: u64, task: u64) -> Result<String, ExecutionError> {
+    pub fn task_log(&self, permit: &SystemPermit, id: u64, task: u64) -> Result<String, ExecutionError> {
         self.execution_job(permit, id)?;
-        let task = self.stored_task(id, task).await?.ok_or(ExecutionError::Absent("task"))?;
+        let task = self.stored_task(id, task)?.ok_or(ExecutionError::Absent("task"))?;
         let dropped = (task.dropped > 0).then(|| format!("(older lines dropped: {})\n", task.dropped));
         Ok(dropped
             .into_iter()

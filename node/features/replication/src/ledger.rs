@@ -104,27 +104,27 @@ fn task_name(execution: u64, id: u64) -> String {
 }
 
 impl Replication {
-    pub(super) async fn tallies(&self) -> Result<BTreeMap<u64, Tally>, MetaError> {
-        let rows = TALLIES.list(self.store.meta(), "").await?;
+    pub(super) fn tallies(&self) -> Result<BTreeMap<u64, Tally>, MetaError> {
+        let rows = TALLIES.list(self.store.meta(), "")?;
         Ok(rows.into_iter().filter_map(|(number, tally)| Some((number.parse().ok()?, tally))).collect())
     }
 
-    pub(super) async fn tally(&self, execution: u64) -> Result<Tally, MetaError> {
-        Ok(TALLIES.get(self.store.meta(), &execution.to_string()).await?.unwrap_or_default())
+    pub(super) fn tally(&self, execution: u64) -> Result<Tally, MetaError> {
+        Ok(TALLIES.get(self.store.meta(), &execution.to_string())?.unwrap_or_default())
     }
 
-    pub(super) async fn stored_tasks(&self, execution: u64) -> Result<Vec<StoredTask>, MetaError> {
-        Ok(TASKS.list(self.store.meta(), &format!("{execution}.")).await?.into_iter().map(|(_, task)| task).collect())
+    pub(super) fn stored_tasks(&self, execution: u64) -> Result<Vec<StoredTask>, MetaError> {
+        Ok(TASKS.list(self.store.meta(), &format!("{execution}."))?.into_iter().map(|(_, task)| task).collect())
     }
 
-    pub(super) async fn stored_task(&self, execution: u64, id: u64) -> Result<Option<StoredTask>, MetaError> {
-        TASKS.get(self.store.meta(), &task_name(execution, id)).await
+    pub(super) fn stored_task(&self, execution: u64, id: u64) -> Result<Option<StoredTask>, MetaError> {
+        TASKS.get(self.store.meta(), &task_name(execution, id))
     }
 
     /// Removes the data of forgotten jobs, the tasks beyond [`MAX_TASKS`], and the entries of abandoned uploads.
     pub(super) async fn prune_ledger(&self) -> Result<(), MetaError> {
         let (mut rows, mut kept) = (Vec::<LocalRow>::new(), 0);
-        for (execution, mut tally) in self.tallies().await?.into_iter().rev() {
+        for (execution, mut tally) in self.tallies()?.into_iter().rev() {
             let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
             kept += tally.total;
             let is_surplus = kept > MAX_TASKS as u64 && !tally.are_tasks_dropped;
@@ -136,8 +136,8 @@ impl Replication {
             let (name, value) = tally.row(execution);
             rows.push((name, value.filter(|_| job.is_some())));
         }
-        for name in UPLOADS.keys(self.store.meta(), "").await? {
-            let upload = UPLOADS.get(self.store.meta(), &name).await?;
+        for name in UPLOADS.keys(self.store.meta(), "")? {
+            let upload = UPLOADS.get(self.store.meta(), &name)?;
             if upload.is_none_or(|upload| self.clock.now().since(upload.at) > UPLOAD_KEPT) {
                 rows.push(UPLOADS.removal(name));
             }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{RemoteName, UpstreamClient, UpstreamError};
 use protocol::record::governed::RuleTrigger;
 use protocol::{Reference, RepositoryName};
-use storage::meta::Page;
 
 use crate::error::TransferError;
 use crate::ledger::{Change, MAX_TASKS, StoredTask};
@@ -18,7 +17,7 @@ impl Run<'_> {
     pub(super) async fn plan(&self) -> Result<Vec<StoredTask>, TransferError> {
         let mut sources = BTreeMap::<String, Option<Vec<Change>>>::new();
         if self.order.trigger == RuleTrigger::EventBased {
-            for change in self.replication.batch_of(self.rule.id).await? {
+            for change in self.replication.batch_of(self.rule.id)? {
                 sources.entry(change.repository.clone()).or_default().get_or_insert_default().push(change);
             }
         } else {
@@ -37,7 +36,7 @@ impl Run<'_> {
         }
         let mut tasks = Vec::new();
         for (source, changes) in sources {
-            let only_deletes = self.are_deletes(changes.as_deref().unwrap_or_default()).await?;
+            let only_deletes = self.are_deletes(changes.as_deref().unwrap_or_default())?;
             let (id, destination) = (tasks.len() as u64 + 1, self.selection.destination(&source));
             tasks.push(StoredTask { id, source, destination, changes, only_deletes, ..StoredTask::default() });
         }
@@ -54,11 +53,11 @@ impl Run<'_> {
         is_confined
     }
 
-    async fn are_deletes(&self, changes: &[Change]) -> Result<bool, TransferError> {
+    fn are_deletes(&self, changes: &[Change]) -> Result<bool, TransferError> {
         for change in changes {
             if let (Ok(name), Ok(reference)) =
                 (change.repository.parse::<RepositoryName>(), change.reference.parse::<Reference>())
-                && self.replication.store.meta().artifact(&name, &reference).await?.is_some()
+                && self.replication.store.meta().artifact(&name, &reference)?.is_some()
             {
                 return Ok(false);
             }
@@ -68,20 +67,13 @@ impl Run<'_> {
 
     /// Lists the local repositories, except in proxy projects, whose content belongs to another registry.
     async fn repositories_here(&self) -> Result<BTreeSet<String>, TransferError> {
-        let (mut names, mut after) = (BTreeSet::new(), None);
-        loop {
-            let page = self.replication.store.meta().repositories(Page { after, limit: PAGE }).await?;
-            after = page.items.last().map(|name| name.as_str().to_owned());
-            for name in &page.items {
-                if self.selection.takes_repository(name.as_str()) && self.replication.cache.proxied(name).is_none() {
-                    names.insert(name.as_str().to_owned());
-                }
+        let (mut names, mut all) = (BTreeSet::new(), self.replication.store.meta().walk_repositories(None));
+        while let Some(name) = &all.next().await? {
+            if self.selection.takes_repository(name.as_str()) && self.replication.cache.proxied(name).is_none() {
+                names.insert(name.as_str().to_owned());
             }
-            if !page.more {
-                return Ok(names);
-            }
-            base::workers::yield_now().await;
         }
+        Ok(names)
     }
 
     async fn repositories_there(&self) -> Result<BTreeSet<String>, TransferError> {

@@ -66,7 +66,7 @@ impl<'a> Run<'a> {
         replication.prune_ledger().await?;
         let rate = u64::try_from(rule.speed).unwrap_or(0) * 1024;
         Ok(Self {
-            tally: replication.tally(number).await?.into(),
+            tally: replication.tally(number)?.into(),
             throttle: UpstreamThrottle::new(rate, Duration::from_secs(1)).into(),
             blob_turns: Semaphore::new(BLOBS_AT_ONCE),
             chunk: crate::blobs::CHUNK.into(),
@@ -103,7 +103,7 @@ impl<'a> Run<'a> {
     /// The stored tasks, or new ones.
     async fn tasks(&self) -> Result<Vec<StoredTask>, TransferError> {
         if self.tally.lock().await.is_planned {
-            return Ok(self.replication.stored_tasks(self.number).await?);
+            return Ok(self.replication.stored_tasks(self.number)?);
         }
         let mut tries = 0;
         let tasks = loop {

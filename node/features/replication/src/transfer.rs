@@ -248,8 +248,8 @@ impl<'a> Transfer<'a> {
 
 impl Attempt<'_> {
     /// The versions of a tag in this registry, the newest first.
-    pub(super) async fn history(&self, tag: &Tag) -> Result<Vec<TagVersion>, TransferError> {
-        Ok(self.of.run.replication.store.meta().tag_history(&self.of.here, tag, HISTORY).await?)
+    pub(super) fn history(&self, tag: &Tag) -> Result<Vec<TagVersion>, TransferError> {
+        Ok(self.of.run.replication.store.meta().tag_history(&self.of.here, tag, HISTORY)?)
     }
 
     /// The origin to send with a change that was first made at `first`. A manual execution copies whatever is here, so
@@ -293,7 +293,7 @@ impl Attempt<'_> {
             return Ok(false);
         }
         let stored = if run.rule.pulls {
-            run.replication.store.meta().manifest(&self.of.here, &reference).await?
+            run.replication.store.meta().manifest(&self.of.here, &reference)?
         } else {
             self.manifest_there(&reference).await?
         };
@@ -317,7 +317,7 @@ impl Attempt<'_> {
                     of.record(&format!("{tag}: kept as {other} at the destination, because override is off"));
                     return Ok(());
                 }
-                let history = self.history(tag).await?;
+                let history = self.history(tag)?;
                 if of.run.rule.pulls && self.would_undo(&history, digest) {
                     of.record(&format!("{tag}: kept, because it was changed here after it was {digest}"));
                     return Ok(());
@@ -392,11 +392,11 @@ impl Attempt<'_> {
         if children.is_empty() || !run.rule.pulls || run.order.dry_run {
             return Ok(());
         }
-        let (_, recorded) = run.replication.transfers.recorded_parts(&self.of.here, &index).await?;
+        let (_, recorded) = run.replication.transfers.recorded_parts(&self.of.here, &index)?;
         for child in children {
             let is_omitted = !recorded.is_empty() && !recorded.contains(child);
-            if is_omitted || self.digest_here(&Reference::Digest(*child)).await?.is_none() {
-                let time = run.replication.content.first_pushed(&self.of.here, &index).await?.map(SourceTime::Pushed);
+            if is_omitted || self.digest_here(&Reference::Digest(*child))?.is_none() {
+                let time = run.replication.content.first_pushed(&self.of.here, &index)?.map(SourceTime::Pushed);
                 let from = Provenance { origin: "", time };
                 return self.copy_manifest(index, &Reference::Digest(index), from, depth).await.map(drop);
             }

@@ -82,7 +82,7 @@ impl Replication {
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {
         let mut states = self.state.triggers.lock().await;
         if states.is_none() {
-            let rows = STATES.list(self.store.meta(), "").await?;
+            let rows = STATES.list(self.store.meta(), "")?;
             *states = Some(rows.into_iter().filter_map(|(id, state)| Some((id.parse().ok()?, state))).collect());
         }
         let states = states.get_or_insert_default();
@@ -150,7 +150,7 @@ impl Replication {
             self.save_trigger(rule.id, state, next).await?;
         }
         if let Some(execution) = state.execution {
-            let next = self.after_execution(execution, state.clone()).await?;
+            let next = self.after_execution(execution, state.clone())?;
             self.save_trigger(rule.id, state, next).await?;
         }
         if state.batch.is_empty() {
@@ -180,7 +180,7 @@ impl Replication {
         for _ in 0..PAGES {
             let Some(records) = feed.next_page().await? else { break };
             // The model must know the labels and projects of these records.
-            self.model.refresh().await?;
+            self.model.refresh()?;
             if watcher.is_none() {
                 let selection = RuleSelection::of(rule).map_err(ExecutionError::Refused)?;
                 let upstream = self
@@ -190,7 +190,7 @@ impl Replication {
             }
             if let Some(watcher) = &watcher {
                 for (_, held) in &records {
-                    watcher.read(held, &mut news).await?;
+                    watcher.read(held, &mut news)?;
                 }
             }
             if news.changes.len() >= BATCH {
@@ -201,10 +201,10 @@ impl Replication {
     }
 
     /// Records the work that an ended execution left undone. One that an administrator stopped is not repeated.
-    async fn after_execution(&self, execution: u64, mut state: TriggerState) -> Result<TriggerState, MetaError> {
+    fn after_execution(&self, execution: u64, mut state: TriggerState) -> Result<TriggerState, MetaError> {
         let batch: BTreeSet<Change> = std::mem::take(&mut state.batch).into_iter().collect();
         let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
-        let tasks = match self.stored_tasks(execution).await {
+        let tasks = match self.stored_tasks(execution) {
             // The whole batch of a failed job is then tried again.
             Err(MetaError::Damaged(_)) => Vec::new(),
             tasks => tasks?,
@@ -231,7 +231,7 @@ impl Replication {
     }
 
     /// The changes that the present execution of an event-based rule copies.
-    pub(super) async fn batch_of(&self, rule: u32) -> Result<Vec<Change>, MetaError> {
-        Ok(STATES.get(self.store.meta(), &rule.to_string()).await?.unwrap_or_default().batch)
+    pub(super) fn batch_of(&self, rule: u32) -> Result<Vec<Change>, MetaError> {
+        Ok(STATES.get(self.store.meta(), &rule.to_string())?.unwrap_or_default().batch)
     }
 }

@@ -186,7 +186,7 @@ impl Scanning {
         &self,
         scanner: &ScannerAdapter,
     ) -> Result<(AdapterClient, AdapterAbilities), AdapterError> {
-        let secret = self.scanner_secret(scanner).await.map_err(|_| unusable("its secret can't be read"))?;
+        let secret = self.scanner_secret(scanner).map_err(|_| unusable("its secret can't be read"))?;
         let outcome = self.greet_adapter(scanner, secret).await;
         self.record_contact(scanner, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
         outcome

@@ -166,7 +166,7 @@ impl Scanning {
         }
         let old = id.map(|id| self.model.read(|snapshot| existing(snapshot, id))).transpose()?;
         let change = request.into();
-        let (trial, secret) = ScannerKind::trial(self, old.as_ref(), &change).await?;
+        let (trial, secret) = ScannerKind::trial(self, old.as_ref(), &change)?;
         let outcome = self.greet_adapter(&trial, secret).await;
         if old.as_ref() == Some(&trial) && change.secret().is_none() {
             self.record_contact(&trial, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));

@@ -163,7 +163,7 @@ impl Scanning {
         let (_, manifest) = found.ok_or_else(|| failure("this site knows no such artifact"))?;
         let layer = manifest.layers().iter().find(|layer| layer.media_type.as_str() == kind.media_type());
         let layer = layer.ok_or_else(|| failure(format!("it has no layer of the type {}", kind.media_type())))?;
-        let is_stored = matches!(self.store.stored_size(&layer.digest).await, Ok(Some(_)));
+        let is_stored = matches!(self.store.stored_size(&layer.digest), Ok(Some(_)));
         // The Java index is published daily, and is too large to download that often.
         let can_wait =
             |held: &TrivyDatabase| kind == DatabaseKind::JavaIndex && !held.is_due(self.clock.now()) && !is_stored;

@@ -110,8 +110,8 @@ impl Scanning {
     }
 
     /// Whether a manifest was pushed at any site and is not deleted.
-    pub(super) async fn is_pushed(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, MetaError> {
-        Ok(self.store.meta().artifact(repository, &Reference::Digest(*digest)).await?.is_some())
+    pub(super) fn is_pushed(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, MetaError> {
+        Ok(self.store.meta().artifact(repository, &Reference::Digest(*digest))?.is_some())
     }
 
     /// Whether a manifest is an image. One that is only at other sites counts as an image if its record allows that, and is
@@ -120,8 +120,7 @@ impl Scanning {
         if let Some(manifest) = self.gates.manifest_here(&image.repository, &image.digest).await? {
             return Ok(ContentClass::of(&manifest) == ContentClass::Image);
         }
-        let heads =
-            self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalError::from)?;
+        let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).map_err(InternalError::from)?;
         let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
         if matches!(&value, Some(Value::Pushed(it)) if it.subject.is_some()) {
             // Mostly a signature, but a subject does not keep an image from running.
@@ -130,6 +129,6 @@ impl Scanning {
             return Ok(manifest.is_some_and(|manifest| ContentClass::of(&manifest) == ContentClass::Image));
         }
         let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty());
-        Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalError::from)?)
+        Ok(may_be && self.is_pushed(&image.repository, &image.digest).map_err(InternalError::from)?)
     }
 }

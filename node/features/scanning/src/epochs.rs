@@ -21,9 +21,6 @@ use crate::{ScanTarget, Scanning, failure};
 /// The most exceptions in an epoch. This many fit into a record even with the longest digests.
 const MAX_EXCEPTED: usize = 900;
 
-/// Records read at once.
-const PAGE: usize = 256;
-
 /// For each project and site that is behind this one: the database of its epoch, and the time when that was first seen.
 pub(super) type Laggards = BTreeMap<(ScopeId, NodeKey), (Timestamp, Duration)>;
 
@@ -175,7 +172,7 @@ impl Scanning {
         let mut except = BTreeSet::new();
         for image in self.images_with_verdicts(scope).await.map_err(failure)?.difference(confirmed) {
             yield_now().await;
-            let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).await.map_err(failure)?;
+            let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).map_err(failure)?;
             if verdicts.iter().any(|one| one.author == me && one.verdict.scanner == scanner && one.database < database)
             {
                 except.insert(image.digest);
@@ -199,15 +196,11 @@ impl Scanning {
     /// The images of a project that have or once had a verdict.
     pub(super) async fn images_with_verdicts(&self, scope: ScopeId) -> Result<BTreeSet<ScanTarget>, MetaError> {
         let (kind, mut images) = (RecordKind::VERDICT, BTreeSet::new());
-        let mut after = Topic { scope, kind, key: RecordKey::single() };
-        loop {
-            let mut topics = self.store.meta().topics_of_kind(kind, Some(&after), PAGE).await?;
-            let own = topics.iter().filter(|topic| topic.scope == scope).filter_map(|topic| topic.key.as_manifest());
-            images.extend(own.map(|(repository, digest)| ScanTarget { scope, repository, digest }));
-            let Some(last) = topics.pop().filter(|last| last.scope == scope) else { return Ok(images) };
-            after = last;
-            yield_now().await;
+        let mut topics = self.store.meta().walk_topics(kind, Some(Topic { scope, kind, key: RecordKey::single() }));
+        while let Some(topic) = topics.next().await?.filter(|topic| topic.scope == scope) {
+            images.extend(topic.key.as_manifest().map(|(repository, digest)| ScanTarget { scope, repository, digest }));
         }
+        Ok(images)
     }
 
     /// The topics of one kind in a project that have a record from this time on.
@@ -217,18 +210,12 @@ impl Scanning {
         kind: RecordKind,
         since: Timestamp,
     ) -> Result<BTreeSet<Topic>, MetaError> {
-        let (mut after, mut topics) =
-            (RecordAt { scope, time: HybridTime::at(since), id: RecordId::NONE }, BTreeSet::new());
-        loop {
-            let page = self.store.meta().records(Some(after), PAGE).await?;
-            let all = page.items.iter().filter_map(|held| Topic::of(&held.record));
-            topics.extend(all.filter(|topic| topic.scope == scope && topic.kind == kind));
-            match page.items.last().map(RecordAt::of) {
-                Some(last) if page.more && last.scope == scope => after = last,
-                Some(_) | None => return Ok(topics),
-            }
-            yield_now().await;
+        let start = RecordAt { scope, time: HybridTime::at(since), id: RecordId::NONE };
+        let (mut records, mut topics) = (self.store.meta().walk_records(Some(start)), BTreeSet::new());
+        while let Some(stored) = records.next().await? {
+            topics.extend(Topic::of(&stored.record).filter(|topic| topic.kind == kind));
         }
+        Ok(topics)
     }
 }
 

@@ -59,16 +59,16 @@ pub(super) struct NewEvidence {
 
 impl Scanning {
     /// The referrers that scans have left, as far as their manifests are at this site.
-    pub(super) async fn evidence_of(&self, image: &ScanTarget) -> Result<Vec<(EvidenceKind, Referrer)>, MetaError> {
+    pub(super) fn evidence_of(&self, image: &ScanTarget) -> Result<Vec<(EvidenceKind, Referrer)>, MetaError> {
         let page = Page { after: None, limit: MAX_REFERRERS };
-        let all = self.store.meta().referrers(&image.repository, &image.digest, None, page).await?.items;
+        let all = self.store.meta().referrers(&image.repository, &image.digest, None, page)?.items;
         Ok(all.into_iter().filter_map(|referrer| Some((EvidenceKind::of(&referrer)?, referrer))).collect())
     }
 
     /// Fetches the manifests of an image's referrers from other sites, if available.
     pub(super) async fn fetch_evidence(&self, image: &ScanTarget) {
         let page = Page { after: None, limit: MAX_REFERRERS };
-        if let Ok(all) = self.store.meta().referring(&image.repository, &image.digest, page).await {
+        if let Ok(all) = self.store.meta().referring(&image.repository, &image.digest, page) {
             let _ = Box::pin(self.content.fetch_for_page(&image.repository, &all.items)).await;
         }
     }
@@ -126,8 +126,8 @@ impl Scanning {
         is_kept: impl Fn(EvidenceKind, &Digest) -> bool,
     ) -> Result<(), MetaError> {
         let meta = self.store.meta();
-        for (kind, Referrer { digest, .. }) in self.evidence_of(image).await? {
-            let heads = meta.heads(&manifest_topic(image, &digest)).await?;
+        for (kind, Referrer { digest, .. }) in self.evidence_of(image)? {
+            let heads = meta.heads(&manifest_topic(image, &digest))?;
             if !is_kept(kind, &digest) && heads.iter().all(|head| authors.contains(&head.record.author())) {
                 // A site that may delete only its own manifests leaves the others.
                 let deleted =
@@ -146,7 +146,7 @@ impl Scanning {
         media_type: &str,
     ) -> Option<Vec<u8>> {
         // It is never fetched from an upstream.
-        self.is_pushed(repository, &referrer).await.ok().filter(|is| *is)?;
+        self.is_pushed(repository, &referrer).ok().filter(|is| *is)?;
         let (_, manifest) = self.manifest_for_scan(repository, &Reference::Digest(referrer)).await.ok()??;
         let layer =
             manifest.layers().first().filter(|it| it.media_type.as_str() == media_type && it.size <= MAX_DOCUMENT)?;
@@ -174,7 +174,7 @@ impl Scanning {
     pub(super) async fn statement_key(&self) -> Result<StatementKey, InternalError> {
         let (meta, _keying) = (self.store.meta(), self.state.keying.lock().await);
         let no_key = || MetaError::Engine("the key for statements can't be made".into());
-        let stored = KEY_SEED.get(meta, "").await?;
+        let stored = KEY_SEED.get(meta, "")?;
         let kept = stored.as_ref().and_then(|sealed| meta.sealer().open(KEY_SEED.prefix, sealed));
         let mut seed = [0; 32];
         if let Some(kept) = kept.and_then(|kept| kept.try_into().ok()) {

@@ -105,7 +105,7 @@ impl Scanning {
         if self.model.is_read_only() {
             return Ok(());
         }
-        self.model.refresh().await.map_err(failure)?;
+        self.model.refresh().map_err(failure)?;
         let made = DATABASES.map(|kind| self.database(kind).map(|database| database.made));
         let (version, now) = ((self.model.read(ModelSnapshot::last), made), self.clock.monotonic());
         if seen.reviewed.is_none_or(|(old, due)| old != version || (due <= now && !seen.duties.is_empty())) {
@@ -171,7 +171,7 @@ impl Scanning {
         let place = match seen.place {
             Some(place) => place,
             // The sweeps cover earlier records.
-            None => self.store.meta().last_cursor().await.map_err(failure)?,
+            None => self.store.meta().last_cursor().map_err(failure)?,
         };
         let databases =
             DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.gates.recorded_name(&name), tag)));
@@ -198,7 +198,7 @@ impl Scanning {
         let Some(body) = held.record.body() else { return Ok(()) };
         let is_served = self.state.standing.lock().serving.contains(&scan_settings.scope);
         if body.kind == RecordKind::UPSTREAM_TAG && is_served {
-            return self.consider_observed(scan_settings, held).await;
+            return self.consider_observed(scan_settings, held);
         }
         let key = matches!(body.kind, RecordKind::MANIFEST | RecordKind::VERDICT).then(|| body.key.as_manifest());
         let Some((repository, digest)) = key.flatten() else { return Ok(()) };

@@ -130,7 +130,7 @@ impl Rematch<'_> {
             }
             self.unused.remove(&image.sbom_name());
             let verdicts =
-                scanning.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+                scanning.gates.verdicts_of(image.scope, &image.repository, &image.digest).map_err(failure)?;
             let is_orphan = |one: &&SiteVerdict| {
                 silent.contains(&one.author) || scanning.epoch_of(&scan_settings.scope, &one.author).is_none()
             };

@@ -54,15 +54,14 @@ local_table!(CONFIRMED: Timestamp = "scanned.", TIME, Assume(Timestamp(0)));
 
 impl Scanning {
     /// The time of an image's latest scan that this site knows of. A scan with unchanged findings writes no verdict.
-    pub(crate) async fn last_scanned(
+    pub(crate) fn last_scanned(
         &self,
         (scope, repository, digest): (ScopeId, &RepositoryName, &Digest),
         verdict: Option<&SiteVerdict>,
     ) -> Result<Option<Timestamp>, MetaError> {
         let Some(one) = verdict else { return Ok(None) };
-        let confirmed = CONFIRMED
-            .get(self.store.meta(), &self.scan_target(scope, repository, digest).sbom_name().to_string())
-            .await?;
+        let confirmed =
+            CONFIRMED.get(self.store.meta(), &self.scan_target(scope, repository, digest).sbom_name().to_string())?;
         Ok(Some(one.verdict.scanned.max(confirmed.unwrap_or_default())))
     }
 
@@ -86,10 +85,10 @@ impl Scanning {
         let ScanOutput { report, sbom } = std::mem::take(&mut result.output);
         let original = result.original.take();
         let (ScanResult { image, scan_settings, log, .. }, me) = (&result, self.store.meta().author());
-        if !scan_settings.is_cache && !self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
+        if !scan_settings.is_cache && !self.is_pushed(&image.repository, &image.digest).map_err(failure)? {
             return Ok(false);
         }
-        let earlier = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let earlier = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).map_err(failure)?;
         let counted = earlier.iter().find(|one| scan_settings.counts(&one.site));
         if let Some((newer, report)) = counted.zip(report.as_ref())
             && (newer.author != me && newer.verdict.scanner == report.scanner.name && newer.database > report.database)
@@ -114,8 +113,7 @@ impl Scanning {
         let Some(report) = report.map(Arc::new) else { return Ok(false) };
         let (verdict, is_new) = self.write_verdict(&result, &scanner, &report, named, &earlier).await?;
         let has_statement = |all: Vec<(EvidenceKind, _)>| all.iter().any(|(kind, _)| *kind == EvidenceKind::Statement);
-        let is_stated =
-            !is_new && !result.is_requested && has_statement(self.evidence_of(image).await.map_err(failure)?);
+        let is_stated = !is_new && !result.is_requested && has_statement(self.evidence_of(image).map_err(failure)?);
         let mut statement = None;
         if scan_settings.publishes && !is_stated {
             let name = image.to_string();
@@ -151,7 +149,7 @@ impl Scanning {
     ) -> Result<Option<Digest>, ScanFailure> {
         let listed = self.scope.run_blocking("list packages", move || (packages_digest(&bytes).to_string(), bytes));
         let (packages, bytes) = listed.await.map_err(failure)?;
-        let same = self.evidence_of(&result.image).await.map_err(failure)?.into_iter().find(|(_, one)| {
+        let same = self.evidence_of(&result.image).map_err(failure)?.into_iter().find(|(_, one)| {
             one.annotations.get(PACKAGES) == Some(&packages) && (!has_report || named == Some(one.digest))
         });
         if let Some((_, same)) = same {
@@ -183,7 +181,7 @@ impl Scanning {
         let counted = earlier.iter().find(|one| scan_settings.counts(&one.site));
         let dates = match counted {
             Some(one) => Some(Arc::clone(&one.verdict)),
-            None => self.verdict_elsewhere(result).await.map_err(failure)?,
+            None => self.verdict_elsewhere(result).map_err(failure)?,
         };
         let short = |text: &str| text[..text.floor_char_boundary(100)].replace(char::is_control, " ");
         let (name, scanner_version) = (short(&report.scanner.name), short(&report.scanner.version));
@@ -212,7 +210,7 @@ impl Scanning {
             earlier.len() == 1 && is_same && is_current
         });
         let has_report = match unchanged.and_then(|one| one.verdict.report) {
-            Some(digest) => self.is_pushed(&image.repository, &digest).await.map_err(failure)?,
+            Some(digest) => self.is_pushed(&image.repository, &digest).map_err(failure)?,
             None => false,
         };
         if unchanged.is_none() || (result.is_requested && !has_report) {
@@ -241,12 +239,12 @@ impl Scanning {
 
     /// The verdict of the same image in another repository of the project, so that a copy does not restart the grace
     /// period.
-    async fn verdict_elsewhere(&self, result: &ScanResult) -> Result<Option<Arc<ScanVerdict>>, MetaError> {
+    fn verdict_elsewhere(&self, result: &ScanResult) -> Result<Option<Arc<ScanVerdict>>, MetaError> {
         let ScanResult { image, scan_settings, manifest, .. } = result;
         let Some(config) = manifest.as_ref().and_then(|(_, manifest)| manifest.config()) else { return Ok(None) };
-        let all = self.store.meta().blob_repositories(&config.digest, TWINS).await?;
+        let all = self.store.meta().blob_repositories(&config.digest, TWINS)?;
         for repository in all.iter().filter(|name| name.project() == image.repository.project()) {
-            let found = self.gates.verdicts_of(image.scope, repository, &image.digest).await?;
+            let found = self.gates.verdicts_of(image.scope, repository, &image.digest)?;
             if let Some(one) = found.into_iter().find(|one| scan_settings.counts(&one.site)) {
                 return Ok(Some(one.verdict));
             }
@@ -261,21 +259,21 @@ impl Scanning {
         image: &ScanTarget,
     ) -> Result<bool, ScanFailure> {
         // Other sites may have an image in their caches that this one has evicted.
-        if scan_settings.is_cache || self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
+        if scan_settings.is_cache || self.is_pushed(&image.repository, &image.digest).map_err(failure)? {
             return Ok(false);
         }
         if self.scan_queue().forget(image) {
             self.scan_changed(image);
         }
         let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());
-        if CONFIRMED.get(self.store.meta(), &image.sbom_name().to_string()).await.map_err(failure)?.is_some() {
+        if CONFIRMED.get(self.store.meta(), &image.sbom_name().to_string()).map_err(failure)?.is_some() {
             CONFIRMED.remove(self.store.meta(), image.sbom_name()).await.map_err(failure)?;
         }
-        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).map_err(failure)?;
         // A verdict may arrive before the record of its image, so only a delete counts. Each site cleans up after
         // itself, and after sites that no longer scan.
         let is_deleted =
-            self.store.meta().deleted_manifest(&image.repository, &image.digest).await.map_err(failure)?.is_some();
+            self.store.meta().deleted_manifest(&image.repository, &image.digest).map_err(failure)?.is_some();
         let is_ours = |one: &SiteVerdict| one.author == me || self.epoch_of(&image.scope, &one.author).is_none();
         let mut authors = BTreeSet::from([me]);
         if verdicts.iter().any(|one| one.author == me || (is_deleted && is_ours(one))) {

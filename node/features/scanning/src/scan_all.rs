@@ -188,7 +188,7 @@ impl Scanning {
     /// States that an adapter's unchanged verdicts still held when a run began.
     async fn state_adapter_epoch(&self, scanned: &BTreeSet<ScanTarget>, began: Timestamp) -> Result<(), ScanFailure> {
         let Some(image) = scanned.first() else { return Ok(()) };
-        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).map_err(failure)?;
         let Some(one) = verdicts.first() else { return Ok(()) };
         self.state_epoch(image.scope, (one.verdict.scanner.clone(), began), scanned).await
     }

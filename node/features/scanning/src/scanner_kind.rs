@@ -149,7 +149,7 @@ impl GovernedResource for ScannerKind {
     }
 
     async fn show(scanning: &Scanning, scanner: &ScannerAdapter, _: Option<u32>) -> Result<Self::Answer, ModelError> {
-        let has_secret = scanning.scanner_secret(scanner).await?.is_some();
+        let has_secret = scanning.scanner_secret(scanner)?.is_some();
         Ok(ScannerRegistration {
             url: scanner.url.clone(),
             auth: scanner.auth.clone(),
@@ -234,7 +234,7 @@ impl ScannerKind {
     }
 
     /// A scanner with the changes of a request, and the secret to try it with.
-    pub(crate) async fn trial(
+    pub(crate) fn trial(
         scanning: &Scanning,
         old: Option<&ScannerAdapter>,
         change: &ScannerChange,
@@ -243,7 +243,7 @@ impl ScannerKind {
         merge(change, &mut trial)?;
         let secret = match (change.secret(), old) {
             (Some(secret), _) => Some(checked(secret, &trial)?),
-            (None, Some(old)) if destination(old) == destination(&trial) => scanning.scanner_secret(old).await?,
+            (None, Some(old)) if destination(old) == destination(&trial) => scanning.scanner_secret(old)?,
             (None, _) => None,
         };
         Ok((trial, secret))
@@ -252,8 +252,8 @@ impl ScannerKind {
 
 impl Scanning {
     /// This node's secret for a scanner.
-    pub(crate) async fn scanner_secret(&self, scanner: &ScannerAdapter) -> Result<Option<Vec<u8>>, ModelError> {
-        Ok(secret_of::<ScannerKind>(&self.store, scanner).await?)
+    pub(crate) fn scanner_secret(&self, scanner: &ScannerAdapter) -> Result<Option<Vec<u8>>, ModelError> {
+        Ok(secret_of::<ScannerKind>(&self.store, scanner)?)
     }
 }
 

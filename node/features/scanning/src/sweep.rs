@@ -21,17 +21,17 @@ const OBSERVED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Scanning {
     /// Returns the scan results that an image lacks; `None` if it has all.
-    pub(super) async fn missing_of(
+    pub(super) fn missing_of(
         &self,
         scan_settings: &ScanSettings,
         image: &ScanTarget,
     ) -> Result<Option<ScanWants>, MetaError> {
-        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await?;
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest)?;
         let verdict = verdicts.iter().find(|one| scan_settings.counts(&one.site));
         let is_to_state =
             scan_settings.publishes && verdict.is_some_and(|one| one.author == self.store.meta().author());
         let is_to_list = scan_settings.wants.sbom && verdict.is_none_or(|one| one.verdict.sbom.is_none());
-        let evidence = if is_to_state || is_to_list { self.evidence_of(image).await? } else { Vec::new() };
+        let evidence = if is_to_state || is_to_list { self.evidence_of(image)? } else { Vec::new() };
         let lacks = |wanted| evidence.iter().all(|(kind, _)| *kind != wanted);
         let report =
             (scan_settings.wants.report && verdict.is_none()) || (is_to_state && lacks(EvidenceKind::Statement));
@@ -46,7 +46,7 @@ impl Scanning {
         image: &ScanTarget,
         urgency: Urgency,
     ) -> Result<Queued, ScanFailure> {
-        let missing = self.missing_of(scan_settings, image).await.map_err(failure)?;
+        let missing = self.missing_of(scan_settings, image).map_err(failure)?;
         let Some(wants) = missing.filter(|_| self.projects.check_region(&image.repository).is_ok()) else {
             if self.scan_queue().withdraw(image) {
                 self.scan_changed(image);
@@ -62,7 +62,7 @@ impl Scanning {
         let pusher = if scan_settings.is_cache {
             Some(self.store.meta().author())
         } else {
-            let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(failure)?;
+            let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).map_err(failure)?;
             heads.first().map(|head| head.record.author())
         };
         Ok(self.queue_scan(
@@ -73,7 +73,7 @@ impl Scanning {
     }
 
     /// Queues a scan of an image that a site without a scanner has pulled by tag through a proxy cache.
-    pub(super) async fn consider_observed(
+    pub(super) fn consider_observed(
         &self,
         scan_settings: &ScanSettings,
         held: &StoredRecord,
@@ -85,7 +85,7 @@ impl Scanning {
             return Ok(());
         }
         let image = self.scan_target(scan_settings.scope, &repository, &seen.digest);
-        if let Some(wants) = self.missing_of(scan_settings, &image).await.map_err(failure)? {
+        if let Some(wants) = self.missing_of(scan_settings, &image).map_err(failure)? {
             self.queue_scan(
                 &image,
                 ScanOrder::automatic(wants, Urgency::Pushed),
@@ -120,8 +120,8 @@ impl Scanning {
             for topic in
                 self.topics_since(scan_settings.scope, RecordKind::UPSTREAM_TAG, since).await.map_err(failure)?
             {
-                for head in self.store.meta().heads(&topic).await.map_err(failure)? {
-                    self.consider_observed(scan_settings, &head).await?;
+                for head in self.store.meta().heads(&topic).map_err(failure)? {
+                    self.consider_observed(scan_settings, &head)?;
                 }
             }
         }

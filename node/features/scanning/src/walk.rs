@@ -1,44 +1,34 @@
 //! A walk over the manifests of a project: cached at this site, or pushed at any. It holds one page of the pushed ones.
 
-use std::collections::VecDeque;
-
 use base::workers::yield_now;
 use protocol::record::ScopeId;
-use protocol::{Digest, ProjectName, RepositoryName};
-use storage::meta::MetaError;
+use protocol::{Digest, RepositoryName};
+use storage::meta::{Listing, MetaError, Pager};
 
 use crate::{ScanTarget, Scanning};
-
-/// Manifests read at once.
-const PAGE: usize = 256;
 
 pub(super) struct ManifestWalk<'a> {
     scanning: &'a Scanning,
     scope: ScopeId,
-    /// `None` after the last page.
-    project: Option<ProjectName>,
-    after: Option<(RepositoryName, Digest)>,
-    page: VecDeque<ScanTarget>,
+    cached: std::vec::IntoIter<ScanTarget>,
+    pushed: Pager<'a, (RepositoryName, Digest)>,
 }
 
 impl<'a> ManifestWalk<'a> {
     pub(super) fn new(scanning: &'a Scanning, scope: ScopeId) -> Self {
         let project = scanning.model.read(|snapshot| snapshot.project_of(&scope).map(|it| it.name.clone()));
-        Self { scanning, scope, project, after: None, page: scanning.cached_manifests(scope).into() }
+        let pushed = Pager::new(move |last, limit| {
+            let read = |project| scanning.store.meta().project_manifests((scope, project), last, limit);
+            Ok(Listing::up_to(limit, project.as_ref().map_or(Ok(Vec::new()), read)?))
+        });
+        Self { scanning, scope, cached: scanning.cached_manifests(scope).into_iter(), pushed }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<ScanTarget>, MetaError> {
         yield_now().await;
-        if self.page.is_empty()
-            && let Some(project) = self.project.take()
-        {
-            let (scanning, scope) = (self.scanning, self.scope);
-            let mut page =
-                scanning.store.meta().project_manifests((scope, &project), self.after.as_ref(), PAGE).await?;
-            self.page.extend(page.iter().map(|(repository, digest)| scanning.scan_target(scope, repository, digest)));
-            self.project = (page.len() == PAGE).then_some(project);
-            self.after = page.pop();
+        if let Some(cached) = self.cached.next() {
+            return Ok(Some(cached));
         }
-        Ok(self.page.pop_front())
+        Ok(self.pushed.next().await?.map(|(name, digest)| self.scanning.scan_target(self.scope, &name, &digest)))
     }
 }

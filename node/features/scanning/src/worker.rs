@@ -107,7 +107,7 @@ impl Scanning {
             if scan_settings.wants.sbom {
                 self.fetch_evidence(image).await;
             }
-            match self.missing_of(&scan_settings, image).await.map_err(failure)? {
+            match self.missing_of(&scan_settings, image).map_err(failure)? {
                 Some(wants) => order.wants = wants,
                 None => return Ok(false),
             }
@@ -162,7 +162,7 @@ impl Scanning {
                 log(&format!("scanning with Trivy {} at {}", trivy.version, self.site.name()));
                 // A verdict names the SBOM that it was made from, so a new SBOM is matched too.
                 let verdicts =
-                    self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+                    self.gates.verdicts_of(image.scope, &image.repository, &image.digest).map_err(failure)?;
                 wants.report |= !verdicts.is_empty() && self.database(DatabaseKind::Vulnerabilities).is_some();
                 if self.lacks_database(wants) {
                     // The error is for administrators: `status` shows it.

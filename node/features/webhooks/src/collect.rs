@@ -76,7 +76,7 @@ impl Webhooks {
     pub async fn follow_webhooks_by(&self, clock: Arc<dyn Clock>) {
         let (basis, hooks, allowed_networks, cursor, saved) = Default::default();
         let mut collector = Collector { webhooks: self, clock, basis, hooks, allowed_networks, cursor, saved };
-        while report("the queues of webhooks can't be read; this is tried again", collector.load().await).is_none() {
+        while report("the queues of webhooks can't be read; this is tried again", collector.load()).is_none() {
             self.clock.sleep(FAILED).await;
         }
         loop {
@@ -138,18 +138,18 @@ impl Webhooks {
 
 impl Collector<'_> {
     /// Restores the queues that existed when the node stopped.
-    async fn load(&mut self) -> Result<(), MetaError> {
+    fn load(&mut self) -> Result<(), MetaError> {
         let (webhooks, mut queues) = (self.webhooks, Vec::new());
-        self.saved.0 = CURSOR.get(webhooks.store.meta(), "").await?;
+        self.saved.0 = CURSOR.get(webhooks.store.meta(), "")?;
         // A restored back-up may have a shorter audit log than the cursor knows.
         let last = webhooks.audit.log().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
         if self.saved.0 == Some(UNREADABLE) {
-            let records = webhooks.store.meta().last_cursor().await?.saturating_sub(LOOK_BACK);
+            let records = webhooks.store.meta().last_cursor()?.saturating_sub(LOOK_BACK);
             self.cursor = Some(EventCursor { records, audit: last.saturating_sub(LOOK_BACK) });
         }
-        for (_, head) in HEADS.list(webhooks.store.meta(), "").await? {
-            queues.push(self.restore(head).await?);
+        for (_, head) in HEADS.list(webhooks.store.meta(), "")? {
+            queues.push(self.restore(head)?);
         }
         // The senders outlive a panic of this worker.
         queues.retain(|queue| !webhooks.state.queues.lock().contains_key(&(queue.head().scope, queue.head().id)));
@@ -157,11 +157,9 @@ impl Collector<'_> {
         Ok(())
     }
 
-    async fn restore(&self, head: QueueHead) -> Result<WebhookQueue, MetaError> {
+    fn restore(&self, head: QueueHead) -> Result<WebhookQueue, MetaError> {
         let queue = WebhookQueue::new(head);
-        queue
-            .finished
-            .store(FINISHED.get(self.webhooks.store.meta(), &queue.name).await?.unwrap_or(0), Ordering::Release);
+        queue.finished.store(FINISHED.get(self.webhooks.store.meta(), &queue.name)?.unwrap_or(0), Ordering::Release);
         Ok(queue)
     }
 
@@ -276,10 +274,9 @@ impl Collector<'_> {
                 let since = (webhooks.place_of_webhook((scope, id)).await?, hook.updated);
                 let head = QueueHead { scope, id, created: hook.created, since, last: 0, dropped: 0 };
                 // A queue whose head was unreadable still has its deliveries.
-                let kept =
-                    DELIVERIES.keys(webhooks.store.meta(), &format!("{}.", WebhookQueue::new(head).name)).await?;
+                let kept = DELIVERIES.keys(webhooks.store.meta(), &format!("{}.", WebhookQueue::new(head).name))?;
                 let last = kept.last().and_then(|number| number.parse().ok()).unwrap_or(0);
-                queues.push(self.restore(QueueHead { last, ..head }).await?);
+                queues.push(self.restore(QueueHead { last, ..head })?);
             }
         }
         let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };

@@ -102,7 +102,7 @@ impl Webhooks {
     }
 
     /// Returns the state of a webhook's deliveries at this site.
-    pub(crate) async fn delivery_state(
+    pub(crate) fn delivery_state(
         &self,
         scope: Option<ScopeId>,
         hook: &Webhook,
@@ -113,7 +113,7 @@ impl Webhooks {
         if let Some(queue) = &queue {
             // The delivery that is being tried, or else the last one.
             for number in [queue.finished() + 1, queue.finished()] {
-                let delivery = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number)).await?;
+                let delivery = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number))?;
                 if let Some(mut delivery) = delivery.filter(|delivery| delivery.attempts > 0) {
                     failure = delivery.log.pop().filter(|_| delivery.delivered != Some(true));
                     break;
@@ -177,8 +177,7 @@ impl Webhooks {
         for number in only.map_or(shown, |number| number..=number).rev() {
             all.extend(
                 DELIVERIES
-                    .get(self.store.meta(), &queue.delivery_key(number))
-                    .await?
+                    .get(self.store.meta(), &queue.delivery_key(number))?
                     .map(|it| WebhookDelivery::of(number, it)),
             );
             base::workers::yield_now().await;
@@ -190,8 +189,8 @@ impl Webhooks {
     }
 
     /// The body of a delivery, in the webhook's present format.
-    pub async fn webhook_payload(&self, permit: &ProjectPermit, hook: &Webhook, event: &RegistryEvent) -> String {
-        self.payload_of((permit.project().scope, hook), event).await
+    pub fn webhook_payload(&self, permit: &ProjectPermit, hook: &Webhook, event: &RegistryEvent) -> String {
+        self.payload_of((permit.project().scope, hook), event)
     }
 
     /// Sends a synthetic event at once, bypassing the queue. If it is delivered, the queue is retried.

@@ -48,7 +48,7 @@ pub(super) fn tagged_in(records: &[(u64, StoredRecord)]) -> BTreeSet<(Repository
 impl Webhooks {
     /// Converts the record at this sequence number to an event. `tagged` comes from [`tagged_in`] for the records
     /// around it.
-    pub(super) async fn event_of_record(
+    pub(super) fn event_of_record(
         &self,
         (place, held): &(u64, StoredRecord),
         tagged: &BTreeSet<(RepositoryName, Digest)>,
@@ -58,8 +58,8 @@ impl Webhooks {
         let (Some(body), Some(project)) = (record.body(), project) else { return Ok(None) };
         let change = match body.kind {
             RecordKind::MANIFEST if body.actor == storage::meta::redb::HistoryStep::ACTOR => None,
-            RecordKind::TAG => self.tag_change(held).await?,
-            RecordKind::MANIFEST => self.manifest_change(*place, held, tagged).await?,
+            RecordKind::TAG => self.tag_change(held)?,
+            RecordKind::MANIFEST => self.manifest_change(*place, held, tagged)?,
             RecordKind::VERDICT => verdict_change(held),
             _ => None,
         };
@@ -87,22 +87,22 @@ impl Webhooks {
         }))
     }
 
-    async fn tag_change(&self, held: &StoredRecord) -> Result<Option<Change>, MetaError> {
+    fn tag_change(&self, held: &StoredRecord) -> Result<Option<Change>, MetaError> {
         let Some((repository, tag, digest)) = tag_of(held) else { return Ok(None) };
         let (kind, digest) = match digest {
             Some(digest) => (Type::PushArtifact, Some(digest)),
-            None => (Type::DeleteTag, self.named_before(held).await?),
+            None => (Type::DeleteTag, self.named_before(held)?),
         };
         Ok(Some(Change { kind, repository, digest, tags: vec![tag.to_string()], details: json!({}) }))
     }
 
     /// Returns the digest that a tag pointed to before this record.
-    async fn named_before(&self, held: &StoredRecord) -> Result<Option<Digest>, MetaError> {
+    fn named_before(&self, held: &StoredRecord) -> Result<Option<Digest>, MetaError> {
         let earlier = held.record.body().map(|body| body.prev.clone()).unwrap_or_default();
-        Ok(self.store.meta().held_records(earlier).await?.iter().find_map(|held| tag_of(held)?.2))
+        Ok(self.store.meta().held_records(earlier)?.iter().find_map(|held| tag_of(held)?.2))
     }
 
-    async fn manifest_change(
+    fn manifest_change(
         &self,
         place: u64,
         held: &StoredRecord,
@@ -111,11 +111,11 @@ impl Webhooks {
         let Some(image) = held.record.body().and_then(|body| body.key.as_manifest()) else { return Ok(None) };
         let pushed = if let Some(Value::Pushed(pushed)) = value_of(held) { Some(pushed) } else { None };
         let (kind, tags) = if held.record.value().is_none() || pushed.as_ref().is_some_and(|it| it.withdrawn) {
-            (Type::DeleteArtifact, self.tags_deleted_with(place, &image).await?)
+            (Type::DeleteArtifact, self.tags_deleted_with(place, &image)?)
         } else if pushed.is_some_and(|it| it.subject.is_some())
             // For a tagged push, the tag's record produces the event.
             || tagged.contains(&image)
-            || !self.store.meta().tags_of(&image.0, &image.1, 1).await?.is_empty()
+            || !self.store.meta().tags_of(&image.0, &image.1, 1)?.is_empty()
         {
             return Ok(None);
         } else {
@@ -125,13 +125,13 @@ impl Webhooks {
     }
 
     /// The tags of a deleted manifest: their records come right before its own.
-    async fn tags_deleted_with(&self, place: u64, image: &(RepositoryName, Digest)) -> Result<Vec<String>, MetaError> {
+    fn tags_deleted_with(&self, place: u64, image: &(RepositoryName, Digest)) -> Result<Vec<String>, MetaError> {
         let (mut tags, meta) = (Vec::new(), self.store.meta());
         for before in (place.saturating_sub(TAGS_WITHIN).max(1)..place).rev() {
-            let next = meta.records_after(before - 1, 1).await?.pop();
+            let next = meta.records_after(before - 1, 1)?.pop();
             let Some((_, held)) = next.filter(|(at, _)| *at == before) else { continue };
             let Some((repository, tag, None)) = tag_of(&held) else { break };
-            if tags.len() == MAX_TAGS || repository != image.0 || self.named_before(&held).await? != Some(image.1) {
+            if tags.len() == MAX_TAGS || repository != image.0 || self.named_before(&held)? != Some(image.1) {
                 break;
             }
             tags.insert(0, tag.to_string());

@@ -131,9 +131,9 @@ impl Default for EventsState {
 
 impl Webhooks {
     /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
-    pub async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
-        let collected = collect::CURSOR.get(self.store.meta(), "").await?.map(|cursor| cursor.audit);
-        Ok(collected.into_iter().chain(syslog::CURSOR.get(self.store.meta(), "").await?).min())
+    pub fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
+        let collected = collect::CURSOR.get(self.store.meta(), "")?.map(|cursor| cursor.audit);
+        Ok(collected.into_iter().chain(syslog::CURSOR.get(self.store.meta(), "")?).min())
     }
 }
 

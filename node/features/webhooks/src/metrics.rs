@@ -26,11 +26,11 @@ pub struct WebhookBacklog {
 
 impl Webhooks {
     /// The webhooks with undelivered events at this site.
-    pub async fn backlogs(&self) -> Result<Vec<WebhookBacklog>, MetaError> {
+    pub fn backlogs(&self) -> Result<Vec<WebhookBacklog>, MetaError> {
         let queues: Vec<_> = self.state.queues.lock().values().filter(|queue| queue.pending() > 0).cloned().collect();
         let mut backlogs = Vec::new();
         for queue in queues {
-            let oldest = DELIVERIES.get(self.store.meta(), &queue.delivery_key(queue.finished() + 1)).await?;
+            let oldest = DELIVERIES.get(self.store.meta(), &queue.delivery_key(queue.finished() + 1))?;
             let project = self.model.read(|snapshot| Some(snapshot.project_of(&queue.head().scope)?.name.to_string()));
             if let (Some(hook), Some(project), Some(mut oldest)) = (self.active_webhook(&queue), project, oldest) {
                 let (since, error) = (oldest.queued, oldest.log.pop().map(|(_, message)| message));
@@ -53,7 +53,7 @@ impl MetricSource for Webhooks {
         out.gauge("portolan_webhook_pending_events", "Events that wait for delivery", pending);
         out.gauge("portolan_webhook_dropped_events", "Events that the present webhooks lost to a full queue", dropped);
         if out.is_for_operator() {
-            let (backlogs, now) = (self.backlogs().await.unwrap_or_default(), self.clock.now());
+            let (backlogs, now) = (self.backlogs().unwrap_or_default(), self.clock.now());
             let ages: Vec<_> = backlogs.iter().map(|it| (it.id.to_string(), now.since(it.since).as_secs())).collect();
             let rows = ages.iter().map(|(id, age)| ([id.as_str()], *age));
             let help = "Age of the oldest undelivered event; absent if there is none";

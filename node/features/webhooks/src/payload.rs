@@ -50,13 +50,13 @@ impl Webhooks {
     }
 
     /// The body for an event.
-    pub(super) async fn payload_of(&self, (scope, hook): (ScopeId, &Webhook), event: &RegistryEvent) -> String {
+    pub(super) fn payload_of(&self, (scope, hook): (ScopeId, &Webhook), event: &RegistryEvent) -> String {
         let settings = |snapshot: &model::ModelSnapshot| {
             snapshot.project_of(&scope).map(|project| (project.settings.id, project.settings.public))
         };
         let (project_id, is_public) = self.model.read(settings).unwrap_or_default();
         let repository_created = match event.repository.parse::<RepositoryName>() {
-            Ok(name) => self.store.meta().repository(&name).await.ok().flatten().map(|found| found.created),
+            Ok(name) => self.store.meta().repository(&name).ok().flatten().map(|found| found.created),
             Err(_) => None,
         };
         let around =

@@ -96,7 +96,7 @@ impl Webhooks {
         const READ: Permission = Permission::new(Resource::Log, Verb::List);
         let mut cursor = match query.since.as_str() {
             "start" => EventCursor::default(),
-            "now" => EventCursor { records: self.store.meta().last_cursor().await?, audit: self.audit.log().last() },
+            "now" => EventCursor { records: self.store.meta().last_cursor()?, audit: self.audit.log().last() },
             sealed => self.open_cursor(sealed).ok_or(EventError::Cursor)?,
         };
         let mut page = RegistryEventPage { more: true, ..RegistryEventPage::default() };
@@ -151,7 +151,7 @@ impl Webhooks {
     pub(super) async fn read_events(&self, from: EventCursor) -> Result<EventBatch, MetaError> {
         // Read the audit log first, so that the records include the push of every pull in it.
         let mut audit = self.audit_page(from.audit).await;
-        let mut records = self.record_page(from.records).await?;
+        let mut records = self.record_page(from.records)?;
         let (mut events, mut cursor) = (Vec::new(), from);
         loop {
             let next = match (records.events.front(), audit.events.front()) {
@@ -176,17 +176,17 @@ impl Webhooks {
         Ok(EventBatch { events, cursor, more: records.more || audit.more, purged: audit.purged })
     }
 
-    async fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
+    fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
         // One more, which may be the tag of the last manifest.
-        let records = self.store.meta().records_after(after, PAGE + 1).await?;
+        let records = self.store.meta().records_after(after, PAGE + 1)?;
         let mut page = SourcePage { end: after, more: records.len() > PAGE, ..SourcePage::default() };
         if !records.is_empty() {
-            self.model.refresh().await?;
+            self.model.refresh()?;
         }
         let tagged = from_records::tagged_in(&records);
         for placed @ (place, held) in records.iter().take(PAGE) {
             page.end = *place;
-            page.events.extend(self.event_of_record(placed, &tagged).await?.map(|event| FoundEvent {
+            page.events.extend(self.event_of_record(placed, &tagged)?.map(|event| FoundEvent {
                 event,
                 scope: held.record.scope(),
                 record: Some(*place),

@@ -160,7 +160,7 @@ impl Webhooks {
             return Ok(());
         }
         let number = queue.finished() + 1;
-        let Some(mut delivery) = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number)).await? else {
+        let Some(mut delivery) = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number))? else {
             tracing::error!(number, "a queued event of a webhook is missing and is skipped");
             queue.finished.store(number, Ordering::Release);
             return Ok(());
@@ -221,10 +221,10 @@ impl Webhooks {
                 ..DeliveryAttempt::failed("the webhook no longer gets problems")
             };
         }
-        let Ok(secrets) = self.webhook_secrets(hook).await else {
+        let Ok(secrets) = self.webhook_secrets(hook) else {
             return DeliveryAttempt::failed("the webhook's secrets can't be read at this site");
         };
-        let body = self.payload_of((scope, hook), event).await;
+        let body = self.payload_of((scope, hook), event);
         let Some((url, headers)) =
             ReceiverUrl::parse(&hook.url).zip(payload::headers(hook.format, &secrets, (&event.id, now), &body))
         else {

@@ -106,7 +106,7 @@ impl Webhooks {
     /// Forwards the audit log while a server is set, for as long as the node runs.
     pub async fn forward_audit(&self) {
         let (audit, meta) = (self.audit.log(), self.store.meta());
-        let mut stored = CURSOR.get(meta, "").await.unwrap_or(Some(0));
+        let mut stored = CURSOR.get(meta, "").unwrap_or(Some(0));
         let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), BACKOFF.first);
         let mut connection = None;
         loop {

@@ -182,7 +182,7 @@ impl GovernedResource for WebhookKind {
     }
 
     async fn show(webhooks: &Webhooks, hook: &Webhook, project: Option<u32>) -> Result<WebhookPolicy, ModelError> {
-        let secrets = webhooks.webhook_secrets(hook).await?;
+        let secrets = webhooks.webhook_secrets(hook)?;
         let masked = |secret: &Option<Hidden>| secret.as_ref().map(|_| SECRET_MASK.to_owned());
         let scope = webhooks.resources.project_of_item(Self::SPEC, hook.id).flatten().map(|project| project.scope);
         let (kind, payload_format) = Self::harbor_words(hook.format);
@@ -207,7 +207,7 @@ impl GovernedResource for WebhookKind {
             auth_header: masked(&secrets.auth_header),
             signing_secret: masked(&secrets.signing_secret),
             site: hook.site.clone(),
-            delivery: webhooks.delivery_state(scope, hook).await?,
+            delivery: webhooks.delivery_state(scope, hook)?,
             creation_time: api_types::time(hook.created),
             update_time: api_types::time(hook.updated),
         })
@@ -252,8 +252,8 @@ impl WebhookKind {
 
 impl Webhooks {
     /// This node's secrets for a webhook.
-    pub(crate) async fn webhook_secrets(&self, hook: &Webhook) -> Result<WebhookSecrets, ModelError> {
-        Ok(read_secrets(secret_of::<WebhookKind>(&self.store, hook).await?.as_deref()))
+    pub(crate) fn webhook_secrets(&self, hook: &Webhook) -> Result<WebhookSecrets, ModelError> {
+        Ok(read_secrets(secret_of::<WebhookKind>(&self.store, hook)?.as_deref()))
     }
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::workers::{TaskScope, report, yield_now};
+use base::workers::{TaskScope, report};
 use protocol::Digest;
 use protocol::record::RecordKind;
-use storage::meta::{MetaError, MetaStore, RecordAt};
+use storage::meta::{MetaError, MetaStore};
 use storage::recovery_requests::{ComparedChange, ComparedSide, Comparison, RecoveryRequest};
 
 use crate::connection::LONG;
@@ -15,15 +15,13 @@ use crate::{ClusterError, Node, TICK, position};
 
 /// The most changes listed for one side.
 const MAX_LISTED: usize = 1000;
-const PAGE: usize = 512;
 
 async fn changes_only_in(side: &MetaStore, other: &MetaStore) -> Result<ComparedSide, MetaError> {
-    let (mut total, mut newest, mut after) = (0, BTreeSet::new(), None);
-    loop {
-        let page = side.records(after, PAGE).await?;
-        let shared = other.held_records(page.items.iter().map(|held| held.record.id()).collect()).await?;
+    let (mut total, mut newest, mut records) = (0, BTreeSet::new(), side.walk_records(None));
+    while let Some(page) = records.next_page().await? {
+        let shared = other.held_records(page.iter().map(|held| held.record.id()).collect())?;
         let shared = BTreeSet::from_iter(shared.iter().map(|held| held.record.id()));
-        for record in page.items.iter().map(|held| &held.record).filter(|record| !shared.contains(&record.id())) {
+        for record in page.iter().map(|held| &held.record).filter(|record| !shared.contains(&record.id())) {
             let Some(body) = record.body() else { continue };
             let removal = if record.value().is_none() { " deleted" } else { "" };
             let change =
@@ -34,16 +32,8 @@ async fn changes_only_in(side: &MetaStore, other: &MetaStore) -> Result<Compared
                 newest.pop_first();
             }
         }
-        if !page.more {
-            return Ok(ComparedSide {
-                entry: position(side).unwrap_or_default().seq,
-                total,
-                changes: newest.into_iter().collect(),
-            });
-        }
-        after = page.items.last().map(RecordAt::of);
-        yield_now().await;
     }
+    Ok(ComparedSide { entry: position(side).unwrap_or_default().seq, total, changes: newest.into_iter().collect() })
 }
 
 /// The readable form of a record's key. Those of accounts are hashes.

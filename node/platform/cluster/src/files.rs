@@ -55,7 +55,7 @@ impl Node {
     fn differences(&self, meta: &MetaStore) -> Result<Vec<Difference>, ClusterError> {
         let mut all = Vec::new();
         for name in SHARED {
-            let sealed = Handle::current().block_on(FILES.get(meta, name))?;
+            let sealed = FILES.get(meta, name)?;
             let stored = sealed.and_then(|sealed| self.sealer.open(&FILES.name(name), &sealed));
             let on_disk = read(&*self.files.fs, &self.files.data.join(name))?;
             if on_disk != stored {

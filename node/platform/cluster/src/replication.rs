@@ -156,7 +156,7 @@ impl Replication {
         let is_only_host = self.behind.0 == self.behind.1
             && self.behind.0 > self.node.database.settings.hosts.len() + ROLL_CALL.as_secs() as usize;
         Ok(self.meta.requests().is_open(RecoveryRequest::KeepNode)
-            || is_only_host && self.meta.includes(log.head).await? && self.roll_call().await? == (false, false))
+            || is_only_host && self.meta.includes(log.head)? && self.roll_call().await? == (false, false))
     }
 
     async fn refill(&mut self, log: &LogRow) -> Result<(), ClusterError> {

@@ -27,8 +27,6 @@ use super::verify::{Found, Reading};
 /// The repository for recovered manifests.
 pub const REPOSITORY: &str = "lost-found/recovered";
 
-const PAGE: usize = 256;
-
 /// The result of a rebuild.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebuildReport {
@@ -121,7 +119,7 @@ impl Rebuild {
         self.store.find_objects(true).await?;
         self.check_rows().await?;
         let (images, indexes) = self.find().await?;
-        if self.store.meta().scope(&self.repository.project()).await?.is_some() {
+        if self.store.meta().scope(&self.repository.project())?.is_some() {
             for digest in images.iter().chain(&indexes) {
                 self.recover(digest).await?;
             }
@@ -154,20 +152,14 @@ impl Rebuild {
 
     /// Checks rows against files. Those of an older snapshot may point at bytes that GC has since removed.
     async fn check_rows(&mut self) -> Result<(), StoreError> {
-        let mut after = None;
-        loop {
-            let page = self.store.meta().all_held(after, PAGE).await?;
-            for (digest, row) in page.items.iter().filter(|(_, row)| row.quarantined.is_none()) {
-                let whole = self.store.stored_size(digest).await? == Some(row.size);
-                if !whole {
-                    self.mend(digest, row).await?;
-                }
-            }
-            after = page.items.last().map(|(digest, _)| *digest).or(after);
-            if !page.more {
-                return Ok(());
+        let meta = self.store.meta().clone();
+        let mut blobs = meta.walk_blobs();
+        while let Some((digest, row)) = &blobs.next().await? {
+            if row.quarantined.is_none() && self.store.stored_size(digest)? != Some(row.size) {
+                self.mend(digest, row).await?;
             }
         }
+        Ok(())
     }
 
     /// Restores a row's bytes from the trash and verifies them, or else quarantines the row.
@@ -211,7 +203,7 @@ impl Rebuild {
 
     async fn look(&mut self, listed: &Listed) -> Result<Option<Manifest>, StoreError> {
         self.report.files += 1;
-        if self.store.meta().held(&listed.digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+        if self.store.meta().held(&listed.digest)?.is_some_and(|row| row.quarantined.is_none()) {
             self.report.known += 1;
             return Ok(None);
         }
@@ -259,7 +251,7 @@ impl Rebuild {
     /// Links a blob into the repository. Returns `false` if it is absent, damaged, or of another length. This is
     /// checked before the manifest is published, because the store removes the bytes of a manifest that it refuses.
     async fn link(&mut self, named: &Descriptor) -> Result<bool, StoreError> {
-        let here = self.store.meta().blob(&self.repository, &named.digest).await?;
+        let here = self.store.meta().blob(&self.repository, &named.digest)?;
         if let Some(row) = here.filter(|row| row.quarantined.is_none()) {
             return Ok(row.size == named.size);
         }
@@ -286,7 +278,7 @@ impl Rebuild {
 
     /// Returns a blob's hashes and size, from its row or by reading it.
     async fn vouch(&mut self, digest: &Digest) -> Result<Option<Found>, StoreError> {
-        if let Some(row) = self.store.meta().held(digest).await?.filter(|row| row.quarantined.is_none()) {
+        if let Some(row) = self.store.meta().held(digest)?.filter(|row| row.quarantined.is_none()) {
             return Ok(Some(Found { digest: *digest, root: row.root, size: row.size }));
         }
         let Some(blob) = self.store.load(digest).await? else { return Ok(None) };
@@ -355,9 +347,9 @@ mod tests {
             Rebuild::new(Arc::clone(&self.store), self.scope.clone()).unwrap().run().await.unwrap()
         }
 
-        async fn holds(&self, digest: &Digest) -> bool {
+        fn holds(&self, digest: &Digest) -> bool {
             let repository = REPOSITORY.parse().unwrap();
-            self.store.meta().manifest(&repository, &Reference::Digest(*digest)).await.unwrap().is_some()
+            self.store.meta().manifest(&repository, &Reference::Digest(*digest)).unwrap().is_some()
         }
     }
 
@@ -390,9 +382,9 @@ mod tests {
             ..RebuildReport::default()
         };
         assert_eq!(report, expected);
-        assert!(site.holds(&manifest).await && site.holds(&index).await);
-        assert!(site.store.meta().held(&loose).await.unwrap().is_none());
-        let row = site.store.meta().held(&layer).await.unwrap().unwrap();
+        assert!(site.holds(&manifest) && site.holds(&index));
+        assert!(site.store.meta().held(&loose).unwrap().is_none());
+        let row = site.store.meta().held(&layer).unwrap().unwrap();
         assert_eq!((row.size, row.root), (5_000_000, protocol::tree::root_of(&vec![7; 5_000_000])));
         assert_eq!(site.rebuild().await, RebuildReport { files: 5, known: 4, records: 3, ..RebuildReport::default() });
     }
@@ -417,9 +409,9 @@ mod tests {
         let report = site.rebuild().await;
         assert_eq!((report.revived, report.missing), (1, 3));
         assert!(site.store.open(&trashed).unwrap().is_some());
-        assert!(site.store.meta().held(&trashed).await.unwrap().unwrap().quarantined.is_none());
+        assert!(site.store.meta().held(&trashed).unwrap().unwrap().quarantined.is_none());
         for digest in [&gone, &rotten, &short] {
-            assert!(site.store.meta().held(digest).await.unwrap().unwrap().quarantined.is_some());
+            assert!(site.store.meta().held(digest).unwrap().unwrap().quarantined.is_some());
             assert!(site.store.open(digest).unwrap().is_none());
         }
         let again = site.rebuild().await;
@@ -442,10 +434,10 @@ mod tests {
         let report = site.rebuild().await;
         assert_eq!((report.files, report.damaged, report.incomplete, report.manifests), (6, 1, 3, 1));
         for digest in [&one, &two, &wrong] {
-            assert!(!site.holds(digest).await);
+            assert!(!site.holds(digest));
             assert!(site.store.open(digest).unwrap().is_some(), "nothing is removed");
         }
-        assert!(site.holds(&foreign).await);
+        assert!(site.holds(&foreign));
     }
 
     #[tokio::test]
@@ -471,6 +463,6 @@ mod tests {
         }
         let report = Rebuild::new(Arc::clone(&store), test_disk.scope.clone()).unwrap().run().await.unwrap();
         assert_eq!((report.files, report.damaged, report.incomplete, report.manifests), (6, 2, 1, 1));
-        assert!(store.meta().held(&Digest::sha256(kept.as_bytes())).await.unwrap().is_some());
+        assert!(store.meta().held(&Digest::sha256(kept.as_bytes())).unwrap().is_some());
     }
 }

@@ -114,7 +114,7 @@ impl Scrub {
     /// # Errors
     /// [`StoreError`]; the position is kept.
     pub async fn run(mut self) -> Result<ScrubReport, StoreError> {
-        let saved = self.store.meta().setting(POSITION).await?;
+        let saved = self.store.meta().setting(POSITION)?;
         let mut position = Position::decode(&saved.unwrap_or_default());
         loop {
             let next = match position {
@@ -137,7 +137,7 @@ impl Scrub {
 
     /// Checks one blob, and sets it aside if it is damaged.
     pub async fn check(mut self, digest: &Digest) -> Result<ScrubReport, StoreError> {
-        if let Some(row) = self.store.meta().held(digest).await? {
+        if let Some(row) = self.store.meta().held(digest)? {
             self.row(digest, &row).await?;
         }
         Ok(self.report)
@@ -145,7 +145,7 @@ impl Scrub {
 
     /// One page of rows; the position after it, or `None` when the scope stops.
     async fn rows(&mut self, after: Option<Digest>) -> Result<Option<Position>, StoreError> {
-        let page = self.store.meta().all_held(after, PAGE).await?;
+        let page = self.store.meta().all_held(after, PAGE)?;
         let mut last = after;
         for (digest, row) in &page.items {
             if self.scope.is_stopping() || !self.row(digest, row).await? {
@@ -174,7 +174,7 @@ impl Scrub {
             (self.report, self.unreadable) = before;
             outcome = self.read(digest, row).await?;
         }
-        let is_in_bucket = self.store.object(digest).await?.is_some();
+        let is_in_bucket = self.store.object(digest)?.is_some();
         match outcome {
             Outcome::Stopped => return Ok(false),
             Outcome::Good if is_in_bucket && !self.store.meta().is_follower() => {
@@ -199,7 +199,7 @@ impl Scrub {
 
     /// Ends the quarantine of a blob if the bucket has its object again, and returns whether it has.
     async fn has_object_returned(&self, digest: &Digest) -> Result<bool, StoreError> {
-        let Some((objects, object)) = self.store.object(digest).await? else { return Ok(false) };
+        let Some((objects, object)) = self.store.object(digest)? else { return Ok(false) };
         let is_sound = tokio::select! {
             is_sound = objects.verify(digest, &object, self.rate) => is_sound?,
             () = self.scope.stopping() => false,
@@ -209,7 +209,7 @@ impl Scrub {
 
     /// Checks a blob in the bucket. Returns `false` if the scope stops.
     async fn read_object(&mut self, digest: &Digest) -> Result<bool, StoreError> {
-        let Some((objects, object)) = self.store.object(digest).await? else { return Ok(true) };
+        let Some((objects, object)) = self.store.object(digest)? else { return Ok(true) };
         // Like a file, it gets a second reading.
         for _ in 0..2 {
             let is_sound = tokio::select! {
@@ -227,7 +227,7 @@ impl Scrub {
             objects.note_lost(digest).await;
         }
         // The blob may have been collected or pushed again meanwhile.
-        self.report.quarantined += u64::from(self.store.meta().object(digest).await? == Some(object));
+        self.report.quarantined += u64::from(self.store.meta().object(digest)? == Some(object));
         Ok(true)
     }
 
@@ -307,7 +307,7 @@ impl Scrub {
     /// One page of files; the position after it, or `None` when the scope stops.
     async fn files(&mut self, after: Option<Digest>) -> Result<Option<Position>, StoreError> {
         let (page, more) = self.store.list_stored(after, FILE_PAGE).await?;
-        if !page.is_empty() && self.store.meta().counts().await?.blobs == 0 {
+        if !page.is_empty() && self.store.meta().counts()?.blobs == 0 {
             // Not a single row: the metadata is lost, not every file an orphan.
             tracing::error!("there are blobs and no metadata at all: run `portolan rebuild-index`");
             return Ok(Some(Position::Rows(None)));
@@ -317,9 +317,7 @@ impl Scrub {
             if self.scope.is_stopping() {
                 return Ok(None);
             }
-            if self.store.meta().held(&listed.digest).await?.is_none()
-                && self.store.remove_orphan(&listed.digest).await?
-            {
+            if self.store.meta().held(&listed.digest)?.is_none() && self.store.remove_orphan(&listed.digest).await? {
                 self.report.orphans += 1;
             }
             last = Some(listed.digest);
@@ -380,8 +378,8 @@ mod tests {
             Scrub::new(Arc::clone(&self.store), clock, self.test_disk.scope.clone(), 1 << 20).run().await
         }
 
-        async fn quarantined(&self, digest: &Digest) -> bool {
-            self.meta.held(digest).await.unwrap().unwrap().quarantined.is_some()
+        fn quarantined(&self, digest: &Digest) -> bool {
+            self.meta.held(digest).unwrap().unwrap().quarantined.is_some()
         }
     }
 
@@ -421,15 +419,15 @@ mod tests {
         let report = site.scrub().await.unwrap();
         assert_eq!((report.blobs, report.quarantined, report.missing, report.orphans), (3, 2, 1, 0));
         assert!(site.store.open(&flipped).unwrap().is_none());
-        assert!(!site.quarantined(&good).await);
+        assert!(!site.quarantined(&good));
         for digest in [&flipped, &short, &gone] {
-            assert!(site.quarantined(digest).await);
+            assert!(site.quarantined(digest));
         }
         let report = site.scrub().await.unwrap();
         assert_eq!((report.blobs, report.quarantined, report.missing), (1, 0, 0), "known already");
         assert_eq!((report.still_damaged, site.store.damaged_blobs().await.unwrap().len()), (3, 3));
         for bytes in [&b"flipped"[..], b"short", b"gone"] {
-            assert!(!site.quarantined(&site.push(bytes).await).await);
+            assert!(!site.quarantined(&site.push(bytes).await));
         }
         assert_eq!(site.scrub().await.unwrap().blobs, 4);
     }
@@ -438,7 +436,7 @@ mod tests {
     async fn a_reader_takes_out_what_is_not_whole_and_nothing_pushed_again_meanwhile() {
         let (site, blobs) = Site::in_memory().await;
         let (gone, short) = (site.push(b"gone").await, site.push(b"short").await);
-        let seen = site.meta.held(&short).await.unwrap().unwrap();
+        let seen = site.meta.held(&short).unwrap().unwrap();
         assert!(!site.store.take_out_if_not_whole(&gone).await.unwrap(), "nothing is wrong");
         blobs.remove(&gone).await.unwrap();
         blobs.plant(short, Bytes::from_static(b"shor"));
@@ -447,10 +445,10 @@ mod tests {
         assert!(!site.store.take_out_if_not_whole(&short).await.unwrap());
         assert!(!site.store.quarantine(&short, &seen, Damage::Length, act()).await.unwrap(), "it is whole again");
         assert!(site.store.take_out_if_not_whole(&gone).await.unwrap());
-        assert!(site.quarantined(&gone).await && !site.quarantined(&short).await);
+        assert!(site.quarantined(&gone) && !site.quarantined(&short));
         assert!(!site.store.take_out_if_not_whole(&gone).await.unwrap(), "once");
         site.push(b"gone").await;
-        assert!(!site.quarantined(&gone).await);
+        assert!(!site.quarantined(&gone));
         // Damage seen before the blob was pushed again does not apply to the new copy.
         let old = BlobRow { committed: Timestamp(0), ..seen };
         assert!(!site.store.quarantine(&short, &old, Damage::Content, act()).await.unwrap());

@@ -85,8 +85,8 @@ impl SiteSecrets<'_> {
     }
 
     /// Reads a secret. `None`: the slot is empty, or its value was sealed with another binding or by another node.
-    pub async fn get(self, slot: &SecretSlot) -> Result<Option<Vec<u8>>, MetaError> {
-        let sealed = self.0.local(slot.key.clone()).await?;
+    pub fn get(self, slot: &SecretSlot) -> Result<Option<Vec<u8>>, MetaError> {
+        let sealed = self.0.local(slot.key.clone())?;
         Ok(sealed.and_then(|sealed| self.0.sealer().open(&slot.binding, &sealed)))
     }
 
@@ -96,8 +96,8 @@ impl SiteSecrets<'_> {
     }
 
     /// The names of the slots of a purpose that hold a secret.
-    pub async fn names(self, purpose: &'static str) -> Result<Vec<String>, MetaError> {
-        Ok(self.0.locals(format!("{purpose}.")).await?.into_iter().map(|(name, _)| name).collect())
+    pub fn names(self, purpose: &'static str) -> Result<Vec<String>, MetaError> {
+        Ok(self.0.locals(format!("{purpose}."))?.into_iter().map(|(name, _)| name).collect())
     }
 }
 
@@ -113,21 +113,21 @@ mod tests {
     async fn a_secret_is_stored_sealed_in_no_record_and_opens_only_in_its_slot() {
         let meta = MetaStore::in_memory();
         let (secrets, slot) = (SiteSecrets(&meta), SecretSlot::new("webhook", "7"));
-        let records = meta.kept(0, 100).await.unwrap().0.len();
+        let records = meta.kept(0, 100).unwrap().0.len();
         secrets.put(&RealEntropy, &slot, b"pa55word").await.unwrap();
-        assert_eq!(secrets.get(&slot).await.unwrap().unwrap(), b"pa55word");
-        assert_eq!(secrets.names("webhook").await.unwrap(), ["7"]);
-        assert_eq!(meta.kept(0, 100).await.unwrap().0.len(), records);
+        assert_eq!(secrets.get(&slot).unwrap().unwrap(), b"pa55word");
+        assert_eq!(secrets.names("webhook").unwrap(), ["7"]);
+        assert_eq!(meta.kept(0, 100).unwrap().0.len(), records);
 
-        let stored = meta.local("webhook.7".into()).await.unwrap().unwrap();
+        let stored = meta.local("webhook.7".into()).unwrap().unwrap();
         assert!(!stored.windows(8).any(|part| part == b"pa55word"));
         meta.put_locals(vec![("webhook.8".into(), Some(stored))]).await.unwrap();
         for other in [SecretSlot::new("webhook", "8"), slot.clone().bound_to("https://other.example")] {
-            assert_eq!(secrets.get(&other).await.unwrap(), None, "{other:?}");
+            assert_eq!(secrets.get(&other).unwrap(), None, "{other:?}");
         }
         assert!(secrets.put(&RealEntropy, &slot, &vec![0; MAX_SECRET + 1]).await.is_err());
         secrets.remove(&slot).await.unwrap();
-        assert_eq!(secrets.get(&slot).await.unwrap(), None);
+        assert_eq!(secrets.get(&slot).unwrap(), None);
     }
 
     #[tokio::test]
@@ -136,6 +136,6 @@ mod tests {
         let sealed = meta.sealer().seal(&RealEntropy, binding, b"login");
         meta.put_locals(vec![("upstream-login.1700.3".into(), sealed)]).await.unwrap();
         let slot = SecretSlot::new("upstream-login", "1700.3").bound_to(binding);
-        assert_eq!(SiteSecrets(&meta).get(&slot).await.unwrap().unwrap(), b"login");
+        assert_eq!(SiteSecrets(&meta).get(&slot).unwrap().unwrap(), b"login");
     }
 }

@@ -165,24 +165,24 @@ impl Store {
         *self.spared.lock() = spared;
     }
 
-    async fn is_spared(&self, digest: &Digest) -> bool {
+    fn is_spared(&self, digest: &Digest) -> bool {
         let spared = self.spared.lock().clone();
         match spared {
             SparedBlobs::Nothing => false,
             SparedBlobs::All => true,
             // Keep the blob if the lookup fails.
-            SparedBlobs::RowsOf(meta) => meta.held(digest).await.map_or(true, |row| row.is_some()),
+            SparedBlobs::RowsOf(meta) => meta.held(digest).map_or(true, |row| row.is_some()),
         }
     }
 
     /// Removes bytes no row points at, unless they are spared; whether it did. The caller holds the digest's lock.
     async fn remove(&self, digest: &Digest) -> Result<bool, StoreError> {
-        if self.is_spared(digest).await { Ok(false) } else { self.trash(digest).await }
+        if self.is_spared(digest) { Ok(false) } else { self.trash(digest).await }
     }
 
     /// Moves a blob's object, or else its file, to the trash. Returns whether it had either.
     async fn trash(&self, digest: &Digest) -> Result<bool, StoreError> {
-        match self.object(digest).await? {
+        match self.object(digest)? {
             Some((objects, _)) => objects.trash(digest).await,
             None => Ok(self.engines.blobs.remove(digest).await?),
         }
@@ -270,7 +270,7 @@ impl Store {
     /// [`StoreError::Blobs`] when it can't be opened, or the task was lost. Unreadable bytes are
     /// [`SmallBlobRead::Damaged`].
     pub async fn read_small(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<SmallBlobRead, StoreError> {
-        if self.object(digest).await?.is_some_and(|(_, object)| object.size > most) {
+        if self.object(digest)?.is_some_and(|(_, object)| object.size > most) {
             return Ok(SmallBlobRead::TooLarge);
         }
         let Some(blob) = self.load(digest).await? else { return Ok(SmallBlobRead::Absent) };
@@ -295,12 +295,12 @@ impl Store {
     /// An estimate of the bytes that a tight disk gets back: the recycle bin, unused blobs and the trash.
     pub async fn reclaimable(&self) -> Result<u64, StoreError> {
         let Coming { waiting, trash } = self.coming().await?;
-        Ok(self.on_hold().await?.bytes + waiting.bytes + trash.bytes)
+        Ok(self.on_hold()?.bytes + waiting.bytes + trash.bytes)
     }
 
     /// Returns the disk space that is about to be freed.
     pub async fn coming(&self) -> Result<Coming, StoreError> {
-        let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT).await?;
+        let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT)?;
         let mut trash = self.engines.blobs.in_trash().await?;
         if let Some(objects) = &self.objects {
             objects.count_trash(&mut trash).await?;
@@ -377,21 +377,21 @@ impl Store {
         (repository, project): (&RepositoryName, Option<ScopeId>),
         act: AuditContext,
     ) -> Result<bool, StoreError> {
-        let lease = self.lease_of_fetched(repository, staged.digest()).await?;
+        let lease = self.lease_of_fetched(repository, staged.digest())?;
         self.commit(staged, (repository, project), (lease, None), act).await
     }
 
     /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
     /// A pinned one gets none, like a pushed blob after its manifest: not even a full disk could end it.
-    async fn lease_of_fetched(&self, repository: &RepositoryName, digest: &Digest) -> Result<Timestamp, StoreError> {
-        let is_named = self.meta().pinned_by(repository, digest).await?.is_some();
+    fn lease_of_fetched(&self, repository: &RepositoryName, digest: &Digest) -> Result<Timestamp, StoreError> {
+        let is_named = self.meta().pinned_by(repository, digest)?.is_some();
         Ok(if is_named { self.now() } else { self.lease_end() })
     }
 
     /// Whether a blob arrived within `period`, which counts up to `gc.exists_lease`.
-    pub async fn arrived_within(&self, digest: &Digest, period: Duration) -> Result<bool, MetaError> {
+    pub fn arrived_within(&self, digest: &Digest, period: Duration) -> Result<bool, MetaError> {
         let period = period.min(self.leases.exists);
-        Ok(self.meta().held(digest).await?.is_some_and(|row| self.now().since(row.committed) < period))
+        Ok(self.meta().held(digest)?.is_some_and(|row| self.now().since(row.committed) < period))
     }
 
     async fn commit(
@@ -404,7 +404,7 @@ impl Store {
         let (digest, size, root) = (*staged.digest(), staged.size(), staged.root());
         let _lock = self.locks.lock(&digest).await;
         self.engines.uploads.admit()?;
-        let named = self.meta().scope(&repository.project()).await?;
+        let named = self.meta().scope(&repository.project())?;
         if named.is_none() || project.is_some() && project != named {
             return Ok(false);
         }
@@ -431,7 +431,7 @@ impl Store {
     /// Removes bytes for which no row was written, unless they have another holder. The caller holds the digest's lock.
     async fn leave_none(&self, digest: &Digest) {
         let gone = async {
-            if self.meta().held(digest).await?.is_none() {
+            if self.meta().held(digest)?.is_none() {
                 self.remove(digest).await?;
             }
             Ok::<(), StoreError>(())
@@ -445,7 +445,7 @@ impl Store {
     /// quarantined. The caller holds the digest's lock.
     async fn place(&self, mut staged: StagedBlob) -> Result<(), StoreError> {
         self.check_ownership().await?;
-        let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
+        let vouched = self.meta().held(staged.digest())?.is_some_and(|row| row.quarantined.is_none());
         let Some(objects) = &self.objects else { return Ok(self.engines.blobs.commit(staged, !vouched).await?) };
         let (digest, size, file) = (*staged.digest(), staged.size(), staged.open().map_err(BlobStoreError::from)?);
         Box::pin(objects.upload_rest(digest, OpenBlob { file, size }, !vouched, staged.early.take())).await?;
@@ -497,9 +497,9 @@ impl Store {
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        let row = self.meta().held(digest).await?.filter(|row| row.quarantined.is_none());
+        let row = self.meta().held(digest)?.filter(|row| row.quarantined.is_none());
         let Some(BlobRow { size, root, .. }) = row else { return Ok(false) };
-        let (lease, repository) = (self.lease_of_fetched(repository, digest).await?, repository.clone());
+        let (lease, repository) = (self.lease_of_fetched(repository, digest)?, repository.clone());
         Ok(self.link(LinkBlob { repository, project, digest: *digest, size, root, lease, act, quota: None }).await?)
     }
 
@@ -507,7 +507,7 @@ impl Store {
     /// digest was checked, and their name was listed, so it survives a power cut.
     pub async fn adopt(&self, link: LinkBlob) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(&link.digest).await;
-        if self.stored_size(&link.digest).await?.is_none() {
+        if self.stored_size(&link.digest)?.is_none() {
             return Ok(false);
         }
         self.upload_file(&link.digest).await?;
@@ -517,7 +517,7 @@ impl Store {
     /// Removes bytes no row points at; returns whether there were any.
     pub(crate) async fn remove_orphan(&self, digest: &Digest) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        if self.meta().held(digest).await?.is_some() || self.recovery().await?.is_some() {
+        if self.meta().held(digest)?.is_some() || self.recovery()?.is_some() {
             return Ok(false);
         }
         self.remove(digest).await

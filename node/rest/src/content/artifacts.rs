@@ -252,7 +252,7 @@ pub(crate) async fn list_of_project(req: &ApiRequest<'_>) -> Result<Response, Er
     }
     let (artifacts, visibility) = (&req.call.services().artifacts, req.visibility());
     let kept = if wanted.oldest_first() == Some(false) {
-        artifacts.project_artifacts(&permit, &visibility, list.page.parts()).await?
+        artifacts.project_artifacts(&permit, &visibility, list.page.parts())?
     } else {
         None
     };

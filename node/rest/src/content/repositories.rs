@@ -141,11 +141,7 @@ async fn find(req: &ApiRequest<'_>, list: &ListQuery, project: Option<&ProjectNa
     let wanted = services.artifacts.survey_repositories(&visibility, project, asked(list)?, is_wanted).await?;
     // The filter has seen the whole descriptions, and must not be applied to the truncated ones.
     let found = sorted::page(&ListQuery { filter: Filter::default(), ..list.clone() }, wanted.into_iter(), field);
-    page(
-        req,
-        list,
-        CountedPage { items: services.artifacts.with_whole_descriptions(found.items).await?, total: found.total },
-    )
+    page(req, list, CountedPage { items: services.artifacts.with_whole_descriptions(found.items)?, total: found.total })
 }
 
 fn page(req: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
@@ -154,8 +150,8 @@ fn page(req: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryVie
 }
 
 /// A repository.
-pub(crate) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let view = req.call.services().artifacts.repository(req.project()?, &repository(req)?).await?;
+pub(crate) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let view = req.call.services().artifacts.repository(req.project()?, &repository(req)?)?;
     ApiRequest::json(&req.visible(|model| show::repository(model, &view)))
 }
 

@@ -55,7 +55,7 @@ pub(crate) async fn page_of_repository(req: &ApiRequest<'_>, list: &ListQuery) -
         [first, ..] => (first.key == "name").then_some((TagKey::Name, first.descending)),
     };
     if let Some(order) = order.filter(|_| list.filter.is_empty())
-        && let Some(kept) = artifacts.tag_page(permit, &name, order, list.page.parts()).await?
+        && let Some(kept) = artifacts.tag_page(permit, &name, order, list.page.parts())?
     {
         return Ok(Paged { items: kept.items, total: kept.total, page: list.page });
     }

@@ -42,8 +42,8 @@ const fn status(state: State) -> &'static str {
 type Origin = (u32, &'static str, Timestamp);
 
 /// The executions of a policy, the newest first.
-async fn origins(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
-    let starts = req.call.services().placement.preheat_starts(req.administrator()?, policy).await?;
+fn origins(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
+    let starts = req.call.services().placement.preheat_starts(req.administrator()?, policy)?;
     let standing = match translate::trigger(policy).0 {
         "manual" => None,
         "scheduled" => Some((policy.id, "SCHEDULE", policy.updated)),
@@ -55,7 +55,7 @@ async fn origins(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<O
 /// The policy and the execution that the path names.
 async fn named_execution(req: &ApiRequest<'_>) -> Result<(PlacementPolicy, Origin), Error> {
     let (policy, id) = (named_policy(req).await?, req.matched.id("execution_id")?);
-    let origin = origins(req, &policy).await?.into_iter().find(|origin| i64::from(origin.0) == id);
+    let origin = origins(req, &policy)?.into_iter().find(|origin| i64::from(origin.0) == id);
     Ok((policy, origin.ok_or_else(|| error::not_found("execution"))?))
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn stop(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 pub(super) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, policy) = (req.list()?, named_policy(req).await?);
-    let (origins, sites) = (origins(req, &policy).await?, progress(req, &policy).await?);
+    let (origins, sites) = (origins(req, &policy)?, progress(req, &policy).await?);
     let executions = origins.into_iter().map(|origin| execution(&policy, origin, &sites));
     let page = sorted::page(&list, executions, |execution, key| match key {
         "start_time" => execution.start_time.timestamp().map(Field::at),

@@ -434,8 +434,8 @@ pub(crate) async fn discard(req: &ApiRequest<'_>) -> Result<Response, Error> {
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn deletable(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let deletable = req.call.services().artifacts.project_totals(req.project()?).await?.repositories == 0;
+pub(crate) fn deletable(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let deletable = req.call.services().artifacts.project_totals(req.project()?)?.repositories == 0;
     let message = if deletable { "" } else { "the project contains repositories, can not be deleted" };
     ApiRequest::json(&ProjectDeletable { deletable, message: message.into() })
 }
@@ -459,10 +459,8 @@ pub(crate) async fn summary(req: &ApiRequest<'_>) -> Result<Response, Error> {
     if may(QUOTA) {
         let storage = |bytes| BTreeMap::from([("storage".to_owned(), bytes)]);
         let hard = storage(QuotaKind::shown_limit(services.projects.quota_of(permit.name())));
-        summary.quota = Some(ProjectSummaryQuota {
-            hard,
-            used: storage(number(services.artifacts.project_totals(permit).await?.bytes)),
-        });
+        summary.quota =
+            Some(ProjectSummaryQuota { hard, used: storage(number(services.artifacts.project_totals(permit)?.bytes)) });
     }
     ApiRequest::json(&summary)
 }

@@ -225,7 +225,7 @@ async fn a_flush_of_pull_counts_waits_for_the_one_in_flight() {
         assert_eq!(edge.admin("GET", "/v2/a/b/manifests/t", "", b"").await.status, 200);
         let stored = || async {
             edge.services.placement.record_pulls().await.unwrap();
-            edge.model.store().meta().repository(&name).await.unwrap().unwrap().pulls
+            edge.model.store().meta().repository(&name).unwrap().unwrap().pulls
         };
         assert_eq!(tokio::join!(stored(), stored()), (pulls, pulls));
     }

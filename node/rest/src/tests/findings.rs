@@ -31,7 +31,7 @@ impl Edge {
     /// Writes a verdict into the records of `project`.
     async fn evaluate_in(&self, project: &str, repository: &str, image: &Digest, findings: Vec<Finding>) {
         let (model, name) = (&self.services.model, repository.parse::<RepositoryName>().unwrap());
-        let scope = model.store().meta().scope(&project.parse().unwrap()).await.unwrap().unwrap();
+        let scope = model.store().meta().scope(&project.parse().unwrap()).unwrap().unwrap();
         let at = self.services.clock.now();
         let verdict = ScanVerdict { scanner: "Trivy".into(), database: at, scanned: at, ..ScanVerdict::default() };
         let value = RecordValue::Verdict(verdict.with_findings(findings, None));

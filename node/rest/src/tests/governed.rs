@@ -143,7 +143,7 @@ async fn an_item_is_created_changed_deleted_and_audited_and_its_secret_shows_now
         let shown = edge.order("GET", &path, Value::Null).await.json();
         assert!(edge.items(&all, project).await.contains(&shown) && !shown.to_string().contains(SECRET), "{shown}");
         assert_eq!(edge.order("PUT", &path, shown).await.status, 200, "{noun}");
-        let secrets = async || store.secrets().names(purpose.unwrap_or("none")).await.unwrap().len();
+        let secrets = async || store.secrets().names(purpose.unwrap_or("none")).unwrap().len();
         assert_eq!(secrets().await, usize::from(purpose.is_some()), "{noun}");
         for (method, status) in [("DELETE", 200), ("GET", 404), ("DELETE", 404)] {
             assert_eq!(edge.order(method, &path, Value::Null).await.status, status, "{method} {path}");

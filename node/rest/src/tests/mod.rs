@@ -168,7 +168,7 @@ impl Edge {
         public_project(store.meta()).await;
         let rules =
             AuthRules { token_ttl: Duration::from_secs(300), cache_ttl: Duration::from_secs(3600), password_checks: 2 };
-        let model = Model::open(Arc::clone(&store), scope.clone()).await.unwrap();
+        let model = Model::open(Arc::clone(&store), scope.clone()).unwrap();
         let auth = OpenAuth {
             store: Arc::clone(&store),
             model: Arc::clone(&model),
@@ -194,7 +194,7 @@ impl Edge {
         let certificates = certificates.unwrap();
         let mesh = site::Site::new(site::OpenSite {
             store: Arc::clone(&store),
-            records: records.await.unwrap(),
+            records: records.unwrap(),
             identity_files,
             time: Arc::new(base::os::CorrectedClock::new(Arc::clone(&clock))),
             entropy: Arc::clone(&entropy),

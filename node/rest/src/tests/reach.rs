@@ -196,12 +196,12 @@ async fn say_everything(edge: &Edge) {
 }
 
 /// Adds a site that holds only `shop*` to the node's mesh, and returns that site's roster.
-async fn site_for_shop(edge: &Edge) -> SiteRoster {
+fn site_for_shop(edge: &Edge) -> SiteRoster {
     let (root, node) = (NodeSecret::from_seed([7; 32]), NodeSecret::from_seed([8; 32]).key());
     let (over, at) = ([RightExtent::Projects("shop*".into())], Timestamp(1000));
     let grant = Grant::of_invited(node, "shop".into(), BTreeMap::new(), &over, false, IdBlock::default(), at);
     let grant = grant.by_root(&root, Incarnation(1), at, Vec::new()).unwrap();
-    let scopes = edge.store().meta().scopes().await.unwrap();
+    let scopes = edge.store().meta().scopes().unwrap();
     let roster =
         SiteRoster::new(node, Arc::new(MeshTrust::from_records(root.key(), [&grant])), &scopes, Timestamp(2000));
     let holds = |name: &str| roster.would_hold(&node, None, &name.parse().unwrap());
@@ -218,8 +218,8 @@ fn is_in(held: &StoredRecord, word: &str) -> bool {
 async fn a_site_for_some_projects_reads_of_others_what_the_table_gives_a_reason_for() {
     let edge = Edge::start().await;
     say_everything(&edge).await;
-    let roster = site_for_shop(&edge).await;
-    let (records, _) = edge.store().meta().kept(0, 10_000).await.unwrap();
+    let roster = site_for_shop(&edge);
+    let (records, _) = edge.store().meta().kept(0, 10_000).unwrap();
     let mut found: BTreeMap<RecordKind, BTreeSet<&str>> = BTreeMap::new();
     for held in &records {
         let words = found.entry(held.record.body().unwrap().kind).or_default();

@@ -76,7 +76,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
     let back = json!({ "access_key": "deck", "access_secret": "*****", "credential_type": "basic" });
     assert_eq!(edge.told("PUT", &path, &back).await.status, 200);
     assert_eq!(edge.told("PUT", &path, &json!({ "description": "for all" })).await.status, 200);
-    assert_eq!(edge.login_of("hub").await.as_deref(), Some("deck:s3cret-of-the-hub"));
+    assert_eq!(edge.login_of("hub").as_deref(), Some("deck:s3cret-of-the-hub"));
     // The right to change its URL does not reveal the password.
     let moved = json!({ "url": "https://evil.example" });
     assert_eq!(
@@ -84,7 +84,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
         400
     );
     assert_eq!(edge.told("PUT", &path, &moved).await.status, 200);
-    assert_eq!((edge.login_of("hub").await, edge.get_by("admin", &path).await.json().get("credential")), (None, None));
+    assert_eq!((edge.login_of("hub"), edge.get_by("admin", &path).await.json().get("credential")), (None, None));
     edge.drain().await;
     let log = edge.get_by("admin", "/auditlog-exts?q=resource_type%3Dregistry").await;
     assert_eq!(log.json().as_array().unwrap().len(), 3, "made, described and moved: {log:?}");
@@ -94,10 +94,10 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
 
 impl Edge {
     /// The credentials that this node would use for a registry.
-    async fn login_of(&self, name: &str) -> Option<String> {
+    fn login_of(&self, name: &str) -> Option<String> {
         let services = &self.services;
         let upstream = services.model.read(|snapshot| snapshot.upstreams().named(name).cloned()).unwrap();
-        let login = services.cache.upstream_login(&upstream).await.unwrap();
+        let login = services.cache.upstream_login(&upstream).unwrap();
         login.map(|login| format!("{}:{}", login.user, login.password.reveal()))
     }
 }

@@ -42,7 +42,7 @@ async fn fill(edge: &Edge, numbers: Range<u64>, start: Timestamp) {
         [deep, signature, image(&format!("wide/app-{n}"), "v1", at)]
     });
     edge.model.store().meta().fill_images(images.collect(), Vec::new()).await.unwrap();
-    edge.model.refresh().await.unwrap();
+    edge.model.refresh().unwrap();
 }
 
 /// Each request with its kind: `route`, or that of its line.

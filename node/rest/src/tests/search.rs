@@ -105,6 +105,6 @@ async fn garbage_collection_removes_the_searches_of_a_deleted_account() {
     }
     assert_eq!(edge.order("DELETE", &format!("/users/{ann}"), Value::Null).await.status, 200);
     assert_eq!(edge.order("POST", "/mesh/node/gc", Value::Null).await.status, 200);
-    let rows = storage::meta::local_table::ALL.list(edge.services.model.store().meta(), "searches.").await.unwrap();
+    let rows = storage::meta::local_table::ALL.list(edge.services.model.store().meta(), "searches.").unwrap();
     assert_eq!(Vec::from_iter(rows.into_iter().map(|(_, q)| q)), [b"anna"]);
 }

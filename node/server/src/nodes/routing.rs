@@ -239,7 +239,7 @@ impl NodeRouter {
     ) -> Result<Option<Response>, Error> {
         let commits = *self.commits.borrow();
         if commits > self.refreshed.load(Ordering::Acquire) {
-            Box::pin(call.model().refresh()).await?;
+            call.model().refresh()?;
             self.refreshed.fetch_max(commits, Ordering::Release);
         }
         let is_diagnosis = matches!(class, Class::Diagnosis | Class::Process);
@@ -322,7 +322,7 @@ impl NodeRouter {
         }
         let may_exist = async {
             let Route::Blob { name, digest } = route else { return false };
-            call.registry().leader_may_have_blob(name, digest).await
+            call.registry().leader_may_have_blob(name, digest)
         };
         if error.status() == StatusCode::NOT_FOUND && (was_for_leader || may_exist.await) {
             return self.require_leader(call, body).await;
@@ -373,12 +373,12 @@ async fn prefers_leader(call: &RequestContext, route: &Route) -> Option<Duration
         // The leader keeps the blob for the push that may follow. Without that, the push of the manifest finds out.
         Route::Blob { .. } if call.is_head() && call.may::<PushRight>(name).is_some() => return Some(Duration::ZERO),
         Route::Blob { digest, .. } => {
-            registry.is_proxied(name) && Box::pin(registry.cached_blob_needs_leader(&permit()?, digest)).await
+            registry.is_proxied(name) && registry.cached_blob_needs_leader(&permit()?, digest)
         }
         Route::Manifest { reference, .. } => {
             registry.manifest_needs_leader(&permit()?, reference, call.is_head()).await
         }
-        Route::Referrers { digest, .. } => Box::pin(registry.referrers_need_leader(&permit()?, digest)).await,
+        Route::Referrers { digest, .. } => registry.referrers_need_leader(&permit()?, digest),
         Route::Tags { .. } => registry.is_proxied(name) && permit().is_some(),
         Route::Base | Route::Catalog | Route::Upload { .. } | Route::Uploads { .. } => false,
     };

@@ -129,7 +129,7 @@ pub(super) async fn check_copies(
     digest: Digest,
 ) -> Result<(), Error> {
     let (registry, name) = (call.registry(), permit.repository());
-    if !registry.owes_copies(permit, &digest).await.map_err(Error::internal)? {
+    if !registry.owes_copies(permit, &digest).map_err(Error::internal)? {
         return Ok(());
     } else if !call.has_credentials {
         return Err(challenge(name, RepositoryAction::Pull));

@@ -26,7 +26,7 @@ const END: &[u8] = b"]}";
 pub(super) async fn get(call: &RequestContext, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
     let (permit, registry) = (call.permit::<PullRight>(name)?, call.registry());
     // Bypass the list query queue: waiting for an upstream costs time but no work, and an empty result costs neither.
-    if registry.asks_for_referrers(name) || !registry.is_spoken_about(&permit, subject).await? {
+    if registry.asks_for_referrers(name) || !registry.is_spoken_about(&permit, subject)? {
         return page_of(call, name, subject).await;
     }
     let (name, subject) = (name.clone(), *subject);

@@ -16,7 +16,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     }
     // Only a site that joined uses the default port, and only the first site accepts all log-ins.
     for (site, joined) in [(&first, false), (&shop, true)] {
-        assert_eq!(is_to_take_part(&site.node.handles.store).await.unwrap(), joined);
+        assert_eq!(is_to_take_part(&site.node.handles.store).unwrap(), joined);
         assert_eq!(site.node.handles.site.takes_all_log_ins(), !joined);
     }
     let online = async || first.node.handles.site.shown().await.sites.iter().filter(|site| site.is_online()).count();

@@ -322,7 +322,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     first.make_project("app").await;
     shop.learns_of("app").await;
     let name = "app".parse().unwrap();
-    let scopes = shop.node.handles.store.meta().scopes().await.unwrap();
+    let scopes = shop.node.handles.store.meta().scopes().unwrap();
     let scope = scopes.into_iter().find(|(project, _)| *project == name).unwrap().1;
     let born = shop.env.clock.now();
     let tags = async |digest: &[u8], at: Timestamp| {
@@ -340,14 +340,14 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         );
         let id = said.await.unwrap();
         let there = first.node.handles.store.meta();
-        eventually("its word", async || !there.held_records(vec![id]).await.unwrap().is_empty()).await;
+        eventually("its word", async || !there.held_records(vec![id]).unwrap().is_empty()).await;
         // The record is processed a moment after it is stored.
         eventually("its place", async || {
             let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
-            there.kept(picture.place, 1).await.unwrap().0.is_empty()
+            there.kept(picture.place, 1).unwrap().0.is_empty()
         })
         .await;
-        there.held_records(vec![id]).await.unwrap().remove(0)
+        there.held_records(vec![id]).unwrap().remove(0)
     };
     let (honest, mut quiet) = (tags(b"the shop's", born).await, None);
     // Until then it can't distinguish records that were merely late.
@@ -389,7 +389,7 @@ async fn a_suspension_that_claims_to_have_seen_nothing_shuts_no_site_out() {
     let (there, here) = (hub.node.handles.store.meta(), first.node.handles.store.meta());
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
-    eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
+    eventually("the hub's receipt", async || !here.heads(&receipts).unwrap().is_empty()).await;
     let lie = protocol::trust::Suspension { node: first.key(), lifted: false, last: Vec::new() };
     let topic = Topic { scope, kind: RecordKind::SUSPENSION, key: RecordKey::hash(&first.key().0) };
     there.write_trust_record(topic, Some(canonical::encode(&lie)), Timestamp(0), act(&hub.env), None).await.unwrap();
@@ -412,7 +412,7 @@ async fn a_site_acts_on_a_grant_that_it_takes_up_without_a_further_record() {
     first.node.handles.site.receive_root(request.sign(&root, &*first.env.entropy).unwrap()).await.unwrap();
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
-    eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
+    eventually("the hub's receipt", async || !here.heads(&receipts).unwrap().is_empty()).await;
     first.stop().await;
     // No record comes any more, so only the change of the grant can wake the workers.
     let (promoted, commits) = (hub.grant(), there.commits());

@@ -57,8 +57,8 @@ impl SimulatedSite {
         self.running.node.handles.jobs.list(None).unwrap().iter().any(|job| !job.state.has_ended())
     }
 
-    async fn has_image(&self) -> bool {
-        self.running.node.handles.store.meta().counts().await.unwrap().tags == 1
+    fn has_image(&self) -> bool {
+        self.running.node.handles.store.meta().counts().unwrap().tags == 1
     }
 }
 
@@ -79,7 +79,7 @@ async fn become_quiet(clock: &SimClock, sites: Vec<SimulatedSite>) {
         step(clock, STEP).await;
         for (number, (site, seen)) in sites.iter().zip(&mut seen).enumerate() {
             let patience = clock.monotonic() + Duration::from_secs(300);
-            while site.has_running_job() || (*seen == 0 && !site.has_image().await) {
+            while site.has_running_job() || (*seen == 0 && !site.has_image()) {
                 assert!(clock.monotonic() < patience, "site {number} lacks the image, or a job does not end");
                 pace.tick().await;
                 step(clock, 4 * pace.period()).await;

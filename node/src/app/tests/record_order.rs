@@ -51,14 +51,14 @@ async fn every_prefix_of_a_push_leaves_its_tag_pullable() {
         let name: RepositoryName = format!("app/{is_reversed}-{with_manifests}").parse().unwrap();
         let before = push(&shop, &name, 1).await[2].digest;
         let meta = hub.node.handles.store.meta();
-        eventually("the first version", async || meta.artifact(&name, &stable).await.unwrap().is_some()).await;
+        eventually("the first version", async || meta.artifact(&name, &stable).unwrap().is_some()).await;
         cases.push((name, before, is_reversed, with_manifests));
     }
     let ((dir, config, env), mut pushes) = (shop.stop().await, Vec::new());
     for (name, ..) in &cases {
         let meta = hub.node.handles.store.meta();
-        let cursor = meta.last_cursor().await.unwrap();
-        pushes.push((push(&hub, name, 2).await, meta.kept(cursor, 100).await.unwrap().0));
+        let cursor = meta.last_cursor().unwrap();
+        pushes.push((push(&hub, name, 2).await, meta.kept(cursor, 100).unwrap().0));
     }
     hub.stop().await;
     let shop = Running::open(dir, config, env).await;

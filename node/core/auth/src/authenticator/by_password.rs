@@ -116,7 +116,7 @@ impl Authenticator {
         // The verifier may have come from another site since this password was refused.
         let is_unsure = self.checked().is_unsure(&claim.marks);
         if let (true, Account::Person(user)) = (is_unsure, &claim.account)
-            && self.verifier_of(user.as_ref()).await?.is_some()
+            && self.verifier_of(user.as_ref())?.is_some()
         {
             self.checked().forget_wrong(&claim.marks);
         }
@@ -183,7 +183,7 @@ impl Authenticator {
         }
         let (is_right, is_sure) = match account {
             Account::Person(user) => {
-                let verifier = self.verifier_of(user.as_ref()).await?;
+                let verifier = self.verifier_of(user.as_ref())?;
                 let is_sure = user.is_none() || verifier.is_some();
                 let matches = self.verify(verifier.unwrap_or_else(Verifier::of_nobody), password, turn).await?;
                 (matches && user.as_ref().is_some_and(|user| !user.is.disabled && user.is.outside.is_none()), is_sure)

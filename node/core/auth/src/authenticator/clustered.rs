@@ -54,7 +54,7 @@ impl Authenticator {
     pub async fn load_sessions(&self) -> Result<(), MetaError> {
         let Some(stored) = &self.stored_sessions else { return Ok(()) };
         let mut stored = stored.lock().await;
-        *stored = SESSIONS.list(self.parts.store.meta(), "").await?.into_iter().collect();
+        *stored = SESSIONS.list(self.parts.store.meta(), "")?.into_iter().collect();
         self.sessions.load(stored.values(), self.session_time());
         Ok(())
     }

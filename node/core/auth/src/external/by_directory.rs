@@ -185,7 +185,7 @@ impl Authenticator {
         password: &ClientSecret,
         tenant: Option<IpAddr>,
     ) -> Result<bool, AuthError> {
-        let verifier = self.verifier_of(user).await?.unwrap_or_else(Verifier::of_nobody);
+        let verifier = self.verifier_of(user)?.unwrap_or_else(Verifier::of_nobody);
         let whose = (tenant, user.map_or_else(|| "".into(), |user| user.name.clone()));
         let turn = self.line.turn(whose).await.map_err(|Full| AuthError::Busy)?;
         self.verify(verifier, password, Some(turn)).await
@@ -212,7 +212,7 @@ impl Authenticator {
         let _turn = turn.map_err(|full| LoginFailure::Unavailable(full.to_string()))?;
         let (mut unknown, mut failure) = (None, None);
         for directory in all {
-            let Some(secret) = self.search_password(&directory).await else {
+            let Some(secret) = self.search_password(&directory) else {
                 failure = Some(format!("this site has no search password for ldap/{}", directory.name));
                 continue;
             };
@@ -291,7 +291,7 @@ impl Authenticator {
         let model = &self.parts.model;
         let user = model.read(|snapshot| snapshot.user_of(person.source, &person.subject).cloned());
         let kept = match &user {
-            Some(user) => model.verifier(user).await.map_err(AuthError::from)?,
+            Some(user) => model.verifier(user).map_err(AuthError::from)?,
             None => None,
         };
         let verifier = match kept {

@@ -101,11 +101,11 @@ impl Authenticator {
 
     /// Returns the password with which this site searches a directory: empty at an authority if searches are anonymous.
     /// `None`: this site does not query the directory.
-    pub async fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
+    pub fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
         if directory.bind_dn.is_empty() {
             return self.parts.model.may_govern().then(|| ClientSecret::new(""));
         }
-        let sealed = self.parts.store.secrets().get(&Self::search_password_slot(directory)).await;
+        let sealed = self.parts.store.secrets().get(&Self::search_password_slot(directory));
         let bytes = sealed.inspect_err(|error| tracing::error!(%error, "a search password can't be read")).ok()??;
         String::from_utf8(bytes).ok().map(ClientSecret::new)
     }

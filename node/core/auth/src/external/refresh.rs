@@ -154,7 +154,7 @@ impl Authenticator {
             return Ok(outcome);
         }
         let no_password = || LoginFailure::Unavailable("this site has no search password for the directory".into());
-        let access = (directory, self.search_password(directory).await.ok_or_else(no_password)?);
+        let access = (directory, self.search_password(directory).ok_or_else(no_password)?);
         let (found, mut standings) = mpsc::channel(1);
         let reading = self.with_directory(access, Self::directory_patience(directory), |it| read_all(it, users, found));
         let writing = async {

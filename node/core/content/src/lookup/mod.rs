@@ -102,7 +102,7 @@ impl Content {
             let late = || FetchError::Unreachable("its records have not arrived from the site that has them".into());
             without_slot(Box::pin(arrival)).await.map_err(|_| manifests_unavailable())?.ok_or_else(late)??;
             // A block or a gate may have come with them.
-            self.model.refresh().await.map_err(InternalError::from)?;
+            self.model.refresh().map_err(InternalError::from)?;
             self.pushed_manifest(name, reference).await
         })
     }
@@ -116,8 +116,8 @@ impl Content {
     ) -> Result<(), InternalError> {
         let meta = self.store.meta();
         let mut commits = meta.commits();
-        while meta.artifact(name, reference).await?.is_none()
-            && (records.is_empty() || meta.held_records(records.to_vec()).await?.len() < records.len())
+        while meta.artifact(name, reference)?.is_none()
+            && (records.is_empty() || meta.held_records(records.to_vec())?.len() < records.len())
             && commits.changed().await.is_ok()
         {}
         Ok(())
@@ -190,10 +190,10 @@ impl Content {
             return Ok(Vec::new());
         }
         let mut records = Vec::new();
-        if let Some(artifact) = meta.artifact(name, &reference).await.map_err(io::Error::other)? {
+        if let Some(artifact) = meta.artifact(name, &reference).map_err(io::Error::other)? {
             let tag = if let Reference::Tag(tag) = &reference { Some(Topic::tag(*scope, name, tag)) } else { None };
             for topic in [Topic::manifest(*scope, name, &artifact.digest)].into_iter().chain(tag) {
-                records.extend(meta.heads(&topic).await.map_err(io::Error::other)?.first().map(|it| it.record.id()));
+                records.extend(meta.heads(&topic).map_err(io::Error::other)?.first().map(|it| it.record.id()));
             }
         } else if !lookup.is_relayed {
             let relayed = self.look_up(Lookup { is_relayed: true, ..lookup }, Some(peer));

@@ -124,7 +124,7 @@ impl Registry {
                     is_deleted = cache.as_ref().is_some_and(|cache| self.cache.is_tag_deleted(cache, tag));
                     if let Some(overridden) = self.overridden_version(name, tag).await? {
                         digests.push(overridden);
-                    } else if let Some(newest) = self.newest_version(name, tag).await? {
+                    } else if let Some(newest) = self.newest_version(name, tag)? {
                         digests.push(newest);
                         digests.extend(Box::pin(self.fallback_for(name, tag, newest)).await?.map(|it| it.digest));
                     }

@@ -198,8 +198,8 @@ impl Registry {
         INCOMPLETE.remove(self.store.meta(), entry.image.stored_name()).await
     }
 
-    pub(super) async fn load_completions(&self) -> Result<(), MetaError> {
-        let stored = INCOMPLETE.list(self.store.meta(), "").await?;
+    pub(super) fn load_completions(&self) -> Result<(), MetaError> {
+        let stored = INCOMPLETE.list(self.store.meta(), "")?;
         let mut queue = self.outage.queue.lock();
         for (_, image) in stored {
             queue.add(image, Duration::ZERO, true);
@@ -262,7 +262,7 @@ impl Registry {
         } else if image.is_pulled {
             self.complete_indexes(image, &parts).await?;
         }
-        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
+        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts)? {
             return Ok(Attempt::Done);
         }
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
@@ -295,17 +295,17 @@ impl Registry {
         })
     }
 
-    async fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ArtifactError> {
+    fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ArtifactError> {
         let name = &image.repository;
         let is_current = match &image.tag {
-            Some(tag) => self.newest_version(name, tag).await? == Some(image.digest),
+            Some(tag) => self.newest_version(name, tag)? == Some(image.digest),
             // Otherwise it was evicted or deleted since the pull.
             None => parts.parts.first().is_some_and(|manifest| manifest.is_here),
         };
         Ok(is_current
             && self.clock.now().since(image.since) < GIVE_UP
-            && self.projects.keeps_name(image.scope, &name.project()).await?
-            && (self.is_switched_on(name, COMPLETE_PULLS) || self.content.is_pushed_here(name, &image.digest).await?)
+            && self.projects.keeps_name(image.scope, &name.project())?
+            && (self.is_switched_on(name, COMPLETE_PULLS) || self.content.is_pushed_here(name, &image.digest)?)
             && self.projects.check_region(name).is_ok()
             && !self.gates.is_denied(&image.digest))
     }

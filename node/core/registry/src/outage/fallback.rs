@@ -177,7 +177,7 @@ impl Registry {
         let obstacle = self.obstacle(name, image, 0).await?;
         Ok(matches!(obstacle, Some(PullObstacle::NotStored | PullObstacle::PartlyStored))
             || matches!(obstacle, Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final)
-                && !self.content.is_pushed_here(name, &digest).await?)
+                && !self.content.is_pushed_here(name, &digest)?)
     }
 
     /// The fallback for the version that the tag is known to have.
@@ -187,7 +187,7 @@ impl Registry {
     }
 
     async fn current_fallback(&self, name: &RepositoryName, tag: &Tag) -> Option<(Digest, Fallback)> {
-        let newest = logged(name, self.newest_version(name, tag).await)??;
+        let newest = logged(name, self.newest_version(name, tag))??;
         Some((newest, logged(name, self.fallback_for(name, tag, newest).await)??))
     }
 
@@ -300,13 +300,13 @@ impl Registry {
         newest: Digest,
     ) -> Result<Option<Fallback>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        let is_pushed = meta.artifact(name, &reference).await.map_err(InternalError::from)?.is_some();
+        let is_pushed = meta.artifact(name, &reference).map_err(InternalError::from)?.is_some();
         let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
         let has_moved = match &cached {
             Some(versions) => versions.iter().any(|digest| *digest != newest),
             None => {
-                meta.tag_history(name, tag, 2).await.map_err(InternalError::from)?.len() > 1
-                    || !meta.former_targets(name, tag).await.map_err(InternalError::from)?.is_empty()
+                meta.tag_history(name, tag, 2).map_err(InternalError::from)?.len() > 1
+                    || !meta.former_targets(name, tag).map_err(InternalError::from)?.is_empty()
             }
         };
         if !has_moved || !self.may_fall_back(name, tag) {
@@ -319,7 +319,7 @@ impl Registry {
         }
         let mut versions = match cached {
             Some(versions) => versions,
-            None => self.valid_versions(name, tag).await?.into_iter().map(|(digest, _)| digest).collect(),
+            None => self.valid_versions(name, tag)?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
         let best = Box::pin(self.best_version(name, newest, versions, platforms)).await?;
@@ -342,7 +342,7 @@ impl Registry {
                 whole.extend(self.obstacle(name, &image, 1).await?.is_none().then_some(platform));
             }
             // An index that names a deleted manifest keeps it readable.
-            let deleted = self.store.meta().deleted_manifest(name, &digest).await.map_err(InternalError::from)?;
+            let deleted = self.store.meta().deleted_manifest(name, &digest).map_err(InternalError::from)?;
             if whole.is_empty() || deleted.is_some() {
                 continue;
             }
@@ -379,28 +379,24 @@ impl Registry {
     }
 
     /// Returns a tag's digest according to the records, or to the upstream's last response.
-    pub async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
+    pub fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        if let Some(pushed) = meta.artifact(name, &reference).await.map_err(InternalError::from)? {
+        if let Some(pushed) = meta.artifact(name, &reference).map_err(InternalError::from)? {
             return Ok(Some(pushed.digest));
         }
         match self.cache.proxied(name) {
-            Some(cache) => Ok(self.cache.newest(&cache, tag).await.map_err(ManifestError::from)?),
+            Some(cache) => Ok(self.cache.newest(&cache, tag).map_err(ManifestError::from)?),
             // A tag's record may arrive before that of its manifest.
-            None => Ok(meta.absent_manifest(name, &reference).await.map_err(InternalError::from)?),
+            None => Ok(meta.absent_manifest(name, &reference).map_err(InternalError::from)?),
         }
     }
 
     /// The digests that a pushed tag has had since it was last deleted, newest first, each with its time. Void records
     /// are left out.
-    pub async fn valid_versions(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
-        let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS).await?, BTreeSet::new());
+    pub fn valid_versions(&self, name: &RepositoryName, tag: &Tag) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
+        let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS)?, BTreeSet::new());
         let former =
-            if history.len() < MAX_VERSIONS { self.store.meta().former_targets(name, tag).await? } else { Vec::new() };
+            if history.len() < MAX_VERSIONS { self.store.meta().former_targets(name, tag)? } else { Vec::new() };
         let valid = history.into_iter().filter(|version| !version.is_void).map(|it| Some((it.digest?, it.at)));
         Ok(valid
             .chain(former.into_iter().map(Some))
@@ -425,7 +421,7 @@ impl Registry {
             let before = versions();
             // A version that is being completed may yet become the fallback.
             let is_queued = before.iter().skip(1).any(|it| self.outage.queue.lock().contains(*scope, name, *it));
-            let Some(Some(newest)) = logged(name, self.newest_version(name, tag).await) else { continue };
+            let Some(Some(newest)) = logged(name, self.newest_version(name, tag)) else { continue };
             let Some(fallback) = logged(name, self.fallback_for(name, tag, newest).await) else { continue };
             if (fallback.is_some() || !is_queued) && versions() == before {
                 self.cache.forget_versions(&moved, fallback.map(|it| it.digest));

@@ -70,7 +70,7 @@ impl OutageState {
 impl Registry {
     /// Completes pulled images and reviews fallbacks, for as long as the node runs.
     pub async fn keep_images_whole(&self, fetcher: completion::ImageFetcher) {
-        while report("the list of incomplete images can't be read", self.load_completions().await).is_none() {
+        while report("the list of incomplete images can't be read", self.load_completions()).is_none() {
             self.clock.sleep(REVIEW).await;
         }
         report("old platforms of pulls can't be removed", self.forget_old_platforms().await);

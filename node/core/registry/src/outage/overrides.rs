@@ -101,7 +101,7 @@ impl Registry {
 
     /// The version that this site would serve without an override and without the uplink, if it has any.
     async fn ordinary_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
-        let Some(newest) = self.newest_version(name, tag).await? else { return Ok(None) };
+        let Some(newest) = self.newest_version(name, tag)? else { return Ok(None) };
         Ok(Some(Box::pin(self.fallback_for(name, tag, newest)).await?.map_or(newest, |it| it.digest)))
     }
 
@@ -117,7 +117,7 @@ impl Registry {
             };
             let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
             let key = key(scope.ok_or(ArtifactError::UnknownRepository)?, name, tag);
-            let last = CHANGEOVERS.get(self.store.meta(), &key).await.map_err(InternalError::from)?;
+            let last = CHANGEOVERS.get(self.store.meta(), &key).map_err(InternalError::from)?;
             let last = last.filter(|it| it.ended.is_none()).and_then(|it| it.served);
             if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
                 return Ok(Some(wanted));
@@ -147,15 +147,15 @@ impl Registry {
     }
 
     /// The changeovers as of their last review.
-    pub async fn changeovers(&self) -> Result<Vec<Changeover>, MetaError> {
-        Ok(CHANGEOVERS.list(self.store.meta(), "").await?.into_iter().map(|(_, row)| row).collect())
+    pub fn changeovers(&self) -> Result<Vec<Changeover>, MetaError> {
+        Ok(CHANGEOVERS.list(self.store.meta(), "")?.into_iter().map(|(_, row)| row).collect())
     }
 
     /// Brings the changeovers up to date. A failure with one tag does not hold back the others.
     pub async fn review_changeovers(&self, only: Option<&RepositoryName>) -> Result<(), ArtifactError> {
         let _turn = self.outage.changeovers.lock().await;
         let (meta, mut rows, mut outcome) = (self.store.meta(), Vec::new(), Ok(()));
-        let known = BTreeMap::from_iter(CHANGEOVERS.list(meta, "").await.map_err(InternalError::from)?);
+        let known = BTreeMap::from_iter(CHANGEOVERS.list(meta, "").map_err(InternalError::from)?);
         let mut tags: BTreeSet<(ScopeId, RepositoryName, Tag)> = self.model.read(|snapshot| {
             let named = snapshot.tag_overrides().all().filter_map(|(scope, it)| {
                 let name = format!("{}/{}", snapshot.project_of(scope)?.name, it.repository);
@@ -206,7 +206,7 @@ impl Registry {
                 }
             }
             (None, Some(last)) if active.is_some() => {
-                Changeover { awaited: self.newest_version(name, tag).await?, ended: Some(now), ..last.clone() }
+                Changeover { awaited: self.newest_version(name, tag)?, ended: Some(now), ..last.clone() }
             }
             (None, Some(last)) if last.ended.is_some_and(|at| now.since(at) < KEPT_FOR) => last.clone(),
             (None, _) => return Ok(None),

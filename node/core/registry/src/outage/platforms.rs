@@ -42,13 +42,13 @@ impl Registry {
             let rules = view.rules_at(view.me(), &project, name.path());
             platforms.extend(rules.iter().flat_map(|rule| &rule.policy().platforms).cloned());
         }
-        platforms.extend(self.platforms_in_use(name).await.map_err(InternalError::from)?);
+        platforms.extend(self.platforms_in_use(name).map_err(InternalError::from)?);
         Ok(platforms.into_iter().take(MAX_PLATFORMS).collect())
     }
 
     /// The platforms that clients pull here.
-    pub(super) async fn platforms_in_use(&self, name: &RepositoryName) -> Result<BTreeSet<String>, MetaError> {
-        let pulled = self.pulled_platforms(name).await?;
+    pub(super) fn platforms_in_use(&self, name: &RepositoryName) -> Result<BTreeSet<String>, MetaError> {
+        let pulled = self.pulled_platforms(name)?;
         let last = pulled.iter().map(|(_, at)| *at).max().unwrap_or_default();
         Ok(pulled.into_iter().filter(|(_, at)| last.since(*at) < IN_USE).map(|(platform, _)| platform).collect())
     }
@@ -61,7 +61,7 @@ impl Registry {
     ) -> Result<Vec<(Digest, String)>, ArtifactError> {
         let parents = match self.cache.proxied(name) {
             Some(cache) => self.cache.naming(&cache, child, MAX_PARENTS),
-            None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalError::from)?,
+            None => self.store.meta().parents_of(name, child, MAX_PARENTS).map_err(InternalError::from)?,
         };
         let (mut found, mut read) = (Vec::new(), 0);
         for parent in parents {
@@ -76,9 +76,9 @@ impl Registry {
     }
 
     /// Records that a client pulled an image of this platform. It writes at most once a day.
-    pub(super) async fn record_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
+    pub(super) fn record_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(()) };
-        let (mut pulled, now) = (self.pulled_platforms(name).await?, self.clock.now());
+        let (mut pulled, now) = (self.pulled_platforms(name)?, self.clock.now());
         if pulled.iter().any(|(known, at)| known == platform && now.since(*at) < DAY) {
             return Ok(());
         }
@@ -98,14 +98,14 @@ impl Registry {
 
     pub(super) async fn forget_old_platforms(&self) -> Result<(), MetaError> {
         let (meta, now) = (self.store.meta(), self.clock.now());
-        let old = PULLED.list(meta, "").await?.into_iter().filter(|(_, at)| now.since(*at) > FORGOTTEN);
+        let old = PULLED.list(meta, "")?.into_iter().filter(|(_, at)| now.since(*at) > FORGOTTEN);
         let old: Vec<_> = old.map(|(rest, _)| PULLED.removal(rest)).collect();
         if old.is_empty() { Ok(()) } else { meta.put_locals(old).await }
     }
 
-    async fn pulled_platforms(&self, name: &RepositoryName) -> Result<Vec<(String, Timestamp)>, MetaError> {
+    fn pulled_platforms(&self, name: &RepositoryName) -> Result<Vec<(String, Timestamp)>, MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(Vec::new()) };
-        PULLED.list(self.store.meta(), &prefix).await
+        PULLED.list(self.store.meta(), &prefix)
     }
 
     fn platform_prefix(&self, name: &RepositoryName) -> Option<String> {

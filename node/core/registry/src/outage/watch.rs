@@ -146,7 +146,7 @@ impl Registry {
         for (at, (index, platform)) in self.indexes_of(name, &image.digest).await?.into_iter().enumerate() {
             let mut platforms = BTreeSet::new();
             if at == 0 {
-                platforms = self.platforms_in_use(name).await.map_err(InternalError::from)?;
+                platforms = self.platforms_in_use(name).map_err(InternalError::from)?;
                 self.record_platform(name, &platform).await.map_err(InternalError::from)?;
             }
             platforms.insert(platform);
@@ -161,8 +161,8 @@ impl Registry {
     pub(crate) async fn lacks_parts(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
         let Some(key) = self.outage.settled.miss((name, digest, "whole")) else { return Ok(false) };
         let (meta, reference) = (self.store.meta(), protocol::Reference::Digest(digest));
-        if meta.manifest(name, &reference).await.map_err(InternalError::from)?.is_none() {
-            return Ok(meta.absent_manifest(name, &reference).await.map_err(InternalError::from)?.is_some());
+        if meta.manifest(name, &reference).map_err(InternalError::from)?.is_none() {
+            return Ok(meta.absent_manifest(name, &reference).map_err(InternalError::from)?.is_some());
         }
         let platforms = Box::pin(self.platforms_here(name)).await?;
         let lacks_parts = self.content.pull_parts(name, digest, &platforms).await?.missing().next().is_some();

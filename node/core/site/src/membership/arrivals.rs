@@ -107,7 +107,7 @@ impl Site {
             *quiet = None;
             return Ok(());
         }
-        let (mut marks, now) = (self.arrivals().await?, self.clock.now());
+        let (mut marks, now) = (self.arrivals()?, self.clock.now());
         if mark(&mut marks, *quiet, now, picture.place) {
             let bytes = postcard::to_allocvec(&marks).unwrap_or_default();
             self.store.meta().put_setting(ARRIVALS, bytes).await?;
@@ -118,7 +118,7 @@ impl Site {
 
     /// Drops marks from the future, which a wrong clock made. Called once the clock is right.
     pub(super) async fn forget_later_arrivals(&self) -> Result<(), MetaError> {
-        let (mut marks, now) = (self.arrivals().await?, self.clock.now());
+        let (mut marks, now) = (self.arrivals()?, self.clock.now());
         if marks.last().is_some_and(|(at, _)| *at > now) {
             marks.retain(|(at, _)| *at <= now);
             self.store.meta().put_setting(ARRIVALS, postcard::to_allocvec(&marks).unwrap_or_default()).await?;
@@ -126,19 +126,19 @@ impl Site {
         Ok(())
     }
 
-    async fn arrivals(&self) -> Result<Marks, MetaError> {
+    fn arrivals(&self) -> Result<Marks, MetaError> {
         // Without marks, no record counts as having arrived in time.
-        Ok(self.store.meta().setting_as(ARRIVALS, Unreadable::Discard).await?.unwrap_or_default())
+        Ok(self.store.meta().setting_as(ARRIVALS, Unreadable::Discard)?.unwrap_or_default())
     }
 
     /// The sequence number up to which all records are known to have arrived by that moment.
-    pub async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
-        Ok(reached_by(&self.arrivals().await?, moment))
+    pub fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
+        Ok(reached_by(&self.arrivals()?, moment))
     }
 
     /// Returns the arrival bounds for a moment.
-    pub(super) async fn seen_at(&self, moment: Timestamp) -> Result<Seen, MeshError> {
-        Ok(Seen::from(&self.arrivals().await?, moment))
+    pub(super) fn seen_at(&self, moment: Timestamp) -> Result<Seen, MeshError> {
+        Ok(Seen::from(&self.arrivals()?, moment))
     }
 }
 

@@ -5,32 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::record::{Incarnation, Position, Record, RecordKind};
-use storage::meta::MetaError;
+use storage::meta::{Listing, MetaError, Pager};
 
 use super::Site;
-
-/// Records read at once.
-const PAGE: usize = 1024;
 
 impl Site {
     /// Visits each readable record of a node.
     pub(super) async fn each_of(&self, node: NodeKey, mut visit: impl FnMut(&Record) + Send) -> Result<(), MetaError> {
-        let mut after = None;
-        loop {
-            let page = self.store.meta().records_by(node, after, PAGE).await?;
-            page.iter().for_each(&mut visit);
-            after = page.last().and_then(|last| Some(last.body()?.position));
-            if after.is_none() {
-                return Ok(());
-            }
-            base::workers::yield_now().await;
+        let mut records = Pager::<Record>::new(|last, limit| {
+            let after = last.and_then(|last| Some(last.body()?.position));
+            Ok(Listing::up_to(limit, self.store.meta().records_by(node, after, limit)?))
+        })
+        .take_while(|record| record.body().is_some());
+        while let Some(record) = records.next().await? {
+            visit(&record);
         }
+        Ok(())
     }
 
     /// The last positions of a node that are known here, also those that cuts have removed.
-    pub(super) async fn places_of(&self, node: NodeKey) -> Result<Vec<Position>, MetaError> {
+    pub(super) fn places_of(&self, node: NodeKey) -> Result<Vec<Position>, MetaError> {
         let (meta, mut last) = (self.store.meta(), BTreeMap::<Incarnation, u64>::new());
-        for position in [meta.last_stored(node).await?, meta.last_removed(node).await?].concat() {
+        for position in [meta.last_stored(node)?, meta.last_removed(node)?].concat() {
             let seq = last.entry(position.incarnation).or_default();
             *seq = position.seq.max(*seq);
         }

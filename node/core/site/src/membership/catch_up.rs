@@ -43,7 +43,7 @@ impl Site {
     /// projects has reconciled, or else the last site. That one may be behind too, so each authority gets a turn later.
     pub async fn follow_recovery(&self, scope: &TaskScope) {
         let (mut reconciled, mut pause) = (BTreeSet::new(), RECOVERY_CHECK.first);
-        while let Some(recovery) = self.store.recovery().await.ok().flatten() {
+        while let Some(recovery) = self.store.recovery().ok().flatten() {
             self.clock.sleep(if recovery.is_pending { pause } else { 12 * RECOVERY_CHECK.max }).await;
             pause = RECOVERY_CHECK.after(pause);
             let (roster, mut now) = (self.records.present(), reconciled.clone());
@@ -61,7 +61,7 @@ impl Site {
             let is_over = now.iter().any(|site| roster.holds_all(site))
                 || !self.is_catching_up()
                     && roster.keys().iter().all(|site| *site == roster.me() || now.contains(site))
-                || has_left(self.store.meta()).await.unwrap_or(false);
+                || has_left(self.store.meta()).unwrap_or(false);
             let ends = is_over && recovery.is_pending;
             if (ends || now != reconciled)
                 && let Some(files) = report("files can't be adopted", Box::pin(self.store.adopt_files(scope)).await)
@@ -80,7 +80,7 @@ impl Site {
 
     /// Starts a worker that fetches content, once a healed site has adopted the files that it still has.
     pub async fn after_adoption<T>(&self, work: impl Future<Output = T>) -> T {
-        while self.is_catching_up() && self.store.is_recovering().await {
+        while self.is_catching_up() && self.store.is_recovering() {
             self.clock.sleep(CHECK.max).await;
         }
         work.await
@@ -109,8 +109,8 @@ impl Site {
         if has_joined {
             set_catching_up(meta, true).await?;
         }
-        let is_set = meta.setting(SETTING).await?.is_some_and(|value| value == [1]);
-        self.catching_up.store(is_set && !has_left(meta).await?, Ordering::Relaxed);
+        let is_set = meta.setting(SETTING)?.is_some_and(|value| value == [1]);
+        self.catching_up.store(is_set && !has_left(meta)?, Ordering::Relaxed);
         Ok(())
     }
 
@@ -132,8 +132,7 @@ impl Site {
             pause = CHECK.after(pause);
             let Some(member) = self.member() else { continue };
             let (Some(picture), now) = (member.picture().await, self.clock.monotonic()) else { continue };
-            if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from) || model.refresh().await.is_err()
-            {
+            if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from) || model.refresh().is_err() {
                 continue;
             }
             // Two newcomers on one network agree with each other while both know nothing.
@@ -156,7 +155,7 @@ impl Site {
                 })
             });
             if (is_adopting || lacks_project)
-                && self.store.recovery().await.is_ok_and(|it| it.is_some_and(|it| it.is_pending))
+                && self.store.recovery().is_ok_and(|it| it.is_some_and(|it| it.is_pending))
             {
                 continue;
             }

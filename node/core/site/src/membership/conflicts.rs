@@ -42,7 +42,7 @@ impl Site {
         if let Some(last) = last.as_ref().filter(|last| last.commit == commit || start < last.rests_until) {
             return Ok(last.summary.clone());
         }
-        let conflicts = self.store.meta().conflicts(MAX_COUNTED).await?;
+        let conflicts = self.store.meta().conflicts(MAX_COUNTED)?;
         let dated = conflicts.iter().map(|one| (one.heads.iter().map(|head| head.record.time().moment()).max(), one));
         let summary = dated.min_by_key(|(since, _)| *since).map(|(since, oldest)| ConflictSummary {
             count: conflicts.len(),

@@ -50,7 +50,7 @@ impl Site {
         let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
         let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
         check_readable(&trust, &last)?;
-        let fresh = self.edited(self.next_grant(&trust, &own, grant, issues)?, edit).await?;
+        let fresh = self.edited(self.next_grant(&trust, &own, grant, issues)?, edit)?;
         self.write_edit(grant, &fresh, act).await?;
         Ok(fresh.labels)
     }
@@ -98,9 +98,9 @@ impl Site {
     }
 
     /// Applies an edit to a grant, and validates the result.
-    pub(super) async fn edited(&self, mut grant: Grant, edit: SiteEdit) -> Result<Grant, MeshError> {
+    pub(super) fn edited(&self, mut grant: Grant, edit: SiteEdit) -> Result<Grant, MeshError> {
         if let Some(name) = edit.name.filter(|name| *name != grant.site) {
-            if self.reserved_names().await?.contains(&name) {
+            if self.reserved_names()?.contains(&name) {
                 return Err(MeshError::Taken(name));
             }
             grant.site = name;

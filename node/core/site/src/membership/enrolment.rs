@@ -52,8 +52,8 @@ fn token(name: String, expires: Timestamp, labels: BTreeMap<String, String>, ove
 }
 
 impl Site {
-    async fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
-        let Some(bytes) = self.store.meta().setting(ENROLMENT).await? else { return Ok(Enrolment::default()) };
+    fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
+        let Some(bytes) = self.store.meta().setting(ENROLMENT)? else { return Ok(Enrolment::default()) };
         let (mut enrolment, flags) = read_with_flags::<Enrolment>(&bytes)
             .ok_or_else(|| MetaError::Damaged("the list of pending machines can't be read".into()))?;
         let of_keys = enrolment.keys.iter_mut().map(|key| &mut key.may_delete);
@@ -82,7 +82,7 @@ impl Site {
         let addresses = self.reached_at(enrol.addresses)?;
         let _turn = self.turn.lock().await;
         let now = self.clock.now();
-        let mut enrolment = self.enrolment(now).await?;
+        let mut enrolment = self.enrolment(now)?;
         let (secret, expires) = (self.secret(), now.plus(enrol.good_for.min(MAX_INVITED)));
         let key = Key {
             name: enrol.name,
@@ -109,7 +109,7 @@ impl Site {
         from: Option<IpAddr>,
         now: Timestamp,
     ) -> Result<Admission, JoinRefusal> {
-        let mut enrolment = self.enrolment(now).await.map_err(not_now)?;
+        let mut enrolment = self.enrolment(now).map_err(not_now)?;
         let at = match enrolment.hear(secret, newcomer, from, now) {
             Heard::Unknown => return Err(JoinRefusal::NotInvited),
             Heard::Full => return Err(JoinRefusal::NotNow),
@@ -132,7 +132,7 @@ impl Site {
                 grant
             }
         };
-        self.admission(grant).await.map_err(not_now)
+        self.admission(grant).map_err(not_now)
     }
 
     async fn grant_to(&self, machine: &Machine, reads: FormatLevel, now: Timestamp) -> Result<RecordId, MeshError> {
@@ -145,8 +145,8 @@ impl Site {
     }
 
     /// The names of the members, of invited sites and of approved machines.
-    pub(super) async fn reserved_names(&self) -> Result<BTreeSet<String>, MeshError> {
-        let (invitations, enrolment) = (self.invitations().await?, self.enrolment(self.clock.now()).await?);
+    pub(super) fn reserved_names(&self) -> Result<BTreeSet<String>, MeshError> {
+        let (invitations, enrolment) = (self.invitations()?, self.enrolment(self.clock.now())?);
         let invited = invitations.into_iter().filter(|open| open.used.is_none()).map(|open| open.site);
         let approved = enrolment.machines.into_iter().filter(|it| it.grant.is_none()).filter_map(|it| it.site);
         Ok(taken(&self.records.trust()).into_iter().chain(invited).chain(approved).collect())
@@ -161,8 +161,8 @@ impl Site {
     ) -> Result<String, MeshError> {
         self.issues()?;
         let _turn = self.turn.lock().await;
-        let mut enrolment = self.enrolment(self.clock.now()).await?;
-        let taken = self.reserved_names().await?;
+        let mut enrolment = self.enrolment(self.clock.now())?;
+        let taken = self.reserved_names()?;
         let machine = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?;
         let site = site.unwrap_or_else(|| format!("site-{:.8}", machine.node.to_string()));
         machine.labels.extend(normalised(labels));
@@ -178,7 +178,7 @@ impl Site {
     /// Rejects a waiting machine. It may ask again while its key is valid.
     pub async fn deny(&self, asked: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
-        let mut enrolment = self.enrolment(self.clock.now()).await?;
+        let mut enrolment = self.enrolment(self.clock.now())?;
         let node = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?.node;
         enrolment.machines.retain(|machine| machine.node != node);
         self.keep_enrolment(&enrolment).await
@@ -187,13 +187,13 @@ impl Site {
     /// Withdraws an unused invitation, or an enrolment key with all its pending requests.
     pub async fn withdraw(&self, name: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
-        let mut invitations = self.invitations().await?;
+        let mut invitations = self.invitations()?;
         let before = invitations.len();
         invitations.retain(|invitation| invitation.used.is_some() || invitation.site != name);
         if invitations.len() < before {
             return self.keep(&invitations).await;
         }
-        let mut enrolment = self.enrolment(self.clock.now()).await?;
+        let mut enrolment = self.enrolment(self.clock.now())?;
         let before = enrolment.keys.len();
         enrolment.keys.retain(|key| key.name != name);
         if enrolment.keys.len() == before {
@@ -204,16 +204,16 @@ impl Site {
     }
 
     /// Lists the pending invitations and join requests.
-    pub async fn pending(&self) -> Result<PendingJoins, MeshError> {
+    pub fn pending(&self) -> Result<PendingJoins, MeshError> {
         let now = self.clock.now();
-        let enrolment = self.enrolment(now).await?;
+        let enrolment = self.enrolment(now)?;
         let machine = |machine: &Machine| PendingMachine {
             fingerprint: fingerprint(&machine.node),
             key: machine.key.clone(),
             from: machine.from,
             since: machine.first.0,
         };
-        let open = self.invitations().await?.into_iter();
+        let open = self.invitations()?.into_iter();
         let open = open.filter(|invitation| invitation.used.is_none() && now <= invitation.expires);
         Ok(PendingJoins {
             machines: enrolment.machines.iter().filter(|machine| machine.site.is_none()).map(machine).collect(),

@@ -75,7 +75,7 @@ impl Site {
         self.issues()?;
         let trust = self.records.trust();
         if let Some(grant) = trust.lasting(&newcomer) {
-            return self.admission(grant).await;
+            return self.admission(grant);
         }
         let ids = free_ids(&trust, IdBlock::ALL, true).ok_or(MeshError::NoIds)?;
         let mut grant = Grant { ids, ..founders.grant(position, newcomer, self.clock.now()) };
@@ -92,7 +92,7 @@ impl Site {
         let id = self.state_as_root(founders, RootStatement::grant(&grant, Vec::new())).await?;
         let after = json!({ "node": newcomer.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         self.store.meta().emit(self.own_context("join"), told(Operation::Create, &grant.site, Some(after))).await?;
-        self.admission(id).await
+        self.admission(id)
     }
 
     /// Removes a peer. Its records stay valid.
@@ -103,7 +103,7 @@ impl Site {
         act: AuditContext,
     ) -> Result<(), MeshError> {
         let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
-        self.state_as_root(founders, self.ends(node, &retired).await?).await?;
+        self.state_as_root(founders, self.ends(node, &retired)?).await?;
         let event = told(Operation::Delete, &self.name_of(&node), Some(json!({ "ended": "retired" })));
         Ok(self.store.meta().emit(act, event).await?)
     }

@@ -101,7 +101,7 @@ impl Site {
     /// Ends the history that is older than `window`, for as long as it is polled.
     pub async fn end_history(&self, window: Duration, scope: &TaskScope) {
         let saved = loop {
-            match report("the clock of the history can't be read", self.history_clock().await) {
+            match report("the clock of the history can't be read", self.history_clock()) {
                 Some(clock) => break clock,
                 None => self.clock.sleep(RETRY).await,
             }
@@ -117,22 +117,22 @@ impl Site {
     }
 
     /// An unreadable clock starts again, which makes all records young.
-    async fn history_clock(&self) -> Result<HistoryClock, MetaError> {
-        let bytes = self.store.meta().history_clock().await?;
+    fn history_clock(&self) -> Result<HistoryClock, MetaError> {
+        let bytes = self.store.meta().history_clock()?;
         Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
     /// The window, if any cut has been written.
-    pub(super) async fn window_of_cuts(&self) -> Result<Option<Duration>, MetaError> {
-        let window = self.history_clock().await?.window.unwrap_or(WINDOW);
-        Ok(self.store.meta().history_counts().await?.last_cut.map(|_| window))
+    pub(super) fn window_of_cuts(&self) -> Result<Option<Duration>, MetaError> {
+        let window = self.history_clock()?.window.unwrap_or(WINDOW);
+        Ok(self.store.meta().history_counts()?.last_cut.map(|_| window))
     }
 
     /// The size of the history, and the obstacles to the next cut. Costs no scan.
-    pub async fn history_status(&self) -> Result<HistoryStatus, MetaError> {
+    pub fn history_status(&self) -> Result<HistoryStatus, MetaError> {
         let (meta, trust) = (self.store.meta(), self.records.trust());
-        let HistoryCounts { held, aside, erased, last_cut, suspect, .. } = meta.history_counts().await?;
-        let awaited = self.history_clock().await?.awaited.filter(|node| trust.lasting(node).is_some());
+        let HistoryCounts { held, aside, erased, last_cut, suspect, .. } = meta.history_counts()?;
+        let awaited = self.history_clock()?.awaited.filter(|node| trust.lasting(node).is_some());
         let levels = trust.levels(meta.author());
         Ok(HistoryStatus {
             held,
@@ -186,7 +186,7 @@ impl HistoryWorker<'_> {
     async fn tick(&self, saved_through: &mut Option<u64>) -> Result<(), MetaError> {
         let (meta, trust) = (self.site.store.meta(), self.site.records.trust());
         self.note_contacts(&trust).await;
-        let stamp = meta.history_counts().await?.stamp;
+        let stamp = meta.history_counts()?.stamp;
         let (running, awaited) = (self.running(), self.horizon(&trust).and_then(|(_, awaited)| awaited));
         let (bytes, through) = {
             let mut clock = self.clock.lock();
@@ -255,7 +255,7 @@ impl HistoryWorker<'_> {
         let meta = self.site.store.meta();
         let mesh = *meta.trust().mesh();
         let mut scopes = vec![ScopeId::trust(&mesh), ScopeId::mesh_wide(&mesh), ScopeId::personal(&mesh)];
-        scopes.extend(meta.scopes().await?.into_iter().map(|(_, scope)| scope));
+        scopes.extend(meta.scopes()?.into_iter().map(|(_, scope)| scope));
         let mut records = 0;
         for scope in scopes {
             records += loop {
@@ -278,7 +278,7 @@ impl HistoryWorker<'_> {
             self.scope.run_blocking("plan cuts", plan).await.map_err(|lost| MetaError::Engine(lost.to_string()))?;
         let Some(plan) = plan? else { return Ok(None) };
         // A record after the site's departure would be void.
-        if site.is_leaving() || has_left(site.store.meta()).await? {
+        if site.is_leaving() || has_left(site.store.meta())? {
             return Ok(Some(0));
         }
         let written = site.store.meta().write_cuts(plan, site.store.due(), &site.own_context("history")).await?;

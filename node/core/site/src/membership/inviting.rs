@@ -118,7 +118,7 @@ impl Site {
     async fn adding(&self) -> Result<Adding, MeshError> {
         self.check_not_refused().await?;
         let (trust, now) = (self.records.trust(), self.clock.now());
-        let mut invitations = self.invitations().await?;
+        let mut invitations = self.invitations()?;
         invitations.retain(|invitation| invitation.used.is_some() || now <= invitation.expires);
         let open = || invitations.iter().filter(|invitation| invitation.used.is_none());
         let promised: usize = open().map(|open| blocks(open.authority)).sum();
@@ -183,8 +183,8 @@ impl Site {
         Ok(addresses)
     }
 
-    pub(super) async fn invitations(&self) -> Result<Vec<Invitation>, MeshError> {
-        let Some(bytes) = self.store.meta().setting(INVITATIONS).await? else { return Ok(Vec::new()) };
+    pub(super) fn invitations(&self) -> Result<Vec<Invitation>, MeshError> {
+        let Some(bytes) = self.store.meta().setting(INVITATIONS)? else { return Ok(Vec::new()) };
         let (invitations, flags) = read_with_flags::<Vec<Invitation>>(&bytes)
             .ok_or_else(|| MetaError::Damaged("the invitations can't be read".into()))?;
         Ok(invitations.into_iter().zip(flags).map(|(stored, may_delete)| Invitation { may_delete, ..stored }).collect())

@@ -211,14 +211,14 @@ impl Site {
     /// Writes a departure record, unless the previous one is still this site's last record. Returns whether it is.
     async fn last_words(&self, said: &mut Option<Words>, act: &AuditContext) -> Result<bool, MeshError> {
         let (meta, me) = (self.store.meta(), self.store.meta().author());
-        let last = self.places_of(me).await?;
+        let last = self.places_of(me)?;
         if said.as_ref().is_some_and(|words| words.places == last) {
             return Ok(true);
         }
         let value = Departure { last: last.clone() }.to_bytes();
         let topic = self.topic(RecordKind::FAREWELL, &me);
         let farewell = meta.write_trust_record(topic, Some(value), self.store.due(), act.clone(), None).await?;
-        let held = meta.held_records(vec![farewell]).await?;
+        let held = meta.held_records(vec![farewell])?;
         let at = held.first().and_then(|held| Some(held.record.body()?.position));
         let at = at.ok_or_else(|| MetaError::Damaged("the record of this site's departure is missing".into()))?;
         let mut places: BTreeMap<_, _> = last.iter().map(|place| (place.incarnation, place.seq)).collect();
@@ -298,8 +298,8 @@ impl FarewellTally {
 }
 
 /// Whether this node has left its mesh. It may have received no other notice of that.
-pub async fn has_left(meta: &MetaStore) -> Result<bool, MetaError> {
-    Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
+pub fn has_left(meta: &MetaStore) -> Result<bool, MetaError> {
+    Ok(meta.setting(LEFT)?.is_some_and(|grant| grant == meta.membership().grant.0))
 }
 
 /// Parses a departure record that the node itself has signed.

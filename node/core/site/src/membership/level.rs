@@ -39,7 +39,7 @@ impl Site {
         let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant);
         due.extend(receipt.map(|receipt| (RecordKind::RECEIPT, receipt.to_bytes())));
         // A record after the site's departure would be void.
-        if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta).await? {
+        if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta)? {
             return Ok(());
         }
         for (kind, value) in due {

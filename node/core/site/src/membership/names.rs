@@ -115,8 +115,8 @@ pub async fn resolve(network: &dyn Network, clock: &dyn Clock, peer: &str) -> Ve
 
 impl Site {
     /// Sets this site's names, and loads those of others: the stored ones, or else those of its invitation.
-    pub async fn open_names(&self, own: Vec<HostName>, invited: Vec<(NodeKey, Vec<HostName>)>) {
-        let stored = self.stored_names().await;
+    pub fn open_names(&self, own: Vec<HostName>, invited: Vec<(NodeKey, Vec<HostName>)>) {
+        let stored = self.stored_names();
         let mut names = self.names.lock();
         names.own = own;
         match stored {
@@ -125,8 +125,8 @@ impl Site {
         }
     }
 
-    async fn stored_names(&self) -> Option<SiteNames> {
-        let row = self.store.meta().setting(NAMES).await;
+    fn stored_names(&self) -> Option<SiteNames> {
+        let row = self.store.meta().setting(NAMES);
         let row = row.inspect_err(|error| tracing::debug!(%error, "the names of other sites can't be read"));
         postcard::from_bytes(&row.ok()??).ok()
     }
@@ -136,7 +136,7 @@ impl Site {
         let row: SiteNames = self.names.lock().others.iter().map(|(site, names)| (*site, words(names))).collect();
         // Without a member, the stored ones may not have been loaded.
         if self.member().is_some()
-            && row != self.stored_names().await.unwrap_or_default()
+            && row != self.stored_names().unwrap_or_default()
             && let Err(error) =
                 self.store.meta().put_setting(NAMES, postcard::to_allocvec(&row).unwrap_or_default()).await
         {

@@ -180,12 +180,11 @@ impl Site {
         shown.sites.iter_mut().filter(|site| site.here).for_each(|site| site.lag = own_lag.or(site.lag));
         // A site that left knows that it did.
         let me = self.store.meta().author();
-        if trust.handshake(&me, now, false) == Handshake::Refused || has_left(self.store.meta()).await.unwrap_or(false)
-        {
+        if trust.handshake(&me, now, false) == Handshake::Refused || has_left(self.store.meta()).unwrap_or(false) {
             (shown.alone, shown.refused_by) = (None, Vec::new());
             shown.notes = vec!["this site is out of its mesh: pushes to it reach no other site".into()];
         } else {
-            self.saved_contacts().await.fill_in(&mut shown, now);
+            self.saved_contacts().fill_in(&mut shown, now);
             shown.cut_off_since = shown.cut_off().map(|seconds| before(now, Duration::from_secs(seconds)));
             note(&mut shown);
         }

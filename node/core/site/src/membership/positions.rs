@@ -94,7 +94,7 @@ impl Site {
         if last.iter().all(|last| here.counts.get(&last.incarnation).copied().unwrap_or_default() >= last.seq) {
             return Ok(true);
         }
-        if self.window_of_cuts().await?.is_none() {
+        if self.window_of_cuts()?.is_none() {
             return Ok(false);
         }
         // In a project that the site no longer reads, it neither gets cuts nor sends records.
@@ -130,7 +130,7 @@ impl Site {
         Ok(sums)
     }
 
-    pub(super) async fn report_positions(self: Arc<Self>) -> io::Result<Vec<Position>> {
-        self.places_of(self.store.meta().author()).await.map_err(io::Error::other)
+    pub(super) fn report_positions(self: Arc<Self>) -> io::Result<Vec<Position>> {
+        self.places_of(self.store.meta().author()).map_err(io::Error::other)
     }
 }

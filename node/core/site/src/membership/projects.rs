@@ -94,7 +94,7 @@ impl Site {
     ) -> Result<CarriedProjects, MeshError> {
         let own = self.issues()?;
         let _turn = self.turn.lock().await;
-        let (trust, roster) = (self.records.trust(), self.records.refreshed().await);
+        let (trust, roster) = (self.records.trust(), self.records.refreshed());
         let node = self.node_of(&trust, &change.site)?;
         let current = trust.current(&node).and_then(|id| Some((id, trust.grant(&id)?)));
         let (id, grant) = current.ok_or_else(|| MeshError::NoSite(change.site.clone()))?;

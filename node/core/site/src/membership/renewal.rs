@@ -117,7 +117,7 @@ impl Site {
     /// [`MeshError`] if the store or the disk fails. A lack of responses is not an error.
     pub async fn see_to_grant(&self) -> Result<OwnGrant, MeshError> {
         let _renewing = self.renewing.lock().await;
-        self.take_up_best().await?;
+        self.take_up_best()?;
         let (trust, me, now) = (self.records.trust(), self.store.meta().author(), self.clock.now());
         let own = self.store.meta().membership().grant;
         let Some(grant) = trust.grant(&own).filter(|_| trust.handshake(&me, now, false) != Handshake::Refused) else {
@@ -174,7 +174,7 @@ impl Site {
             Err(why) => Err(why.to_string()),
         };
         meta.ingest(chain.map_err(MeshError::Unreached)?, self.store.due()).await?;
-        if self.take_up_best().await? {
+        if self.take_up_best()? {
             tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
             Ok(())
         } else {
@@ -184,14 +184,14 @@ impl Site {
 
     /// Adopts, for writes and handshakes, this site's longest-lasting grant that allows all that the current one does.
     /// Returns whether the grant changed.
-    async fn take_up_best(&self) -> Result<bool, MeshError> {
+    fn take_up_best(&self) -> Result<bool, MeshError> {
         let (meta, trust) = (self.store.meta(), self.records.trust());
         let present = meta.membership().grant;
         let Some(best) = best(&trust, &meta.author(), &present).filter(|best| *best != present) else {
             return Ok(false);
         };
         let path = trust.path(&best);
-        let chain = meta.held_records(path.clone()).await?;
+        let chain = meta.held_records(path.clone())?;
         if chain.len() != path.len() || chain.iter().any(|held| held.value.is_none()) {
             return Err(MetaError::Damaged("a grant in this site's chain is missing".into()).into());
         }
@@ -215,7 +215,7 @@ impl Site {
         let Some(root) = self.identity_files.root()?.filter(|root| root.key() == *trust.root()) else {
             return Ok(false);
         };
-        let heads = self.heads(RecordKind::GRANT, &grant.node).await?;
+        let heads = self.heads(RecordKind::GRANT, &grant.node)?;
         // After a clock that was ahead, the new grant must outlast the old one to replace it.
         let fresh = grant.renewed(grant.ids, now);
         let fresh =
@@ -223,7 +223,7 @@ impl Site {
         let fresh = fresh.by_root(&root, Incarnation(self.random()), now, heads);
         let fresh = fresh.map_err(|error| MeshError::Invalid(error.to_string()))?;
         self.store.meta().ingest(vec![fresh], self.store.due()).await?;
-        let renewed = self.take_up_best().await?;
+        let renewed = self.take_up_best()?;
         if renewed {
             tracing::info!("the grant of this site was renewed by the root key, which is still on this machine");
         }
@@ -231,8 +231,8 @@ impl Site {
     }
 
     /// The head records of a topic about a node.
-    pub(super) async fn heads(&self, kind: RecordKind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
-        let heads = self.store.meta().heads(&self.topic(kind, node)).await?;
+    pub(super) fn heads(&self, kind: RecordKind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
+        let heads = self.store.meta().heads(&self.topic(kind, node))?;
         Ok(heads.iter().map(|held| held.record.id()).collect())
     }
 
@@ -287,13 +287,13 @@ impl Site {
         }
         // An early or repeated request gets the existing grant.
         if !grant.ends_within(RENEW_DAYS + SLACK_DAYS, now) {
-            return self.admission(last).await.map(Some);
+            return self.admission(last).map(Some);
         }
         check_readable(&trust, &last)?;
         let fresh = self.next_grant(&trust, &own, grant, issues)?;
         let id = self.write_grant(&fresh, Operation::Update).await?;
         tracing::info!(site = fresh.site, "a site's grant was renewed");
-        self.admission(id).await.map(Some)
+        self.admission(id).map(Some)
     }
 
     /// Builds the successor of a grant. Its issuer may have had a different range of ids.

@@ -61,7 +61,7 @@ impl Site {
                 RightExtent::Scope(scope) => {
                     // A name that has passed to another project gives no right to that one.
                     let Some(name) = roster.name_of(scope) else { continue };
-                    if self.store.meta().scope(name).await? == Some(*scope) {
+                    if self.store.meta().scope(name)? == Some(*scope) {
                         projects.push(name.to_string());
                     }
                 }
@@ -91,7 +91,7 @@ impl Site {
 
     /// Withdraws the unused invitation of a site, if there is one.
     pub async fn withdraw_invitation(&self, site: &str) -> Result<(), MeshError> {
-        let is_open = self.invitations().await?.iter().any(|one| one.used.is_none() && one.site == site);
+        let is_open = self.invitations()?.iter().any(|one| one.used.is_none() && one.site == site);
         if is_open { self.withdraw(site).await } else { Ok(()) }
     }
 

@@ -15,13 +15,10 @@ use protocol::trust::{
 };
 use protocol::view::Topic;
 use serde_json::json;
-use storage::meta::{AuditContext, EventDetail, RecordAt};
+use storage::meta::{AuditContext, EventDetail, Listing, Pager, RecordAt};
 
 use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
-
-/// The records read at once when a node's records are endorsed.
-const PAGE: usize = 4096;
 
 /// The records read at once in the search for future-dated ones. Most scopes have none.
 const AHEAD_AT_ONCE: usize = 16;
@@ -211,9 +208,9 @@ impl Site {
     ) -> Result<VerdictDraft<'a>, MeshError> {
         // Without a time, the theft counts from after all that is here, whatever its dates.
         let is_from_now = order.since.is_none() && trust.compromised_since(&order.node).is_none();
-        let now = if is_from_now { self.after_all_records(trust, order.now).await? } else { order.now };
+        let now = if is_from_now { self.after_all_records(trust, order.now)? } else { order.now };
         let mut draft = VerdictDraft::new(trust, VerdictOrder { now, ..order });
-        let seen = self.seen_at(draft.since()).await?;
+        let seen = self.seen_at(draft.since())?;
         let in_time = |had_arrived: Option<bool>| if is_from_now { Some(true) } else { had_arrived };
         let (_still, meta, mut cuts) = (self.pause_history().await, self.store.meta(), Vec::new());
         self.each_seen(seen, |held, had_arrived| {
@@ -225,33 +222,33 @@ impl Site {
         })
         .await?;
         for (cut, had_arrived) in cuts {
-            if meta.is_final_cut(cut.record.scope(), cut.record.id()).await? {
+            if meta.is_final_cut(cut.record.scope(), cut.record.id())? {
                 draft.see_final(&cut.record);
             } else {
                 draft.see(&cut, in_time(had_arrived));
             }
         }
-        let mut after = 0;
-        loop {
-            let (aside, last) = meta.set_aside(after, PAGE).await?;
-            if aside.is_empty() {
-                return Ok(draft);
-            }
-            aside.iter().for_each(|(held, place)| draft.see(held, in_time(seen.had_arrived(*place))));
-            base::workers::yield_now().await;
-            after = last;
+        let mut stamp = 0;
+        let mut aside = Pager::new(move |_, limit| {
+            let page;
+            (page, stamp) = meta.set_aside(stamp, limit)?;
+            Ok(Listing::up_to(limit, page))
+        });
+        while let Some((stored, cursor)) = aside.next().await? {
+            draft.see(&stored, in_time(seen.had_arrived(cursor)));
         }
+        Ok(draft)
     }
 
     /// The first moment from `now` on that follows all local records. Records from a fast clock are accepted early, and
     /// this site dates its own after them.
-    async fn after_all_records(&self, trust: &MeshTrust, now: Timestamp) -> Result<Timestamp, MeshError> {
+    fn after_all_records(&self, trust: &MeshTrust, now: Timestamp) -> Result<Timestamp, MeshError> {
         let (meta, latest, mut moment) = (self.store.meta(), now.plus(TOLERATED_AHEAD), now);
-        let projects = meta.scopes().await?.into_iter().map(|(_, scope)| scope);
+        let projects = meta.scopes()?.into_iter().map(|(_, scope)| scope);
         for scope in projects.chain([ScopeId::trust(trust.mesh())]) {
             loop {
                 let from = RecordAt { scope, time: HybridTime::at(moment), id: RecordId([0; 32]) };
-                let page = meta.records(Some(from), AHEAD_AT_ONCE).await?;
+                let page = meta.records(Some(from), AHEAD_AT_ONCE)?;
                 let of_scope = page.items.iter().filter(|held| held.record.scope() == scope);
                 let dates = of_scope.map(|held| held.record.time().moment());
                 let Some(last) = dates.filter(|date| (moment..latest).contains(date)).max() else { break };
@@ -292,7 +289,7 @@ impl Site {
         if !issues || node == self.store.meta().author() || !trust.is_beside(&own, &node) {
             return Err(MeshError::NotSuspended(site.into()));
         }
-        let suspension = Suspension { node, lifted: false, last: self.places_of(node).await? };
+        let suspension = Suspension { node, lifted: false, last: self.places_of(node)? };
         let told = told(Operation::Update, site, Some(json!({ "suspended": true })));
         let (topic, value) = (self.topic(RecordKind::SUSPENSION, &node), suspension.to_bytes());
         self.store.meta().write_trust_record(topic, Some(value), self.store.due(), act, Some(told)).await?;

@@ -78,7 +78,7 @@ impl Site {
         let draft = self.draft(&before, self.order(&before, site, since, signer)?).await?;
         let (node, level) = (draft.order().node, draft.level_afterwards());
         let after = draft.outcome(level);
-        let projects = self.store.meta().scopes().await?.into_iter().map(|(name, scope)| (scope, name)).collect();
+        let projects = self.store.meta().scopes()?.into_iter().map(|(name, scope)| (scope, name)).collect();
         let mut survey = self.survey(&draft, &before, &after, &projects).await?;
         let mut topics: BTreeSet<Topic> = survey.changed.union(&survey.kept).cloned().collect();
         let surveyed = topics.len();
@@ -118,9 +118,7 @@ impl Site {
         if draft.cuts_off(level) {
             warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
         }
-        if let Some(window) =
-            self.window_of_cuts().await?.filter(|window| draft.since().plus(*window) < draft.order().now)
-        {
+        if let Some(window) = self.window_of_cuts()?.filter(|window| draft.since().plus(*window) < draft.order().now) {
             warnings.push(format!(
                 "that time is more than {} ago (gc.history): what {site} overwrote or deleted before then may not come \
                  back, and such tags are then absent",

@@ -62,23 +62,23 @@ impl Site {
                 check_readable(&trust, &last)?;
                 let next =
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
-                vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]
+                vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node)?)]
             }
-            RootAct::Edit(edit) => vec![self.edited_grant(&trust, site, node, edit).await?.0],
+            RootAct::Edit(edit) => vec![self.edited_grant(&trust, site, node, edit)?.0],
             RootAct::Retire => {
                 let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
-                vec![self.ends(node, &retired).await?]
+                vec![self.ends(node, &retired)?]
             }
             RootAct::Revoke { since } => {
                 self.verdict(&trust, self.order(&trust, site, since, VerdictSigner::Root)?, &act).await?
             }
-            RootAct::Reinstate => vec![lifting(node, self.heads(RecordKind::SUSPENSION, &node).await?)],
+            RootAct::Reinstate => vec![lifting(node, self.heads(RecordKind::SUSPENSION, &node)?)],
         };
         Ok(UnsignedRootStatements { root, at, words })
     }
 
     /// The next grant of a site that has its grant from the root, after an edit; and its labels.
-    async fn edited_grant(
+    fn edited_grant(
         &self,
         trust: &MeshTrust,
         site: &str,
@@ -92,8 +92,8 @@ impl Site {
             ))
         })?;
         check_readable(trust, &last)?;
-        let next = self.edited(grant.renewed(grant.ids, self.clock.now()), edit).await?;
-        Ok((RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?), next.labels))
+        let next = self.edited(grant.renewed(grant.ids, self.clock.now()), edit)?;
+        Ok((RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node)?), next.labels))
     }
 
     /// Edits a site that has its grant from the root. Only that site can, and only while the root key
@@ -107,7 +107,7 @@ impl Site {
                  `portolan mesh root request renew {site} --label NAME=VALUE`"
             )));
         };
-        let (statement, labels) = self.edited_grant(&trust, site, node, edit).await?;
+        let (statement, labels) = self.edited_grant(&trust, site, node, edit)?;
         if model::is_dry_run() {
             return Ok(labels);
         }
@@ -138,7 +138,7 @@ impl Site {
         }
         let mut words = Vec::new();
         for revocation in self.write_lists(&draft, level, act).await? {
-            words.push(self.ends(order.node, &revocation).await?);
+            words.push(self.ends(order.node, &revocation)?);
         }
         if level >= VerdictTerms::LEVEL {
             return Ok(words);
@@ -148,7 +148,7 @@ impl Site {
         let own = self.is_authority()?;
         if let Some(grant) = trust.grant(&own).filter(|_| !trust.is_beside(&own, &order.node)) {
             check_readable(trust, &own)?;
-            let heads = self.heads(RecordKind::GRANT, &order.by).await?;
+            let heads = self.heads(RecordKind::GRANT, &order.by)?;
             words.push(RootStatement::grant(&authority(trust, grant, order.now)?, heads));
         }
         for (node, suspensions) in draft.suspensions() {
@@ -157,9 +157,9 @@ impl Site {
         Ok(words)
     }
 
-    pub(super) async fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
+    pub(super) fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
         let value = revocation.to_bytes();
-        let prev = self.heads(RecordKind::REVOCATION, &node).await?;
+        let prev = self.heads(RecordKind::REVOCATION, &node)?;
         Ok(RootStatement { kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
     }
 

@@ -87,7 +87,7 @@ impl Site {
             }
             return Box::pin(self.admit_founder(founders, position, newcomer, reads)).await.map_err(not_now);
         }
-        let mut invitations = self.invitations().await.map_err(not_now)?;
+        let mut invitations = self.invitations().map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
             let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
@@ -105,7 +105,7 @@ impl Site {
                 grant
             }
         };
-        self.admission(grant).await.map_err(not_now)
+        self.admission(grant).map_err(not_now)
     }
 
     fn tries(&self) -> std::sync::MutexGuard<'_, Tries> {
@@ -149,9 +149,9 @@ impl Site {
         meta.write_trust_record(topic, Some(value), self.store.due(), self.own_context("join"), None).await.map(drop)
     }
 
-    pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
+    pub(super) fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
         let meta = self.store.meta();
-        let chain = meta.held_records(self.records.trust().path(&grant)).await?;
+        let chain = meta.held_records(self.records.trust().path(&grant))?;
         Ok(Admission { root: meta.membership().root, chain: chain.iter().map(EncodedRecord::of).collect() })
     }
 
@@ -168,7 +168,7 @@ impl Site {
             let path = trust.lasting(&site).map(|grant| trust.path(&grant)).unwrap_or_default();
             let new: Vec<RecordId> = path.into_iter().filter(|grant| !known.contains(grant)).collect();
             let sheets: Vec<EncodedRecord> =
-                self.store.meta().held_records(new.clone()).await?.iter().map(EncodedRecord::of).collect();
+                self.store.meta().held_records(new.clone())?.iter().map(EncodedRecord::of).collect();
             let size: usize =
                 sheets.iter().map(|sheet| sheet.record.len() + sheet.value.as_ref().map_or(0, Vec::len)).sum();
             let Some(left) = room.checked_sub(size) else { break };

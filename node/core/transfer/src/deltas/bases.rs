@@ -68,7 +68,7 @@ impl Transfers {
     ) -> io::Result<Vec<Base>> {
         let (store, Target { repository, digest: layer, size, .. }) = (Arc::clone(&self.0.parts.store), target.clone());
         let search = move || async move {
-            let mut blobs = store.meta().blobs_around(&repository, MAX_BLOBS).await.map_err(io::Error::other)?;
+            let mut blobs = store.meta().blobs_around(&repository, MAX_BLOBS).map_err(io::Error::other)?;
             blobs.retain(|(name, digest, row)| {
                 (name, digest) != (&repository, &layer) && row.quarantined.is_none() && row.size > GROUP as u64
             });

@@ -49,7 +49,7 @@ impl Inner {
     pub(super) async fn link_rates(&self) -> &LinkRates {
         let links = &self.deltas.links;
         let load = async {
-            let rows = RATES.list(self.parts.store.meta(), "").await.unwrap_or_default();
+            let rows = RATES.list(self.parts.store.meta(), "").unwrap_or_default();
             links.slow.lock().extend(rows.into_iter().map(|(site, rate)| (site.parse().ok(), rate)));
         };
         links.loaded.get_or_init(|| load).await;

@@ -87,7 +87,7 @@ impl Transfers {
     ) -> io::Result<Result<(Vec<Base>, Arc<Recipe>), Reply>> {
         let Request { scope, ref repository, layer: digest, size, class, .. } = *request;
         // A policy that came with the image may be stored and not yet in the model.
-        self.0.parts.model.refresh().await.map_err(io::Error::other)?;
+        self.0.parts.model.refresh().map_err(io::Error::other)?;
         let is_allowed = self.may_serve(peer, &scope, repository) && is_worth_asking(size, 0);
         let Some(project) = self.scope_of(repository).filter(|_| is_allowed) else { return Ok(Err(Reply::Refused)) };
         let target = Target { project, repository: repository.clone(), digest, size };
@@ -96,7 +96,7 @@ impl Transfers {
         // A download on the peer's order must go on, although the peer asks for none of its bytes.
         let follow = || drop(self.download_for(peer, &all, !self.is_metered_here()));
         let is_arriving = self.download_for(peer, &all, false).is_some();
-        let row = self.0.parts.store.meta().blob(repository, &digest).await.map_err(io::Error::other)?;
+        let row = self.0.parts.store.meta().blob(repository, &digest).map_err(io::Error::other)?;
         let row = row.filter(|row| row.quarantined.is_none() && row.size == size);
 
         let (this, site, named, layer) = (self.clone(), *peer, request.bases.clone(), target.clone());

@@ -75,7 +75,7 @@ impl Transfers {
         let (mut compared, mut sketches, mut unread) = (Vec::new(), Vec::new(), Vec::new());
         let weighed = |sketch, base: &Base| (sketch, base.size as f64 / target.size as f64);
         for base in candidates {
-            if let Some(sketch) = self.stored_sketch(&base.digest).await {
+            if let Some(sketch) = self.stored_sketch(&base.digest) {
                 sketches.push(weighed(sketch, base));
                 compared.push(base);
             } else {
@@ -108,12 +108,12 @@ impl Transfers {
         self.0.parts.scope.run_blocking("probe a layer", probe).await.ok()?
     }
 
-    async fn stored_sketch(&self, digest: &Digest) -> Option<Sketch> {
-        Some(SKETCHES.get(self.0.parts.store.meta(), &format!("{:.64}", digest.hex())).await.ok()??.1)
+    fn stored_sketch(&self, digest: &Digest) -> Option<Sketch> {
+        Some(SKETCHES.get(self.0.parts.store.meta(), &format!("{:.64}", digest.hex())).ok()??.1)
     }
 
     async fn sketch(&self, digest: Digest) -> Option<Sketch> {
-        if let Some(sketch) = self.stored_sketch(&digest).await {
+        if let Some(sketch) = self.stored_sketch(&digest) {
             return Some(sketch);
         }
         self.0.deltas.sketcher.run(self, move |this, runtime| this.make_sketch(digest, runtime)).await.ok()
@@ -121,7 +121,7 @@ impl Transfers {
 
     /// A blob that the codec refuses gets an empty sketch, which resembles nothing.
     fn make_sketch(&self, digest: Digest, runtime: &Handle) -> io::Result<Sketch> {
-        if let Some(sketch) = runtime.block_on(self.stored_sketch(&digest)) {
+        if let Some(sketch) = self.stored_sketch(&digest) {
             return Ok(sketch);
         }
         let blob = self.open_stored(&digest, runtime)?;
@@ -147,8 +147,8 @@ impl Transfers {
     pub(super) async fn expire_sketches(&self) -> Result<(), MetaError> {
         let (meta, part) = (self.0.parts.store.meta(), format!("{:02x}", self.0.parts.clock.now().0 / 60_000 % 256));
         let mut rows = Vec::new();
-        for (rest, (digest, _)) in SKETCHES.list(meta, &part).await? {
-            if meta.held(&digest).await?.is_none() {
+        for (rest, (digest, _)) in SKETCHES.list(meta, &part)? {
+            if meta.held(&digest)?.is_none() {
                 rows.push(SKETCHES.removal(format!("{part}{rest}")));
             }
         }

@@ -60,24 +60,23 @@ impl Peers {
         }
         let bases = self.fetch.candidates(&target, |_| true).await.unwrap_or_default();
         let is_begun = [Format::V1, Format::V2].into_iter().any(|it| !self.fetch.recipes(&target, it).is_empty());
-        if !is_begun && Box::pin(self.is_first_image(wanted, &bases)).await {
+        if !is_begun && self.is_first_image(wanted, &bases) {
             return Err(NoDelta::NoBase);
         }
         if is_begun || is_worth_asking(target.size, present) { Ok(bases) } else { Err(NoDelta::MostlyHere) }
     }
 
     /// The manifest of the layer's image, if it is small.
-    async fn image_of(&self, wanted: &WantedContent) -> Option<Manifest> {
-        let image =
-            self.fetch.0.parts.store.meta().manifest(&wanted.repository, &Reference::Digest(wanted.image?)).await;
+    fn image_of(&self, wanted: &WantedContent) -> Option<Manifest> {
+        let image = self.fetch.0.parts.store.meta().manifest(&wanted.repository, &Reference::Digest(wanted.image?));
         let image = image.ok()?.filter(|image| image.bytes.len() < GROUP)?;
         Manifest::parse(&image.bytes, Some(&image.media_type)).ok()
     }
 
     /// Whether the layer is compressed, and its only bases are other layers of its image. They seldom help, and the link
     /// would be idle while the source compares them, so only a site that pays for its bytes asks.
-    async fn is_first_image(&self, wanted: &WantedContent, bases: &[Base]) -> bool {
-        let Some(manifest) = self.image_of(wanted).await else { return false };
+    fn is_first_image(&self, wanted: &WantedContent, bases: &[Base]) -> bool {
+        let Some(manifest) = self.image_of(wanted) else { return false };
         let kind = |digest: Digest| manifest.blobs().find(|it| it.digest == digest).map(|it| it.media_type.to_string());
         kind(wanted.digest).is_some_and(|kind| ["gzip", "zstd", "encrypted"].iter().any(|it| kind.ends_with(it)))
             && bases.iter().all(|base| kind(base.digest).is_some() && self.rate_limit() != METERED)

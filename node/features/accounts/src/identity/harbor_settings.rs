@@ -169,7 +169,7 @@ impl Accounts {
         let given = settings.ldap_search_password.as_ref().map(api_types::Hidden::reveal).filter(|it| !it.is_empty());
         let password = match given.filter(|_| !trial.bind_dn.is_empty()) {
             Some(password) => Some(ClientSecret::new(password)),
-            None => auth.search_password(&trial).await,
+            None => auth.search_password(&trial),
         };
         let password =
             password.ok_or_else(|| invalid("ldap_search_password is needed: none is stored for these settings"))?;

@@ -31,7 +31,7 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, LdapFailure>> + Send + 'static,
 {
-    let password = auth.search_password(directory).await.ok_or_else(|| LdapFailure(lacks_password(directory)))?;
+    let password = auth.search_password(directory).ok_or_else(|| LdapFailure(lacks_password(directory)))?;
     Box::pin(auth.with_directory((directory, password), Authenticator::directory_patience(directory), work)).await
 }
 

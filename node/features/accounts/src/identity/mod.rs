@@ -52,12 +52,12 @@ pub(crate) const ANSWERS: &str = "answers";
 
 impl Accounts {
     /// Lists all sources, with their reachability from this site.
-    pub async fn identity_sources(&self, _permit: &AdminPermit) -> Vec<IdentitySourceResp> {
-        self.source_states().await
+    pub fn identity_sources(&self, _permit: &AdminPermit) -> Vec<IdentitySourceResp> {
+        self.source_states()
     }
 
     /// The same list, for the node's own monitoring.
-    pub async fn source_states(&self) -> Vec<IdentitySourceResp> {
+    pub fn source_states(&self) -> Vec<IdentitySourceResp> {
         let auth = &self.authenticator;
         let listed = |snapshot: &ModelSnapshot, source: SourceId| {
             let (name, disabled) = snapshot.source_state(source).unwrap_or_default();
@@ -84,7 +84,7 @@ impl Accounts {
                 let contact = auth.directory_contact(directory.id);
                 shown.refresh_time = contact.refreshed.map(|at| api_types::Time::at(Duration::from_millis(at.0)));
                 (shown.has_problem, shown.state) =
-                    match (auth.search_password(&directory).await, contact.failure.or(contact.refresh_failure)) {
+                    match (auth.search_password(&directory), contact.failure.or(contact.refresh_failure)) {
                         (None, _) if self.model.may_govern() => (true, lacks_password(&directory)),
                         (None, _) => (false, "asked through an authority".into()),
                         (Some(_), Some(why)) => (true, why),
@@ -93,7 +93,7 @@ impl Accounts {
                     };
             }
             if let (SourceId::Oidc(id), false) = (source, shown.disabled) {
-                (shown.has_problem, shown.state) = self.provider_state(id).await;
+                (shown.has_problem, shown.state) = self.provider_state(id);
             }
             sources.push(shown);
         }

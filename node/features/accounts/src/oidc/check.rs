@@ -54,7 +54,7 @@ impl Accounts {
         if Box::pin(self.test_client(&provider, &mut test)).await.is_some()
             && let Some(name) = name
         {
-            self.test_user(&provider, name, &mut test).await;
+            self.test_user(&provider, name, &mut test);
         }
         self.model.read(|snapshot| {
             let shown = |group: &String| mapping(snapshot, source, group, provider.admin_groups.contains(group));
@@ -66,10 +66,9 @@ impl Accounts {
     }
 
     /// Returns whether this site has a problem with a provider, and a description of its state. Sends no request.
-    pub(crate) async fn provider_state(&self, id: u32) -> (bool, String) {
+    pub(crate) fn provider_state(&self, id: u32) -> (bool, String) {
         let provider = self.model.read(|snapshot| snapshot.oidc_provider(id).cloned()).unwrap_or_default();
-        let has_secret =
-            provider.public_client || self.client_secret(&provider).await.is_ok_and(|secret| secret.is_some());
+        let has_secret = provider.public_client || self.client_secret(&provider).is_ok_and(|secret| secret.is_some());
         let last = self.oidc.last_failures.lock().get(&id).cloned();
         match (self.model.may_govern(), has_secret, last) {
             (false, _, _) => (false, "asked through an authority".into()),
@@ -122,7 +121,7 @@ impl Accounts {
         Some(())
     }
 
-    async fn test_user(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
+    fn test_user(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
         let source = SourceId::Oidc(provider.id);
         let user = self.model.read(|snapshot| {
             let own = snapshot
@@ -133,7 +132,7 @@ impl Accounts {
         let user =
             user.ok_or(format!("{name} has not logged in yet: a provider tells about people only at their log-in"));
         let user = test.record("account", user.map(|user| (user.clone(), format!("the account is {}", user.name))))?;
-        let (groups, can_ask) = self.last_groups(provider, user.is.id).await.unwrap_or_default();
+        let (groups, can_ask) = self.last_groups(provider, user.is.id).unwrap_or_default();
         test.groups = groups;
         let standing = self.model.read(|snapshot| {
             match (snapshot.is_shut_out(&user.is), snapshot.is_confirmed(&user, self.clock.now())) {

@@ -66,7 +66,7 @@ pub(super) struct ProviderClient<'r> {
 impl Accounts {
     /// The client of a provider, if this site can be one.
     pub(super) async fn provider_client(&self, provider: OidcProvider) -> Result<ProviderClient<'_>, OidcError> {
-        let secret = if provider.public_client { None } else { self.client_secret(&provider).await? };
+        let secret = if provider.public_client { None } else { self.client_secret(&provider)? };
         if !self.model.may_govern() || (secret.is_none() && !provider.public_client) {
             return Err(OidcError::NoSecret(provider.name));
         }

@@ -214,7 +214,7 @@ impl Accounts {
         let outcome = outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
         let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
         // The ID token has the user's groups and address, so it is never sent to another site.
-        Some(match self.last_id_token(&provider, user).await {
+        Some(match self.last_id_token(&provider, user) {
             Some(token) => with_query(&url, [("id_token_hint", token.as_str())]),
             None => url,
         })

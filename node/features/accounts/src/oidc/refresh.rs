@@ -110,13 +110,8 @@ fn is_refusal(denial: &Denial) -> bool {
 }
 
 impl Accounts {
-    async fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, ModelError> {
-        Ok(self
-            .store
-            .secrets()
-            .get(&bound_slot(provider, user))
-            .await?
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, ModelError> {
+        Ok(self.store.secrets().get(&bound_slot(provider, user))?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 
     async fn keep_grant(&self, provider: &OidcProvider, user: u32, grant: &KeptGrant) -> Result<(), OidcError> {
@@ -131,14 +126,14 @@ impl Accounts {
     }
 
     /// The last ID token of a user, if this site has it.
-    pub(super) async fn last_id_token(&self, provider: &OidcProvider, user: u32) -> Option<String> {
-        self.kept_grant(provider, user).await.ok()??.id_token
+    pub(super) fn last_id_token(&self, provider: &OidcProvider, user: u32) -> Option<String> {
+        self.kept_grant(provider, user).ok()??.id_token
     }
 
     /// Returns the groups that the provider last reported to this site for a user, and whether this site can refresh
     /// them.
-    pub(super) async fn last_groups(&self, provider: &OidcProvider, user: u32) -> Option<(Vec<String>, bool)> {
-        let kept = self.kept_grant(provider, user).await.ok()??;
+    pub(super) fn last_groups(&self, provider: &OidcProvider, user: u32) -> Option<(Vec<String>, bool)> {
+        let kept = self.kept_grant(provider, user).ok()??;
         Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.clock.now())))
     }
 
@@ -184,7 +179,7 @@ impl Accounts {
         if !renewals.is_loaded {
             let read =
                 |name: &String| name.split_once('.').and_then(|(one, other)| one.parse().ok().zip(other.parse().ok()));
-            for holder in self.store.secrets().names(PURPOSE).await?.iter().filter_map(read) {
+            for holder in self.store.secrets().names(PURPOSE)?.iter().filter_map(read) {
                 renewals.holders.entry(holder).or_default();
             }
             renewals.is_loaded = true;
@@ -219,8 +214,7 @@ impl Accounts {
         let owner = |subject: &str| {
             self.model.read(|snapshot| Some(snapshot.user_of(SourceId::Oidc(provider.id), subject)?.is.id))
         };
-        let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user))
-        else {
+        let Some(kept) = self.kept_grant(provider, user)?.filter(|kept| owner(&kept.subject) == Some(user)) else {
             return Ok(self.forget_grant(&mut renewals, holder).await?);
         };
         // After a restart, no user is refreshed early.
@@ -244,7 +238,7 @@ impl ProviderClient<'_> {
         let mut renewals = accounts.oidc.renewals.lock().await;
         let user = accounts.confirm_at_provider(person).await?;
         let grant = KeptGrant::after(
-            accounts.kept_grant(provider, user.is.id).await?,
+            accounts.kept_grant(provider, user.is.id)?,
             &person.subject,
             granted,
             accounts.clock.now(),
@@ -263,7 +257,7 @@ impl ProviderClient<'_> {
         );
         let mut renewals = accounts.oidc.renewals.lock().await;
         // A log-in in the meantime is newer and wins.
-        if accounts.kept_grant(provider, user).await?.as_ref() != Some(kept) {
+        if accounts.kept_grant(provider, user)?.as_ref() != Some(kept) {
             return Ok(());
         }
         let granted = match answer {
@@ -294,7 +288,7 @@ impl ProviderClient<'_> {
         let _renewals = accounts.oidc.renewals.lock().await;
         let is_same_account =
             accounts.model.read(|snapshot| snapshot.user_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
-        if is_same_account && accounts.kept_grant(provider, user).await?.as_ref() == Some(&renewed) {
+        if is_same_account && accounts.kept_grant(provider, user)?.as_ref() == Some(&renewed) {
             accounts.confirm_at_provider(&person).await?;
             let named = renewed.clone().with_groups(&person);
             if named != renewed {

@@ -67,7 +67,7 @@ impl Admin {
         let mut guard = self.live.observer.records.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
         let Some(seen) = guard.as_mut().filter(|_| self.audit.has_listeners()) else {
-            *guard = Some(RecordsSeen { at: now, place: self.store.meta().last_cursor().await? });
+            *guard = Some(RecordsSeen { at: now, place: self.store.meta().last_cursor()? });
             return Ok(());
         };
         if now.saturating_sub(seen.at) < PAUSE {
@@ -78,13 +78,13 @@ impl Admin {
         for _ in 0..PAGES {
             let Some(held) = feed.next_page().await? else { break };
             // A listener reloads at once, and must find the change in the model.
-            self.model.refresh().await?;
+            self.model.refresh()?;
             let trust = ScopeId::trust(meta.trust().mesh());
             let mut hints: BTreeSet<_> = self
                 .model
                 .read(|snapshot| held.iter().filter_map(|(_, held)| hint_of(&held.record, snapshot, trust)).collect());
             for (_, held) in &held {
-                if self.touches_conflict(&held.record).await? {
+                if self.touches_conflict(&held.record)? {
                     hints.insert(Hint::Administrators(ChangeTopic::Mesh));
                     break;
                 }
@@ -96,14 +96,14 @@ impl Admin {
     }
 
     /// Whether a record may have opened or settled a conflict. This site's own records follow all heads.
-    async fn touches_conflict(&self, record: &Record) -> Result<bool, MetaError> {
+    fn touches_conflict(&self, record: &Record) -> Result<bool, MetaError> {
         let (Some(body), Some(topic), meta) = (record.body(), Topic::of(record), self.store.meta()) else {
             return Ok(false);
         };
         if !body.kind.can_conflict() {
             return Ok(false);
         }
-        Ok(body.prev.len() > 1 || (record.author() != meta.author() && meta.heads(&topic).await?.len() > 1))
+        Ok(body.prev.len() > 1 || (record.author() != meta.author() && meta.heads(&topic)?.len() > 1))
     }
 
     async fn look_at_site(&self) {
@@ -119,7 +119,7 @@ impl Admin {
         let commits = *self.store.meta().commits().borrow();
         let pending = match seen.as_ref().filter(|seen| seen.pending.0 == commits) {
             Some(seen) => seen.pending.1.clone(),
-            None => self.site.pending().await.unwrap_or_default(),
+            None => self.site.pending().unwrap_or_default(),
         };
         let now = SiteSeen {
             at,

@@ -29,7 +29,7 @@ impl Admin {
     pub(super) async fn collect_as_harbor(&self, out: &mut Scrape) -> Result<(), MetaError> {
         self.harbor_system(out);
         self.harbor_tasks(out);
-        let bytes = self.store.meta().counts().await?.bytes;
+        let bytes = self.store.meta().counts()?.bytes;
         out.gauge("harbor_statistics_total_storage_consumption", "Bytes stored", bytes);
         let projects = self.project_figures().await?;
         let rows = projects.values().map(|it| ([it.public], 1)).chain([(["true"], 0), (["false"], 0)]);
@@ -90,9 +90,9 @@ impl Admin {
             }
         });
         for (name, figures) in &mut projects {
-            let totals = self.store.meta().project_totals(name).await?;
+            let totals = self.store.meta().project_totals(name)?;
             (figures.bytes, figures.repositories) = (totals.bytes, totals.repositories);
-            let listed = self.store.meta().list_totals(Some(name)).await?;
+            let listed = self.store.meta().list_totals(Some(name))?;
             (figures.artifacts, figures.pulls) = (listed.artifacts, listed.pulls);
             yield_now().await;
         }

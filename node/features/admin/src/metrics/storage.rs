@@ -8,10 +8,10 @@ use protocol::Timestamp;
 use crate::Admin;
 
 impl Admin {
-    pub(super) async fn collect_storage(&self, status: &NodeStatus, out: &mut Scrape) {
+    pub(super) fn collect_storage(&self, status: &NodeStatus, out: &mut Scrape) {
         self.collect_cluster(status.cluster.as_ref(), out);
         bucket_state(status.bucket.as_ref(), out);
-        self.collect_bucket_traffic(out).await;
+        self.collect_bucket_traffic(out);
         if let Some(status) = &status.history {
             history(status, out);
         }
@@ -43,8 +43,8 @@ impl Admin {
         out.counter("portolan_cluster_rewinds", "Times the database lost committed log entries", rewinds);
     }
 
-    async fn collect_bucket_traffic(&self, out: &mut Scrape) {
-        let usage = self.store.bucket_usage().await.ok().flatten();
+    fn collect_bucket_traffic(&self, out: &mut Scrape) {
+        let usage = self.store.bucket_usage().ok().flatten();
         let (downloads, evictions) = usage.map(|usage| (usage.downloads, usage.evictions)).unzip();
         out.counter("portolan_bucket_downloads", "Blobs downloaded into the working copy", downloads);
         out.counter("portolan_bucket_evictions", "Blobs evicted from the working copy", evictions);

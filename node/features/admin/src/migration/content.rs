@@ -9,7 +9,7 @@ use model::ProjectEntry;
 use projects::immutable_in;
 use protocol::record::{HybridTime, MAX_ACTOR, RecordId, RecordKind, StoredRecord};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
-use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
+use storage::meta::{LinkBlob, MetaStore, Pager, PublishManifest, RecordAt};
 use tokio::sync::mpsc;
 
 use super::{Migration, MigrationError, Progress};
@@ -39,25 +39,17 @@ impl Migration {
         let begun = progress.at.take().filter(|(name, ..)| *name == old.name);
         let (mut count, time, id) =
             begun.map_or((0, HybridTime::default(), RecordId([0; 32])), |(_, n, time, id)| (n, time, id));
-        let mut after = RecordAt { scope: old.scope, time, id };
-        loop {
-            let page = earlier.records(Some(after), PAGE).await?;
-            let ours: Vec<&StoredRecord> =
-                page.items.iter().take_while(|held| held.record.scope() == old.scope).collect();
-            let is_last = !page.more || ours.len() < page.items.len();
-            if let Some(last) = ours.last() {
-                after = RecordAt::of(last);
-                count += self.fetch_page(earlier, new, &ours).await?;
-                progress.at = Some((old.name.clone(), count, after.time, after.id));
-                self.keep(progress).await?;
-                self.show(|shown| {
-                    let moved = shown.projects.iter_mut().find(|project| project.name == old.name.as_str());
-                    moved.into_iter().for_each(|project| project.manifests = count);
-                });
-            }
-            if is_last {
-                break;
-            }
+        let mut records = earlier.walk_records(Some(RecordAt { scope: old.scope, time, id }));
+        while let Some(page) = records.next_page().await?
+            && let Some(after) = page.last().map(RecordAt::of)
+        {
+            count += self.fetch_page(earlier, new, &Vec::from_iter(&page)).await?;
+            progress.at = Some((old.name.clone(), count, after.time, after.id));
+            self.keep(progress).await?;
+            self.show(|shown| {
+                let moved = shown.projects.iter_mut().find(|project| project.name == old.name.as_str());
+                moved.into_iter().for_each(|project| project.manifests = count);
+            });
         }
         count += self.fetch_children(old).await?;
         self.describe(earlier, old).await?;
@@ -77,7 +69,7 @@ impl Migration {
         let (store, now) = (&self.parts.store, self.parts.clock.now());
         let immutable = self.parts.model.read(|snapshot| immutable_in(snapshot, &new.name));
         let source = ReplaySource { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
-        let said = source.repeat(new, page, before).await?;
+        let said = source.repeat(new, page, before)?;
         if !said.is_empty() {
             store.meta().ingest(said, store.due()).await?;
         }
@@ -116,18 +108,18 @@ impl Migration {
     async fn give_row(&self, (repository, digest, at): &Item) -> Result<bool, MigrationError> {
         let (store, reference) = (&self.parts.store, Reference::Digest(*digest));
         let Ok(earlier) = &self.parts.earlier else { return Ok(false) };
-        let is_absent = store.meta().absent_manifest(repository, &reference).await?.is_some();
+        let is_absent = store.meta().absent_manifest(repository, &reference)?.is_some();
         // A manifest that another site had first is fetched from there, but its layers may exist only here.
-        if !is_absent && store.meta().manifest(repository, &reference).await?.is_none() {
+        if !is_absent && store.meta().manifest(repository, &reference)?.is_none() {
             return Ok(false);
         }
-        let Some(known) = earlier.manifest(repository, &reference).await? else { return Ok(false) };
+        let Some(known) = earlier.manifest(repository, &reference)? else { return Ok(false) };
         let Ok(parsed) = Manifest::parse(&known.bytes, Some(&known.media_type)) else { return Ok(false) };
         for blob in parsed.blobs() {
-            if store.meta().blob(repository, &blob.digest).await?.is_some() {
+            if store.meta().blob(repository, &blob.digest)?.is_some() {
                 continue;
             }
-            let row = earlier.held(&blob.digest).await?.filter(|row| row.quarantined.is_none());
+            let row = earlier.held(&blob.digest)?.filter(|row| row.quarantined.is_none());
             if let Some(row) = row {
                 let (repository, act) = (repository.clone(), self.act());
                 let (size, root, lease) = (row.size, row.root, store.lease_end());
@@ -148,18 +140,15 @@ impl Migration {
 
     /// Migrates manifests that are alive only because others reference them, and so have no valid record.
     async fn fetch_children(self: &Arc<Self>, old: &ProjectEntry) -> Result<u64, MigrationError> {
-        let (mut after, mut count) = (None, 0);
-        loop {
-            let page = self.parts.store.meta().absent_manifests(after.take(), PAGE).await?;
-            let ours = page.items.iter().filter(|(repository, _)| repository.project() == old.name);
+        let mut absent = Pager::new(|last, limit| self.parts.store.meta().absent_manifests(last.cloned(), limit));
+        let mut count = 0;
+        while let Some(page) = absent.next_page().await? {
+            let ours = page.iter().filter(|(repository, _)| repository.project() == old.name);
             let now = self.parts.clock.now();
             count +=
                 self.give_rows(ours.map(|(repository, digest)| (repository.clone(), *digest, now)).collect()).await?;
-            after = page.items.into_iter().last();
-            if !page.more || after.is_none() {
-                return Ok(count);
-            }
         }
+        Ok(count)
     }
 
     /// Migrates the descriptions of repositories.
@@ -168,9 +157,9 @@ impl Migration {
         let (mut offset, limit) = (0, PAGE);
         loop {
             let slice = ListingRange { offset, limit };
-            let page = earlier.shown_repositories(Some(&old.name), RepositoryOrder::Name, slice).await?;
+            let page = earlier.shown_repositories(Some(&old.name), RepositoryOrder::Name, slice)?;
             for repository in page.items.iter().filter(|repository| !repository.description.is_empty()) {
-                let known = self.parts.store.meta().repository(&repository.name).await?;
+                let known = self.parts.store.meta().repository(&repository.name)?;
                 if known.is_some_and(|known| known.description.is_empty()) {
                     let (name, text) = (&repository.name, repository.description.clone());
                     self.parts.store.meta().describe_repository(name, text, self.act()).await?;

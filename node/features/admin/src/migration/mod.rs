@@ -145,10 +145,10 @@ impl Migration {
         let is_to_wait = waits.is_some();
         self.show(|shown| shown.waits = waits);
         let Some(earlier) = self.parts.earlier.as_ref().ok().filter(|_| !is_to_wait) else { return Ok(false) };
-        let mut progress = self.progress().await?;
+        let mut progress = self.progress()?;
         let read = || Model::before(earlier, &*self.parts.entropy);
         let before = self.before.get_or_try_init(read).await?;
-        let TakeoverReport { left, made } = match self.parts.model.taken_over().await? {
+        let TakeoverReport { left, made } = match self.parts.model.taken_over()? {
             Some(taken) => taken,
             None => match self.govern(before).await {
                 Err(MigrationError::Directory(ModelError::NotHere)) => {
@@ -195,8 +195,8 @@ impl Migration {
         (!has_received).then(|| "this site has not caught up with its mesh yet (`portolan mesh status`)".into())
     }
 
-    async fn progress(&self) -> Result<Progress, MigrationError> {
-        let kept = self.parts.store.meta().setting(PROGRESS).await?;
+    fn progress(&self) -> Result<Progress, MigrationError> {
+        let kept = self.parts.store.meta().setting(PROGRESS)?;
         let read = kept.map(|bytes| postcard::from_bytes(&bytes)).transpose();
         Ok(read.map_err(|_| MetaError::Damaged(format!("the setting {PROGRESS} can't be read")))?.unwrap_or_default())
     }

@@ -80,7 +80,7 @@ impl Admin {
                     &self.placement.policy_platforms(&view, &node, &image.repository),
                     out_of_sync,
                 )
-            } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site).await? {
+            } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site)? {
                 None
             } else {
                 Some(without_answer(image.tag.pushed, &site, now))
@@ -127,8 +127,8 @@ impl Admin {
         Ok(Some(held))
     }
 
-    async fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
-        let versions = self.artifacts.tag_versions(&image.repository, &image.tag.name, 1).await?;
+    fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
+        let versions = self.artifacts.tag_versions(&image.repository, &image.tag.name, 1)?;
         Ok(versions.first().is_some_and(|version| version.via.as_ref().unwrap_or(&version.site) == &site.site))
     }
 }

@@ -65,10 +65,10 @@ impl Admin {
             made_twice: self.duplicates.waiting(),
             catching_up: self.site.is_catching_up(),
             outage: self.registry.outage_status(),
-            deleted_unseen: self.lifecycle.deleted_unseen().await?,
+            deleted_unseen: self.lifecycle.deleted_unseen()?,
             ..self.local_status().await?
         };
-        let machines = match self.site.pending().await {
+        let machines = match self.site.pending() {
             Ok(pending) => pending.machines,
             Err(MeshError::Meta(error)) => return Err(error.into()),
             Err(_) => Vec::new(),
@@ -91,7 +91,7 @@ impl Admin {
         if let Some(own) = self.placement.images_in_use().await? {
             found.extend(in_use::problems(&mesh.site, own.figures, &own.sets));
         }
-        let received = self.placement.in_use_at(&mesh.sites).await?;
+        let received = self.placement.in_use_at(&mesh.sites)?;
         // An offline site has a problem of its own.
         for site in mesh.sites.iter().filter(|site| !site.here && site.is_online()) {
             found.extend(
@@ -120,10 +120,10 @@ impl Admin {
             }
         }
         local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
-        local.extend(self.last_backups().await?.failed.map(|failure| work::backup(site, failure)));
-        local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(site, it)));
+        local.extend(self.last_backups()?.failed.map(|failure| work::backup(site, failure)));
+        local.extend(self.accounts.source_states().iter().filter_map(|it| work::identity_source(site, it)));
         local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(site, made, now)));
-        local.extend(self.webhooks.backlogs().await?.iter().filter_map(|backlog| work::webhook(backlog, now)));
+        local.extend(self.webhooks.backlogs()?.iter().filter_map(|backlog| work::webhook(backlog, now)));
         if let Some(member) = self.site.member()
             && let Some(picture) = member.picture().await
         {

@@ -75,7 +75,7 @@ impl Admin {
         let (meta, slice) = (self.store.meta(), ListingRange { offset: 0, limit: MAX_IMAGES });
         let all = FindRepositories::containing(String::new(), slice);
         let repositories =
-            meta.find_repositories(FindRepositories { by: RepositoryKey::Updated, descending: true, ..all }).await?;
+            meta.find_repositories(FindRepositories { by: RepositoryKey::Updated, descending: true, ..all })?;
         let mut newest = NewestImages { images: Vec::new(), more: repositories.total > MAX_IMAGES as u64 };
         for RepositoryView { name: repository, updated, .. } in repositories.items {
             if newest.more && newest.images.get(MAX_IMAGES - 1).is_some_and(|last| updated <= last.artifact.pushed) {
@@ -85,7 +85,7 @@ impl Admin {
             let Some(scope) = project.filter(|project| project.proxied.is_none()).map(|project| project.scope) else {
                 continue;
             };
-            let Some(artifacts) = meta.artifacts(&repository, ArtifactOrder::Newest, slice).await? else { continue };
+            let Some(artifacts) = meta.artifacts(&repository, ArtifactOrder::Newest, slice)? else { continue };
             newest.more |= artifacts.total > MAX_IMAGES as u64;
             let oldest_kept: Option<Timestamp> = newest.images.get(MAX_IMAGES - 1).map(|image| image.artifact.pushed);
             for artifact in artifacts.items {
@@ -93,7 +93,7 @@ impl Admin {
                     newest.more = true;
                     break;
                 }
-                let tags = meta.tags_of(&repository, &artifact.digest, MAX_TAGS).await?;
+                let tags = meta.tags_of(&repository, &artifact.digest, MAX_TAGS)?;
                 let Some(tag) = tags.into_iter().max_by_key(|tag| tag.pushed) else { continue };
                 newest.images.push(TaggedImage {
                     scope,

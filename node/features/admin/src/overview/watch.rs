@@ -97,7 +97,7 @@ impl Watch {
 impl Admin {
     /// Watches the problems for as long as it is polled.
     pub(crate) async fn watch_problems(&self) {
-        let announced = ANNOUNCED.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default();
+        let announced = ANNOUNCED.get(self.store.meta(), "").ok().flatten().unwrap_or_default();
         let mut watch = Watch { announced, ..Watch::default() };
         let mut stored = watch.announced.clone();
         loop {

@@ -109,8 +109,8 @@ impl Artifacts {
         if !may_be_json(blob, most) {
             return Ok(None);
         }
-        self.content.check_patterns(name, &blob.digest).await?;
-        if !self.content.is_stored(&self.content.names_of(name), &blob.digest).await? {
+        self.content.check_patterns(name, &blob.digest)?;
+        if !self.content.is_stored(&self.content.names_of(name), &blob.digest)? {
             return Err(BlobError::Unknown);
         }
         let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await.map_err(InternalError::from)?;
@@ -133,7 +133,7 @@ impl Artifacts {
             let of_sites = downloads.values_mut().filter(|(origin, _)| origin.kind == OriginKind::Site);
             of_sites.for_each(|(origin, _)| origin.name = None);
         }
-        let pushed = self.transfers.was_pushed_here(name, &digest).await?.then(|| ContentOrigin {
+        let pushed = self.transfers.was_pushed_here(name, &digest)?.then(|| ContentOrigin {
             kind: OriginKind::Push,
             name: None,
             reason: "The image was pushed to this site.".into(),
@@ -145,7 +145,7 @@ impl Artifacts {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(new) => *new.insert(self.is_shared((&names, &digest), &layer.digest, &seen).await?),
             };
-            let here = self.content.is_stored(&names, &layer.digest).await?;
+            let here = self.content.is_stored(&names, &layer.digest)?;
             let download = downloads.get(&layer.digest).filter(|(_, is_running)| here || *is_running);
             layers.push(ImageLayer {
                 digest: layer.digest,
@@ -205,14 +205,14 @@ impl Artifacts {
         seen: &VisibleRepositories,
     ) -> Result<bool, InternalError> {
         for name in names {
-            if self.manifests_naming(name, blob).await?.iter().any(|other| other != image) {
+            if self.manifests_naming(name, blob)?.iter().any(|other| other != image) {
                 return Ok(true);
             }
         }
         // A limit would count hidden repositories too, and so reveal them.
-        let others = self.store.meta().blob_repositories(blob, usize::MAX).await?;
+        let others = self.store.meta().blob_repositories(blob, usize::MAX)?;
         for other in others.iter().filter(|other| !names.contains(other) && seen.has(other)) {
-            if !self.manifests_naming(other, blob).await?.is_empty() {
+            if !self.manifests_naming(other, blob)?.is_empty() {
                 return Ok(true);
             }
             yield_now().await;
@@ -221,10 +221,10 @@ impl Artifacts {
     }
 
     /// Some manifests of a repository that name a blob and can be pulled: stored, remote or cached.
-    async fn manifests_naming(&self, name: &RepositoryName, blob: &Digest) -> Result<Vec<Digest>, InternalError> {
+    fn manifests_naming(&self, name: &RepositoryName, blob: &Digest) -> Result<Vec<Digest>, InternalError> {
         let meta = self.store.meta();
-        let mut found = meta.pins_of(name, blob, 2).await?;
-        found.extend(meta.recorded_blob(name, blob).await?.and_then(|recorded| recorded.manifest));
+        let mut found = meta.pins_of(name, blob, 2)?;
+        found.extend(meta.recorded_blob(name, blob)?.and_then(|recorded| recorded.manifest));
         if let Some(proxied) = self.cache.proxied(name).filter(|proxied| proxied.check_included().is_ok()) {
             found.extend(self.cache.naming(&proxied, blob, 2));
         }

@@ -92,7 +92,7 @@ impl Artifacts {
         tag: &Tag,
         cached: Option<Digest>,
     ) -> Result<ImageDownloads, ArtifactError> {
-        let pushed = self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await;
+        let pushed = self.store.meta().artifact(repository, &Reference::Tag(tag.clone()));
         let digest = pushed.map_err(InternalError::from)?.map(|artifact| artifact.digest).or(cached);
         // Without a digest the filter would match the whole repository.
         let limit = if digest.is_some() { usize::MAX } else { 0 };
@@ -117,9 +117,9 @@ impl Artifacts {
         yield_now().await;
         let (meta, proxied) = (self.store.meta(), self.cache.proxied(name));
         let cached_index = || self.cache.naming(proxied.as_ref()?, manifest, 1).pop();
-        let index = meta.named_by(name, manifest).await?.or_else(cached_index);
+        let index = meta.named_by(name, manifest)?.or_else(cached_index);
         for digest in [Some(*manifest), index].into_iter().flatten() {
-            let pushed = meta.tags_of(name, &digest, 1).await?.pop().map(|tag| tag.name);
+            let pushed = meta.tags_of(name, &digest, 1)?.pop().map(|tag| tag.name);
             if let Some(tag) = pushed.or_else(|| self.cache.tag_of(proxied.as_ref()?, &digest)) {
                 return Ok(Label { tag: Some(tag), index });
             }

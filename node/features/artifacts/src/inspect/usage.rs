@@ -39,9 +39,9 @@ impl Artifacts {
             projects.push(ProjectDiskUsage {
                 name: project.name.to_string(),
                 proxy: project.proxied.is_some(),
-                stored: meta.project_bytes(&project.name).await? + self.cache.bytes(&project.scope),
+                stored: meta.project_bytes(&project.name)? + self.cache.bytes(&project.scope),
                 quota: self.projects.quota_of(&project.name),
-                quota_used: meta.project_totals(&project.name).await?.bytes,
+                quota_used: meta.project_totals(&project.name)?.bytes,
             });
             yield_now().await;
         }
@@ -51,10 +51,10 @@ impl Artifacts {
         let measured = self.scope.run_blocking("measure the data directory", measure).await?;
         let (Footprint { metadata, snapshots, uploads, audit, trash }, disk) =
             measured.map_err(|error| StoreError::from(BlobStoreError::Io(error)))?;
-        let held = self.store.on_hold().await?;
+        let held = self.store.on_hold()?;
         Ok(DiskUsage {
             projects,
-            blobs: meta.counts().await?.bytes,
+            blobs: meta.counts()?.bytes,
             held: held.bytes,
             held_more: held.more,
             trash,

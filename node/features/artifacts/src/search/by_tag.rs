@@ -42,10 +42,10 @@ impl Artifacts {
             if !progress.goes_on(self.clock.monotonic()) {
                 break;
             }
-            if let Some(view) = meta.repository(&name).await.map_err(InternalError::from)? {
+            if let Some(view) = meta.repository(&name).map_err(InternalError::from)? {
                 let open = open_terms(&terms, &view);
                 if tags.len() < AT_ONCE {
-                    self.search_artifacts(&name, self.tagged_as(&name, tags).await?, &open, progress).await?;
+                    self.search_artifacts(&name, self.tagged_as(&name, tags)?, &open, progress).await?;
                 } else {
                     self.search_repository(&name, &open, progress).await?;
                 }
@@ -57,18 +57,13 @@ impl Artifacts {
     }
 
     /// The listed artifacts that have one of these tags, newest first.
-    async fn tagged_as(
-        &self,
-        name: &RepositoryName,
-        tags: BTreeSet<Tag>,
-    ) -> Result<Vec<TaggedArtifact>, InternalError> {
+    fn tagged_as(&self, name: &RepositoryName, tags: BTreeSet<Tag>) -> Result<Vec<TaggedArtifact>, InternalError> {
         let (meta, mut found) = (self.store.meta(), BTreeMap::new());
         for tag in tags {
-            if let Some(ArtifactView { id, digest, pushed, .. }) =
-                meta.listed_artifact(name, &Reference::Tag(tag)).await?
+            if let Some(ArtifactView { id, digest, pushed, .. }) = meta.listed_artifact(name, &Reference::Tag(tag))?
                 && !found.contains_key(&Reverse((pushed, id)))
             {
-                let tags = meta.tags_of(name, &digest, MAX_LOOKED).await?.into_iter().map(|tag| tag.name).collect();
+                let tags = meta.tags_of(name, &digest, MAX_LOOKED)?.into_iter().map(|tag| tag.name).collect();
                 found.insert(Reverse((pushed, id)), TaggedArtifact { id, digest, pushed, tags });
             }
         }

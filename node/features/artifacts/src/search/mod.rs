@@ -19,7 +19,7 @@ use protocol::identity::NodeKey;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde_json::Value;
 use storage::error::InternalError;
-use storage::meta::{ListingRange, RepositoryView, TaggedArtifact};
+use storage::meta::{ListingRange, Pager, RepositoryView, TaggedArtifact};
 
 use self::fingerprint::Fingerprint;
 use self::terms::{SearchTerm, is_pair};
@@ -231,25 +231,17 @@ impl Artifacts {
         terms: &[Sought<'_>],
         progress: &mut Progress,
     ) -> Result<(), ArtifactError> {
-        let mut after = None;
-        loop {
-            let page = self.store.meta().tagged_artifacts(name, after, (AT_ONCE, MAX_LOOKED)).await;
-            let mut page = page.map_err(InternalError::from)?;
-            after = page.items.last().map(|last| (last.pushed, last.id));
-            if !page.more {
-                let cached = self.images(name).into_iter().filter(|image| image.is_listed);
-                page.items.extend(cached.map(|it| TaggedArtifact {
-                    id: 0,
-                    digest: it.digest,
-                    pushed: it.since,
-                    tags: it.tags,
-                }));
-            }
-            if !self.search_artifacts(name, page.items, terms, progress).await? || !page.more {
+        let mut pushed = Pager::<TaggedArtifact>::new(|last, limit| {
+            self.store.meta().tagged_artifacts(name, last.map(|it| (it.pushed, it.id)), (limit, MAX_LOOKED))
+        });
+        while let Some(page) = pushed.next_page().await.map_err(InternalError::from)? {
+            if !self.search_artifacts(name, page, terms, progress).await? {
                 return Ok(());
             }
-            yield_now().await;
         }
+        let cached = self.images(name).into_iter().filter(|image| image.is_listed);
+        let cached = cached.map(|it| TaggedArtifact { id: 0, digest: it.digest, pushed: it.since, tags: it.tags });
+        self.search_artifacts(name, cached.collect(), terms, progress).await.map(drop)
     }
 
     /// Adds those that match the terms. Returns whether all were examined.

@@ -35,7 +35,7 @@ impl Artifacts {
     /// Removes the searches of deleted accounts.
     pub async fn drop_ownerless_searches(&self) -> Result<(), InternalError> {
         // The rows are read first, so the owner of each is in the model unless they were deleted.
-        let rows = SEARCHES.keys(self.store.meta(), "").await?;
+        let rows = SEARCHES.keys(self.store.meta(), "")?;
         if rows.is_empty() {
             return Ok(());
         }
@@ -50,9 +50,9 @@ impl Artifacts {
     }
 
     /// The caller's saved searches, by name.
-    pub async fn saved_searches(&self, visibility: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
+    pub fn saved_searches(&self, visibility: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
         let Some(prefix) = self.saved_search_prefix(visibility) else { return Ok(Vec::new()) };
-        let rows = SEARCHES.list(self.store.meta(), &prefix).await?;
+        let rows = SEARCHES.list(self.store.meta(), &prefix)?;
         Ok(rows
             .into_iter()
             .map(|(name, q)| SavedSearch { name, q: String::from_utf8_lossy(&q).into_owned() })
@@ -62,7 +62,7 @@ impl Artifacts {
     /// Saves a search under a name, replacing any with that name. `None` deletes it.
     pub async fn save_search(&self, visibility: &Visibility, name: &str, q: Option<String>) -> Result<(), ModelError> {
         let _turn = self.saving_search.lock().await;
-        let saved = self.saved_searches(visibility).await?;
+        let saved = self.saved_searches(visibility)?;
         let is_new = saved.iter().all(|search| search.name != name);
         match &q {
             None if is_new => return Err(ModelError::Absent("saved search")),

@@ -183,7 +183,7 @@ impl RetentionSurvey {
     /// Finds the images of tags in conflict. Only a dry run needs this walk over all topics: the store spares them in a run.
     pub(super) async fn read_conflicts(&mut self) -> Result<(), InternalError> {
         let store = Arc::clone(&self.lifecycle.store);
-        let read = move || async move { store.meta().conflicts(MAX_CONFLICTS).await };
+        let read = move || async move { store.meta().conflicts(MAX_CONFLICTS) };
         let conflicts = self.lifecycle.scope.drive("list the tags in conflict", read).await??;
         for conflict in conflicts {
             let is_tag_here = conflict.topic.scope == self.project.scope && conflict.topic.kind == RecordKind::TAG;
@@ -199,7 +199,7 @@ impl RetentionSurvey {
         let (meta, mut found, limit) = (self.lifecycle.store.meta(), BTreeSet::new(), 1024);
         for offset in (0..).step_by(limit) {
             let slice = ListingRange { offset, limit };
-            let page = meta.shown_repositories(Some(&self.project.name), RepositoryOrder::Name, slice).await?;
+            let page = meta.shown_repositories(Some(&self.project.name), RepositoryOrder::Name, slice)?;
             found.extend(page.items.into_iter().map(|it| it.name).filter(|name| self.rules.cover(name.path())));
             if offset + limit as u64 >= page.total {
                 break;
@@ -325,10 +325,10 @@ struct RepositoryJudging {
 
 impl RepositoryJudging {
     /// A client that pulls one platform by its digest uses the index too.
-    async fn count_pulls_for_indexes(&mut self) -> Result<(), InternalError> {
+    fn count_pulls_for_indexes(&mut self) -> Result<(), InternalError> {
         let mut open: Vec<(Digest, Timestamp)> = self.pulls.iter().map(|(digest, at)| (*digest, *at)).collect();
         while let Some((digest, at)) = open.pop() {
-            for parent in self.lifecycle.store.meta().parents_of(&self.name, &digest, MAX_PARENTS).await? {
+            for parent in self.lifecycle.store.meta().parents_of(&self.name, &digest, MAX_PARENTS)? {
                 if self.pulls.get(&parent).is_none_or(|known| *known < at) {
                     self.pulls.insert(parent, at);
                     open.push((parent, at));
@@ -415,7 +415,7 @@ impl RepositoryJudging {
     }
 
     async fn evaluate(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalError> {
-        self.count_pulls_for_indexes().await?;
+        self.count_pulls_for_indexes()?;
         images.sort_unstable_by(|a, b| b.cmp_age(a));
         let (mut found, path) = (RepositoryVerdicts::default(), self.name.path());
         let reasons = self.reasons(&images, &mut found.guarded).await;

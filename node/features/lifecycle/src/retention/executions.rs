@@ -135,7 +135,7 @@ impl Lifecycle {
     pub(super) async fn keep_report(&self, project: &ProjectEntry, report: RunReport) -> Result<(), MetaError> {
         let (meta, run, mut rows) = (self.store.meta(), report.run, Vec::new());
         let older: Vec<_> = self.retention_jobs(project).iter().skip(KEPT_REPORTS).map(|job| job.number).collect();
-        for (number, count) in INDEX.list(meta, "").await? {
+        for (number, count) in INDEX.list(meta, "")? {
             let Ok(number) = number.parse::<u64>() else {
                 continue;
             };
@@ -212,21 +212,17 @@ impl Lifecycle {
     ///
     /// # Errors
     /// `ModelError::Absent`, also for a run of another project.
-    pub async fn retention_tasks(
-        &self,
-        permit: &ProjectPermit,
-        run: u64,
-    ) -> Result<Vec<RetentionTask>, RetentionError> {
+    pub fn retention_tasks(&self, permit: &ProjectPermit, run: u64) -> Result<Vec<RetentionTask>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::List)?, run)?;
-        Ok(TASKS.get(self.store.meta(), &run.to_string()).await?.unwrap_or_default())
+        Ok(TASKS.get(self.store.meta(), &run.to_string())?.unwrap_or_default())
     }
 
     /// The log of a task: a line for each image.
     ///
     /// # Errors
     /// `ModelError::Absent`, also for a run of another project.
-    pub async fn retention_log(&self, permit: &ProjectPermit, run: u64, task: u64) -> Result<Vec<u8>, RetentionError> {
+    pub fn retention_log(&self, permit: &ProjectPermit, run: u64, task: u64) -> Result<Vec<u8>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::Read)?, run)?;
-        Ok(LOGS.get(self.store.meta(), &log_name(run, task)).await?.ok_or(ModelError::Absent("task"))?)
+        Ok(LOGS.get(self.store.meta(), &log_name(run, task))?.ok_or(ModelError::Absent("task"))?)
     }
 }

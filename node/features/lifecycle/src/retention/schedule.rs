@@ -73,7 +73,7 @@ impl Lifecycle {
             let schedule = self.model.read(|snapshot| retention_setting(snapshot, &project, RETENTION_SCHEDULE));
             let cron = schedule.as_deref().map(cron_of).unwrap_or_default();
             let Some(due) = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_up_to(now)) else { continue };
-            let stored = FOLLOWED.get(meta, &project.scope.to_string()).await?;
+            let stored = FOLLOWED.get(meta, &project.scope.to_string())?;
             // A time in the future was read from a wrong clock.
             let followed = stored.filter(|(known, at)| *known == cron && *at <= now).map(|(_, at)| at);
             if followed.is_some_and(|at| due <= at) {

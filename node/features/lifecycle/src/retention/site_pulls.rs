@@ -91,9 +91,9 @@ impl SitePulls {
 async fn read_ages(store: &Store, project: &ProjectName, within: u64, now: Timestamp) -> Result<Vec<Ages>, MetaError> {
     let age = |pulled: Option<Timestamp>| pulled.map(|at| now.since(at).as_secs()).filter(|age| *age <= within);
     let (meta, mut found) = (store.meta(), Vec::new());
-    let repositories = meta.shown_repositories(Some(project), RepositoryOrder::Name, EVERYTHING).await?.items;
+    let repositories = meta.shown_repositories(Some(project), RepositoryOrder::Name, EVERYTHING)?.items;
     for repository in repositories.into_iter().filter(|it| age(it.last_pull).is_some()) {
-        let page = meta.artifacts(&repository.name, ArtifactOrder::Digest, EVERYTHING).await?;
+        let page = meta.artifacts(&repository.name, ArtifactOrder::Digest, EVERYTHING)?;
         let views = page.into_iter().flat_map(|page| page.items);
         let ages: Vec<_> = views.filter_map(|view| Some((view.digest, age(view.pulled)?))).collect();
         found.extend(ages.chunks(IN_FRAME).map(|part| (repository.name.clone(), part.to_vec())));

@@ -63,12 +63,12 @@ impl Placement {
     ) -> Result<BundleReport, BundleError> {
         let (mut left, statement) = (LeftOut::default(), received.statement.clone());
         received.new.records = Box::pin(self.take_all_records(&received, &mut left)).await?;
-        self.model.refresh().await.map_err(std::io::Error::other)?;
+        self.model.refresh().map_err(std::io::Error::other)?;
         let mut incomplete = self.take_content(&mut received, &act, &mut left).await?;
         incomplete.extend(Box::pin(self.take_cached(&mut received)).await?);
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
         let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
-        let mut ledger = Ledger::load(meta, &statement.exporter.key).await?;
+        let mut ledger = Ledger::load(meta, &statement.exporter.key)?;
         if statement.receiver.is_some() {
             if statement.incremental && statement.sequence > ledger.heard.0.saturating_add(1) {
                 notes.push(format!("bundle {} has not been imported here: import it too", statement.sequence - 1));
@@ -175,7 +175,7 @@ impl Placement {
         for part in &statement.manifests {
             let mut places = Vec::new();
             for name in part.repositories.union(&part.sibling_in) {
-                match self.place_for(name, &part.digest, &statement.exporter.key).await? {
+                match self.place_for(name, &part.digest, &statement.exporter.key)? {
                     Ok(scope) => places.push((name.clone(), scope)),
                     Err(why) => drop(left.repositories.insert(name.clone(), why)),
                 }
@@ -199,7 +199,7 @@ impl Placement {
             }
             let (mut staged, mut is_new) = (received.content.remove(&digest), false);
             for (name, scope) in &places {
-                is_new |= self.store.meta().blob(name, &digest).await?.is_none_or(|row| row.quarantined.is_some());
+                is_new |= self.store.meta().blob(name, &digest)?.is_none_or(|row| row.quarantined.is_some());
                 match staged.take() {
                     Some(staged) => self.store.commit_fetched(staged, (name, Some(*scope)), act.clone()).await?,
                     None => self.store.link_held((name, Some(*scope)), &digest, act.clone()).await?,
@@ -212,7 +212,7 @@ impl Placement {
         for (part, places) in manifests.into_iter().filter(|(_, places)| !places.is_empty()) {
             let ((bytes, manifest), mut is_new) = (self.manifest_of(received, part).await?, false);
             for (name, scope) in places {
-                if self.store.meta().absent_manifest(&name, &Reference::Digest(part.digest)).await?.is_some() {
+                if self.store.meta().absent_manifest(&name, &Reference::Digest(part.digest))?.is_some() {
                     let new = PublishManifest::of(
                         &name,
                         part.digest,
@@ -229,7 +229,7 @@ impl Placement {
                         let stored = StoredManifest { digest, media_type, bytes: bytes.clone() };
                         self.cache.fill_sibling(&cache, &stored, &manifest).await.map_err(std::io::Error::other)?;
                     }
-                } else if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest).await? {
+                } else if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest)? {
                     incomplete.insert(name);
                 }
             }
@@ -243,7 +243,7 @@ impl Placement {
         let (statement, mut incomplete) = (received.statement.clone(), BTreeSet::new());
         let carried: BTreeMap<_, _> = statement.manifests.iter().map(|part| (part.digest, part)).collect();
         for CachedPart { repository: name, digest, tags } in &statement.cached {
-            let is_accepted = self.place_for(name, digest, &statement.exporter.key).await?.is_ok();
+            let is_accepted = self.place_for(name, digest, &statement.exporter.key)?.is_ok();
             let Some(cache) = self.cache.proxied(name).filter(|_| is_accepted) else { continue };
             let mut stored = self.content.stored_manifest(name, Some(&cache), digest).await?;
             if let (None, Some(part)) = (&stored, carried.get(digest)) {
@@ -271,14 +271,14 @@ impl Placement {
     }
 
     /// Returns the scope in which a repository accepts a manifest and its blobs, or the reason it does not.
-    async fn place_for(
+    fn place_for(
         &self,
         name: &RepositoryName,
         digest: &Digest,
         exporter: &protocol::identity::NodeKey,
     ) -> Result<Result<ScopeId, String>, BundleError> {
         let (meta, roster) = (self.store.meta(), self.site.records().present());
-        let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
+        let scope = meta.scope(&name.project())?.filter(|scope| roster.may_hold(&roster.me(), scope));
         let Some(scope) = scope else {
             return Ok(Err("its project is deleted, or this site's grant does not include it".into()));
         };
@@ -295,8 +295,8 @@ impl Placement {
                 .and_then(|()| trusted.ok_or_else(why)));
         }
         // The blobs of a deleted image stay as long as an upload would, because a later bundle may rely on them.
-        let is_recorded = meta.artifact(name, &Reference::Digest(*digest)).await?.is_some()
-            || meta.deleted_manifest(name, digest).await?.is_some();
+        let is_recorded = meta.artifact(name, &Reference::Digest(*digest))?.is_some()
+            || meta.deleted_manifest(name, digest)?.is_some();
         Ok(if is_recorded { Ok(scope) } else { Err("no valid record names one of its manifests".into()) })
     }
 }

@@ -36,7 +36,7 @@ impl Placement {
     ) -> Result<(Vec<DeltaPart>, BTreeMap<Digest, OpenBlob>), BundleError> {
         let (mut parts, mut recipes) = (Vec::new(), BTreeMap::new());
         let Some(receiver) = &order.receiver else { return Ok((parts, recipes)) };
-        let reads = READS_DELTAS.get(self.store.meta(), &receiver.key.to_string()).await?;
+        let reads = READS_DELTAS.get(self.store.meta(), &receiver.key.to_string())?;
         let format = if reads >= Some(FORMAT) { RecipeFormat::V2 } else { RecipeFormat::V1 };
         for (digest, (name, held)) in std::mem::take(&mut content.bases) {
             if reads.is_none()
@@ -78,7 +78,7 @@ impl Placement {
         let bases = [&[base], further_bases.as_deref().unwrap_or_default()].concat();
         for name in repositories {
             for base in &bases {
-                if self.store.meta().blob(name, base).await?.is_none_or(|row| row.quarantined.is_some()) {
+                if self.store.meta().blob(name, base)?.is_none_or(|row| row.quarantined.is_some()) {
                     return Ok(Err(format!("{name} no longer has the layer {base}")));
                 }
             }

@@ -157,7 +157,7 @@ impl Placement {
                 "no export with this id waits for confirmation: the file is valid, and the next bundle repeats it";
             return Err(BundleError::Absent(why.into()));
         };
-        let mut ledger = Ledger::load(self.store.meta(), &site).await?;
+        let mut ledger = Ledger::load(self.store.meta(), &site)?;
         if starts_over {
             ledger.start_over();
         }
@@ -191,7 +191,7 @@ impl Placement {
         if let Some(key) = key.filter(|_| !is_dry_run) {
             self.site.renew_unasked(key).await?;
         }
-        let roster = self.site.records().refreshed().await;
+        let roster = self.site.records().refreshed();
         let mut receiver = None;
         if let Some((key, asked)) = key.zip(request.site.as_ref()) {
             let Some(site) = roster.site_name(&key) else {
@@ -205,7 +205,7 @@ impl Placement {
             };
             receiver = Some(NamedKey { site: site.to_owned(), key });
         }
-        let mut ledger = Ledger::load(meta, &key.unwrap_or_else(|| meta.author())).await?;
+        let mut ledger = Ledger::load(meta, &key.unwrap_or_else(|| meta.author()))?;
         if request.full {
             ledger.start_over();
         }
@@ -296,7 +296,7 @@ impl Placement {
         let (mut parts, mut staged, mut file) = (Vec::new(), VecDeque::new(), Vec::new());
         let mut batches = ids.chunks(RECORD_BATCH).peekable();
         while let Some(batch) = batches.next() {
-            for held in self.store.meta().held_records(batch.to_vec()).await? {
+            for held in self.store.meta().held_records(batch.to_vec())? {
                 file.extend(canonical::encode(&EncodedRecord::of(&held)));
             }
             if file.len() >= RECORD_FILE || batches.peek().is_none() {

@@ -12,7 +12,7 @@ use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::{RecordKey, ScopeId};
 use protocol::{Digest, Reference, RepositoryName};
 use serde_json::{Value, json};
-use storage::meta::{ManifestLocation, Page};
+use storage::meta::ManifestLocation;
 use transfer::FetchError;
 
 use super::BundleError;
@@ -20,9 +20,6 @@ use super::export::Order;
 use super::format::{CachedPart, MAX_PARTS, ManifestPart};
 use super::inventory::manifest_mark;
 use crate::Placement;
-
-/// Repositories that are read at once.
-const PAGE: usize = 256;
 
 /// Most tags of one manifest that the layout's index names.
 const MAX_TAGS: usize = 10_000;
@@ -121,20 +118,15 @@ impl Placement {
     pub(super) async fn choose_content(&self, order: &Order) -> Result<Content, BundleError> {
         let (view, mut content) = (self.content.placement_view().await, Content::default());
         self.check_policies(order, &view)?;
-        let (mut after, mut unmatched) = (None, order.request.images.iter().collect::<BTreeSet<_>>());
-        loop {
-            let page = self.store.meta().repositories(Page { after, limit: PAGE }).await?;
-            for name in &page.items {
-                yield_now().await;
-                let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-                let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
-                self.add_repository(order, &view, (&project, name), &mut unmatched, &mut content).await?;
-            }
-            after = page.items.last().filter(|_| page.more).map(ToString::to_string);
-            if after.is_none() {
-                break;
-            }
+        let mut unmatched = order.request.images.iter().collect::<BTreeSet<_>>();
+        let mut repositories = self.store.meta().walk_repositories(None);
+        while let Some(name) = &repositories.next().await? {
+            yield_now().await;
+            let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
+            let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
+            self.add_repository(order, &view, (&project, name), &mut unmatched, &mut content).await?;
         }
+
         for project in
             self.model.read(|snapshot| Vec::from_iter(snapshot.projects().filter(|it| it.proxied.is_some()).cloned()))
         {
@@ -215,7 +207,7 @@ impl Placement {
                     && is_asked(rule)
                     && site.is_none_or(|site| site.is_some_and(|it| rule.selects_site(it)))
             });
-            return self.wanted_from_cache(order, &cache, rules, unmatched).await;
+            return self.wanted_from_cache(order, &cache, rules, unmatched);
         }
         rules.retain(|rule| rule.is_active() && rule.covers_repository(name.path()) && is_asked(rule));
         let named: Vec<_> = request.images.iter().filter(|image| matches(split(image).0, name.as_str())).collect();
@@ -236,7 +228,7 @@ impl Placement {
             }
         }
         for image in named {
-            for digest in self.images_named(name, image, &images).await? {
+            for digest in self.images_named(name, image, &images)? {
                 unmatched.remove(image);
                 want(&mut wanted, digest, &BTreeSet::new());
             }
@@ -245,7 +237,7 @@ impl Placement {
     }
 
     /// Policies and requests may use either name of an image of Docker Hub.
-    async fn wanted_from_cache(
+    fn wanted_from_cache(
         &self,
         order: &Order,
         cache: &ProxiedRepository,
@@ -259,8 +251,7 @@ impl Placement {
         for rule in
             rules.into_iter().filter(|rule| cache.repositories().any(|name| rule.covers_repository(name.path())))
         {
-            self.cached_images(cache, &[rule])
-                .await?
+            self.cached_images(cache, &[rule])?
                 .iter()
                 .for_each(|it| want(&mut wanted, it.digest, &rule.policy().platforms));
         }
@@ -289,7 +280,7 @@ impl Placement {
         Ok(wanted)
     }
 
-    async fn images_named(
+    fn images_named(
         &self,
         name: &RepositoryName,
         image: &str,
@@ -298,7 +289,7 @@ impl Placement {
         let (_, tag, digest) = split(image);
         if let Some(digest) = digest {
             let digest = digest.parse().map_err(|why| BundleError::Invalid(format!("{image:?}: {why}")))?;
-            let found = self.store.meta().artifact(name, &Reference::Digest(digest)).await?;
+            let found = self.store.meta().artifact(name, &Reference::Digest(digest))?;
             return Ok(found.into_iter().map(|view| view.digest).collect());
         }
         let is_meant = |it: &&PlacedImage| tag.is_none_or(|pattern| it.tags.iter().any(|tag| matches(pattern, tag)));
@@ -348,27 +339,19 @@ impl Placement {
                 .extend(self.content.pull_parts(name, digest, &BTreeSet::new()).await?.is_whole().then_some(mark));
         }
         for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
-            let mut after = None;
-            loop {
-                let page = meta.manifests_in(name, location, after, PAGE).await?;
-                for digest in &page.items {
-                    let mark = manifest_mark(&project.scope, name, digest);
-                    into.alive.insert(mark);
-                    if with_blobs && order.ledger.has_manifest(mark) {
-                        let blobs = self.content.parts_named(name, digest).await?.0;
-                        if order.ledger.stated.manifests.contains(&mark) {
-                            Arc::make_mut(&mut has_there.stated).extend(&blobs);
-                        }
-                        has_there.expected.extend(blobs);
+            let mut manifests = meta.walk_manifests(name, location);
+            while let Some(digest) = &manifests.next().await? {
+                let mark = manifest_mark(&project.scope, name, digest);
+                into.alive.insert(mark);
+                if with_blobs && order.ledger.has_manifest(mark) {
+                    let blobs = self.content.parts_named(name, digest)?.0;
+                    if order.ledger.stated.manifests.contains(&mark) {
+                        Arc::make_mut(&mut has_there.stated).extend(&blobs);
                     }
-                    if location == ManifestLocation::Stored && self.has_all_blobs(name, digest).await? {
-                        into.whole.insert(mark);
-                    }
+                    has_there.expected.extend(blobs);
                 }
-                yield_now().await;
-                after = page.items.last().copied().filter(|_| page.more);
-                if after.is_none() {
-                    break;
+                if location == ManifestLocation::Stored && self.has_all_blobs(name, digest)? {
+                    into.whole.insert(mark);
                 }
             }
         }
@@ -376,9 +359,9 @@ impl Placement {
     }
 
     /// Whether a repository has all blobs of a manifest that it stores.
-    pub(super) async fn has_all_blobs(&self, name: &RepositoryName, manifest: &Digest) -> Result<bool, BundleError> {
-        for blob in self.store.meta().pinned_blobs(name, manifest).await? {
-            if self.store.meta().blob(name, &blob).await?.is_none_or(|row| row.quarantined.is_some()) {
+    pub(super) fn has_all_blobs(&self, name: &RepositoryName, manifest: &Digest) -> Result<bool, BundleError> {
+        for blob in self.store.meta().pinned_blobs(name, manifest)? {
+            if self.store.meta().blob(name, &blob)?.is_none_or(|row| row.quarantined.is_some()) {
                 return Ok(false);
             }
         }
@@ -419,10 +402,10 @@ impl Placement {
                     part.is_accessory,
                 )
             } else {
-                let Some(view) = meta.artifact(name, &Reference::Digest(digest)).await? else { continue };
+                let Some(view) = meta.artifact(name, &Reference::Digest(digest))? else { continue };
                 (
                     view.media_type,
-                    meta.tags_of(name, &digest, MAX_TAGS).await?.into_iter().map(|it| it.name).collect(),
+                    meta.tags_of(name, &digest, MAX_TAGS)?.into_iter().map(|it| it.name).collect(),
                     view.subject.is_some(),
                 )
             };

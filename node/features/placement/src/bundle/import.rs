@@ -110,8 +110,8 @@ impl Placement {
         BundleImport { placement: self.clone(), by, is_dry_run, reader: Reader::default(), sink: None, received: None }
     }
 
-    pub(super) async fn refuse_replay(&self, received: &Received) -> Result<(), BundleError> {
-        let ledger = Ledger::load(self.store.meta(), &received.statement.exporter.key).await?;
+    pub(super) fn refuse_replay(&self, received: &Received) -> Result<(), BundleError> {
+        let ledger = Ledger::load(self.store.meta(), &received.statement.exporter.key)?;
         if ledger.imported.contains(&received.mark()) {
             return Err(BundleRefusal::Replayed(received.statement.sequence).into());
         }
@@ -209,7 +209,7 @@ impl BundleImport {
             }
             let _turn = placement.bundles.applying.lock().await;
             // The upload may have taken hours.
-            placement.refuse_replay(&received).await?;
+            placement.refuse_replay(&received)?;
             placement.check_sites(&mut received).await?;
             let report = Box::pin(placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1))).await?;
             placement.record_bundle((&by.0, &by.1), Operation::Update, &report);
@@ -222,7 +222,7 @@ impl BundleImport {
     async fn read(&mut self, mut input: Bytes) -> Result<(), BundleError> {
         while let Some(found) = self.reader.next(&mut input)? {
             match found {
-                Found::Statement(statement, report) => self.accept(statement, *report).await?,
+                Found::Statement(statement, report) => self.accept(statement, *report)?,
                 Found::Begin(entry) => self.begin(entry).await?,
                 Found::Data(bytes) => match &mut self.sink {
                     Some(Sink::Staged(writer)) => writer.append(bytes).await?,
@@ -238,7 +238,7 @@ impl BundleImport {
         Ok(())
     }
 
-    async fn accept(&mut self, statement: Arc<Statement>, report: BundleReport) -> Result<(), BundleError> {
+    fn accept(&mut self, statement: Arc<Statement>, report: BundleReport) -> Result<(), BundleError> {
         let meta = self.placement.store.meta();
         if statement.mesh != meta.trust().mesh().to_string() {
             return Err(BundleRefusal::OtherMesh.into());
@@ -257,7 +257,7 @@ impl BundleImport {
             trust_bytes: 0,
             record_count: 0,
         }));
-        self.placement.refuse_replay(received).await
+        self.placement.refuse_replay(received)
     }
 
     async fn begin(&mut self, entry: Entry) -> Result<(), BundleError> {
@@ -294,7 +294,7 @@ impl BundleImport {
             (EntryKind::Records(_), Some(staged)) => {
                 let file = placement.read_piece(open_staged(&staged)?, 0, MAX_RECORD_FILE).await?;
                 let records = placement.scope.run_blocking("verify records", move || open_records(&file)).await??;
-                let known = meta.held_records(records.iter().map(|held| held.record.id()).collect()).await?;
+                let known = meta.held_records(records.iter().map(|held| held.record.id()).collect())?;
                 received.record_count += records.len() as u64;
                 received.new.records += records.len().saturating_sub(known.len()) as u64;
                 let trust = ScopeId::trust(meta.trust().mesh());
@@ -316,11 +316,11 @@ impl BundleImport {
             (EntryKind::Manifest | EntryKind::Blob, staged) => {
                 let new = &mut received.new;
                 let count = if entry.kind == EntryKind::Blob { &mut new.blobs } else { &mut new.manifests };
-                *count += u64::from(meta.held(&digest).await?.is_none_or(|row| row.quarantined.is_some()));
+                *count += u64::from(meta.held(&digest)?.is_none_or(|row| row.quarantined.is_some()));
                 received.content.extend(staged.map(|staged| (digest, staged)));
             }
             (EntryKind::Recipe(layer), staged) => {
-                received.new.blobs += u64::from(meta.held(&layer).await?.is_none_or(|row| row.quarantined.is_some()));
+                received.new.blobs += u64::from(meta.held(&layer)?.is_none_or(|row| row.quarantined.is_some()));
                 received.content.extend(staged.map(|staged| (digest, staged)));
             }
             (EntryKind::Records(_) | EntryKind::Inventory | EntryKind::Index, _) => {}

@@ -45,8 +45,8 @@ local_table!(LEDGERS: Ledger = "bundle-ledger.", POSTCARD, Discard);
 
 impl Ledger {
     /// Loads a site's ledger. An unreadable one counts as empty, which only makes the next bundle larger.
-    pub(super) async fn load(meta: &MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
-        Ok(LEDGERS.get(meta, &site.to_string()).await?.unwrap_or_default())
+    pub(super) fn load(meta: &MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
+        Ok(LEDGERS.get(meta, &site.to_string())?.unwrap_or_default())
     }
 
     pub(super) async fn save(&self, meta: &MetaStore, site: &NodeKey) -> Result<(), MetaError> {

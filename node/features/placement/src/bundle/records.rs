@@ -3,9 +3,7 @@
 //! Bundles may be imported in any order, so each repeats the records needed to evaluate its content until the receiver
 //! has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.
 
-use base::workers::yield_now;
-use protocol::record::{HybridTime, Record, RecordId, RecordKind, ScopeId, StoredRecord};
-use storage::meta::RecordAt;
+use protocol::record::{Record, RecordId, RecordKind, ScopeId, StoredRecord};
 
 use super::BundleError;
 use super::export::Order;
@@ -13,9 +11,6 @@ use super::format::MAX_RECORDS;
 use super::images::Content;
 use super::inventory::{Inventory, mark};
 use crate::Placement;
-
-/// Records that are read at once.
-const PAGE: usize = 512;
 
 /// The kinds that decide whether and where an image may be served.
 const RULES: [RecordKind; 7] = [
@@ -82,21 +77,12 @@ impl Placement {
         only: Option<ScopeId>,
         mut each: impl FnMut(StoredRecord),
     ) -> Result<(), BundleError> {
-        let mut after = only.map(|scope| RecordAt { scope, time: HybridTime(0), id: RecordId::NONE });
-        loop {
-            let page = self.store.meta().records(after, PAGE).await?;
-            after = page.items.last().map(RecordAt::of);
-            for held in page.items {
-                if only.is_some_and(|scope| scope != held.record.scope()) {
-                    return Ok(());
-                }
-                each(held);
-            }
-            if !page.more {
-                return Ok(());
-            }
-            yield_now().await;
+        let meta = self.store.meta();
+        let mut records = only.map_or_else(|| meta.walk_records(None), |scope| meta.walk_scope(scope));
+        while let Some(stored) = records.next().await? {
+            each(stored);
         }
+        Ok(())
     }
 
     pub(super) async fn choose_records(&self, order: &Order, content: &Content) -> Result<ChosenRecords, BundleError> {

@@ -73,11 +73,7 @@ impl Placement {
         let picture = member.picture().await?;
         let lost = picture.sites.iter().filter(|site| site.is_lost && site.link.is_none());
         let offline = lost.map(|site| site.key).collect();
-        Some(CountInputs {
-            records: picture.records,
-            local_blobs: self.store.meta().counts().await.ok()?.blobs,
-            offline,
-        })
+        Some(CountInputs { records: picture.records, local_blobs: self.store.meta().counts().ok()?.blobs, offline })
     }
 
     fn publish_counts(&self, counts: Option<CopyCounts>) {
@@ -85,14 +81,14 @@ impl Placement {
     }
 
     async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ArtifactError> {
-        let (mut survey, mut repositories) = (CopySurvey::new(self, None).await, RepositoryWalk::default());
+        let (mut survey, mut repositories) = (CopySurvey::new(self, None).await, RepositoryWalk::new(self));
         self.copies.metered_answers.lock().expire(self.clock.monotonic());
         survey.offline.extend(offline);
         let sites = survey.roster.keys().len() as u64;
         let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };
-        while let Some((project, name)) = repositories.next(self).await? {
+        while let Some((project, name)) = repositories.next().await? {
             if total(&counts) >= MAX_IMAGES {
-                let row = self.store.meta().repository(&name).await.map_err(InternalError::from)?;
+                let row = self.store.meta().repository(&name).map_err(InternalError::from)?;
                 counts.uncounted += row.map_or(0, |row| row.artifacts);
                 continue;
             }

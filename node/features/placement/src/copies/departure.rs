@@ -166,7 +166,7 @@ impl Placement {
         if is_removed || !is_here && !Box::pin(self.site.await_records_of(node)).await? {
             survey.offline.insert(node);
         }
-        self.model.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        self.model.refresh().map_err(|error| MetaError::Engine(error.to_string()))?;
         let walked = Box::pin(self.find_endangered(&mut survey, node, job, &mut found)).await;
         walked.map_err(|error| MetaError::Engine(error.to_string()))?;
         if is_removed {
@@ -194,8 +194,8 @@ impl Placement {
         found: &mut DepartureCheck,
     ) -> Result<(), ArtifactError> {
         let is_leaving = node == self.store.meta().author();
-        let (mut repositories, mut unable, mut checked) = (RepositoryWalk::default(), BTreeSet::new(), 0);
-        while let Some((project, name)) = repositories.next(self).await? {
+        let (mut repositories, mut unable, mut checked) = (RepositoryWalk::new(self), BTreeSet::new(), 0);
+        while let Some((project, name)) = repositories.next().await? {
             // The roster knows nothing of a site whose grant has lapsed.
             let is_excluded = survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &project.scope);
             if is_excluded || (!is_leaving && self.is_fully_stored(&name).await?) {
@@ -220,7 +220,7 @@ impl Placement {
 
     async fn is_fully_stored(&self, name: &RepositoryName) -> Result<bool, InternalError> {
         let (store, name) = (Arc::clone(&self.store), name.clone());
-        let read = move || async move { store.meta().is_fully_stored(&name).await };
+        let read = move || async move { store.meta().is_fully_stored(&name) };
         Ok(self.scope.drive("check the blobs of a repository", read).await??)
     }
 

@@ -154,10 +154,9 @@ impl<'a> HandOver<'a> {
     async fn secure_copies(&mut self) -> Result<u64, ArtifactError> {
         let (placement, me) = (self.placement, self.placement.store.meta().author());
         let (mut survey, mut repositories) =
-            (CopySurvey::new(placement, Some(self.source)).await, RepositoryWalk::default());
+            (CopySurvey::new(placement, Some(self.source)).await, RepositoryWalk::new(placement));
         let (mut done, mut short) = (0, 0);
-        while let Some((project, name)) =
-            repositories.next(placement).await?.filter(|_| !survey.offline.contains(&self.source))
+        while let Some((project, name)) = repositories.next().await?.filter(|_| !survey.offline.contains(&self.source))
         {
             if !survey.roster.may_hold(&self.source, &project.scope) {
                 continue;

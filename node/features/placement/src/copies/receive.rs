@@ -120,7 +120,7 @@ impl Placement {
             return Ok(ImageParts::default());
         }
         self.projects.check_region(name).map_err(|refusal| refusal.to_string())?;
-        let held = self.store.meta().held_records(request.records.clone()).await.map_err(|error| error.to_string())?;
+        let held = self.store.meta().held_records(request.records.clone()).map_err(|error| error.to_string())?;
         // The answer must not tell whether this site has a record of another project.
         let held = held.iter().filter(|held| held.record.scope() == request.scope).count();
         let parts = if request.records.is_empty() {

@@ -114,8 +114,7 @@ impl<'a> CopySurvey<'a> {
             if !image.parts.iter().any(|part| wanted.contains_key(&part.digest)) {
                 continue;
             }
-            let pushers =
-                self.placement.transfers.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
+            let pushers = self.placement.transfers.pushers_of(&batch.repository, &image.digest).unwrap_or_default();
             let candidates = member.candidates(batch.scope, vec![image.digest]).await.into_iter();
             let hinted = candidates.filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
             let placed = self.placed.remove(&image.digest).unwrap_or_default();

@@ -135,7 +135,7 @@ impl Placement {
                 "a set of images in use can't be read: report it again, or delete it".into(),
             ));
         }
-        let of_overrides = self.kept_for_overrides().await?;
+        let of_overrides = self.kept_for_overrides()?;
         Ok(sets.values().flat_map(|set| &set.stored.kept).cloned().chain(of_overrides).collect())
     }
 

@@ -33,7 +33,7 @@ impl Placement {
     /// `announced` has the kept versions of the last review.
     async fn review_overrides(&self, announced: &mut Vec<KeptVersion>) -> Result<(), ArtifactError> {
         let (reviewed, mut targets) = (self.registry.review_changeovers(None).await, BTreeSet::new());
-        for it in self.registry.changeovers().await.map_err(InternalError::from)? {
+        for it in self.registry.changeovers().map_err(InternalError::from)? {
             if let Some(version) = it.awaited.map(Version::Digest) {
                 let platforms = self.registry.platforms_here(&it.repository).await?;
                 targets.insert(Target { scope: it.scope, repository: it.repository, version, platforms });
@@ -44,15 +44,15 @@ impl Placement {
             *self.in_use.awaited.lock() = targets;
             self.in_use.fill_queue(&self.in_use.sets());
         }
-        let kept = self.kept_for_overrides().await.map_err(InternalError::from)?;
+        let kept = self.kept_for_overrides().map_err(InternalError::from)?;
         if std::mem::replace(announced, kept) != *announced {
             self.in_use.send.notify_one();
         }
         reviewed
     }
 
-    pub(super) async fn kept_for_overrides(&self) -> Result<Vec<KeptVersion>, MetaError> {
-        let kept = self.registry.changeovers().await?.into_iter().flat_map(|it| {
+    pub(super) fn kept_for_overrides(&self) -> Result<Vec<KeptVersion>, MetaError> {
+        let kept = self.registry.changeovers()?.into_iter().flat_map(|it| {
             let versions = it.served.into_iter().chain(it.before);
             versions.map(move |digest| KeptVersion {
                 scope: it.scope,

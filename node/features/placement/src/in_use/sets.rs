@@ -278,9 +278,9 @@ impl Placement {
     }
 
     async fn read_sets(&self) -> Result<Sets, MetaError> {
-        let (mut stored, mut sets) = (BTreeMap::from_iter(SETS.list(self.store.meta(), "").await?), Sets::new());
+        let (mut stored, mut sets) = (BTreeMap::from_iter(SETS.list(self.store.meta(), "")?), Sets::new());
         stored.values_mut().for_each(|set| set.saved = Some(set.reported));
-        if self.store.recovery().await?.is_some() {
+        if self.store.recovery()?.is_some() {
             let file = self.disk.state_file(IN_USE);
             let copy =
                 self.scope.run_blocking("read the copy of the sets", move || file.read().ok()?).await.ok().flatten();

@@ -119,8 +119,8 @@ struct Answer {
 
 impl Placement {
     /// The figures of these sites, by node. Only an authority has those of others.
-    pub async fn in_use_at(&self, sites: &[SiteOverview]) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
-        let (received, now) = (self.received_figures().await?, self.clock.now());
+    pub fn in_use_at(&self, sites: &[SiteOverview]) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
+        let (received, now) = (self.received_figures()?, self.clock.now());
         let of = |site: &SiteOverview| {
             if site.here {
                 return Some(SiteInUse { figures: self.in_use_figures()?, as_of: now });
@@ -167,7 +167,7 @@ impl Placement {
         answers: &BTreeMap<NodeKey, Answer>,
     ) -> Result<BTreeSet<Digest>, MetaError> {
         let (meta, prefix, now) = (self.store.meta(), format!("{project} "), self.clock.now());
-        let (mut known, mut rows) = (BTreeMap::from_iter(LAST_KEPT.list(meta, &prefix).await?), Vec::new());
+        let (mut known, mut rows) = (BTreeMap::from_iter(LAST_KEPT.list(meta, &prefix)?), Vec::new());
         for (site, Answer { digests, .. }) in answers {
             if known.remove(&site.to_string()).map(|last| last.digests).unwrap_or_default() != *digests {
                 rows.push(LAST_KEPT.row(format!("{prefix}{site}"), &LastKept { digests: digests.clone(), gone: None }));
@@ -198,7 +198,7 @@ impl Placement {
 
     async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {
         let blocked = self.model.read(|snapshot| snapshot.security().denied().keys().take(IN_FRAME).copied().collect());
-        let (received, request) = (self.received_figures().await?, Request::InUse { project, blocked });
+        let (received, request) = (self.received_figures()?, Request::InUse { project, blocked });
         let has_sent = |site: &NodeKey| received.contains_key(&site.to_string());
         let may_have_sets = |site: &NodeKey| has_sent(site) || !self.site.administers();
         let asked = sites.iter().map(|site| site.key).filter(may_have_sets).collect();
@@ -225,8 +225,8 @@ impl Placement {
         Ok(usage)
     }
 
-    async fn received_figures(&self) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
-        Ok(FIGURES.list(self.store.meta(), "").await?.into_iter().collect())
+    fn received_figures(&self) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
+        Ok(FIGURES.list(self.store.meta(), "")?.into_iter().collect())
     }
 
     /// Keeps the authorities informed, for as long as the node runs. A site that never had sets sends nothing.
@@ -295,7 +295,7 @@ impl Placement {
     ) -> Result<(), MetaError> {
         self.loaded_sets().await?;
         let (meta, figures, now) = (self.store.meta(), self.in_use_figures(), self.clock.monotonic());
-        if HAS_SENT.get(meta, "").await?.is_none() {
+        if HAS_SENT.get(meta, "")?.is_none() {
             if figures.is_none() {
                 return Ok(());
             }
@@ -378,7 +378,7 @@ impl Placement {
         match request {
             Request::Kept(project) if is_shown(Some(*project)) => {
                 digests.extend(self.kept_versions(*project).await?.iter().map(|version| version.digest));
-                reporters.extend(self.received_figures().await?.into_keys());
+                reporters.extend(self.received_figures()?.into_keys());
             }
             Request::Figures(_) | Request::Kept(_) | Request::Changed(_) => {}
             Request::InUse { project, blocked } => {

@@ -25,9 +25,6 @@ const RETRY: Backoff = Backoff::seconds(1, 1800);
 /// Most sites that are asked to take an image, beyond the number of copies.
 const MAX_SPARE: usize = 4;
 
-/// Manifests that are listed at once.
-const PAGE: usize = 256;
-
 impl Placement {
     /// Hands over leaving projects, for as long as it is polled.
     pub(crate) async fn follow_leaving_projects(&self) {
@@ -42,9 +39,9 @@ impl Placement {
     }
 
     async fn hand_over_projects(&self, grant: RecordId) -> Result<(), InternalError> {
-        let (mut repositories, mut obstacle, mut silent) = (RepositoryWalk::default(), None, BTreeSet::new());
-        self.site.records().refreshed().await;
-        while let Some((project, name)) = repositories.next(self).await? {
+        let (mut repositories, mut obstacle, mut silent) = (RepositoryWalk::new(self), None, BTreeSet::new());
+        self.site.records().refreshed();
+        while let Some((project, name)) = repositories.next().await? {
             if self.site.check_carried(&name).is_err() {
                 let why = Box::pin(self.hand_over_repository(&project, &name, &mut silent)).await?;
                 obstacle = obstacle.or(why.map(|why| format!("{name}: {why}")));
@@ -113,20 +110,17 @@ impl Placement {
         name: &RepositoryName,
         sites: &[NodeKey],
     ) -> Result<BTreeSet<Digest>, InternalError> {
-        let (mut found, mut after) = (BTreeSet::new(), None);
-        loop {
-            let mut page = self.store.meta().manifests_in(name, ManifestLocation::Stored, after, PAGE).await?;
-            after = page.items.last().copied();
+        let (mut found, mut stored) =
+            (BTreeSet::new(), self.store.meta().walk_manifests(name, ManifestLocation::Stored));
+        while let Some(mut page) = stored.next_page().await? {
             for site in sites {
-                if !page.items.is_empty() {
-                    let mut had = self.parts_at(*site, scope, &page.items).await.unwrap_or_default().into_iter();
-                    page.items.retain(|_| had.next() != Some(true));
+                if !page.is_empty() {
+                    let mut had = self.parts_at(*site, scope, &page).await.unwrap_or_default().into_iter();
+                    page.retain(|_| had.next() != Some(true));
                 }
             }
-            found.extend(page.items);
-            if !page.more {
-                return Ok(found);
-            }
+            found.extend(page);
         }
+        Ok(found)
     }
 }

@@ -91,7 +91,7 @@ impl Placement {
         let mut ledger = self.pruning.ledger.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
         if !ledger.is_loaded {
-            for name in PROMISES.keys(meta, "").await? {
+            for name in PROMISES.keys(meta, "")? {
                 if let Some((peer, Ok(blob))) = name.split_once('/').map(|(peer, blob)| (peer, blob.parse())) {
                     ledger.add(peer, &[blob], now);
                 }
@@ -113,7 +113,7 @@ impl Placement {
 
     async fn give_promises(&self, peer: NodeKey, request: KeepRequest) -> Result<Vec<bool>, InternalError> {
         let (meta, peer, name) = (self.store.meta(), peer.to_string(), &request.repository);
-        if meta.scope(&name.project()).await? != Some(request.scope) || self.projects.check_region(name).is_err() {
+        if meta.scope(&name.project())? != Some(request.scope) || self.projects.check_region(name).is_err() {
             return Ok(vec![false; request.manifests.len()]);
         }
         let sound = Box::pin(self.sound_blobs(&request)).await?;
@@ -189,9 +189,9 @@ impl Placement {
     ) -> Result<bool, InternalError> {
         let (meta, name) = (self.store.meta(), &request.repository);
         base::workers::yield_now().await;
-        let pinned = meta.pinned_blobs(name, manifest).await?;
+        let pinned = meta.pinned_blobs(name, manifest)?;
         for blob in blobs {
-            let size = self.content.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());
+            let size = self.content.blob_size(name, blob)?.filter(|_| pinned.binary_search(blob).is_ok());
             if size.is_none() || self.store.confirmed_size(blob).await? != size {
                 return Ok(false);
             }

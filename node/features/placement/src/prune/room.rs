@@ -123,13 +123,13 @@ impl Placement {
     }
 
     async fn spare_copies(&self, view: &PlacementView) -> Result<SpareCopies, ArtifactError> {
-        let (mut found, mut repositories) = (SpareCopies::default(), RepositoryWalk::default());
+        let (mut found, mut repositories) = (SpareCopies::default(), RepositoryWalk::new(self));
         // The search commits the recent pulls, for which a full disk needs its ballast.
         if view.sites().len() > 1 && self.record_pulls().await.is_err() {
             self.store.make_room();
         }
         while view.sites().len() > 1
-            && let Some((project, name)) = repositories.next(self).await?
+            && let Some((project, name)) = repositories.next().await?
         {
             let search = self.unwanted_in(view, &project, &name, (Remover::Pressure, IN_FLIGHT), &|_| {});
             let unwanted = match Box::pin(search).await {
@@ -140,7 +140,7 @@ impl Placement {
             for (&manifest, blobs) in &unwanted.manifests {
                 let mut bytes = 0;
                 for blob in blobs {
-                    let size = self.content.blob_size(&name, blob).await.map_err(InternalError::from)?;
+                    let size = self.content.blob_size(&name, blob).map_err(InternalError::from)?;
                     bytes += *found.sizes.entry(*blob).or_insert(size.unwrap_or(0));
                 }
                 found.copies.push(SpareCopy {

@@ -17,9 +17,6 @@ use storage::meta::{ManifestLocation, MetaError};
 use crate::Placement;
 use crate::inventory::RepositoryInventory;
 
-/// Manifests that are listed at once.
-const PAGE: usize = 256;
-
 /// Most images of a repository that are searched for the predecessors of missing ones.
 const MAX_FORERUNNERS: usize = 256;
 
@@ -134,13 +131,9 @@ impl Placement {
             }
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
-                let listed = self
-                    .store
-                    .meta()
-                    .artifact(name, &Reference::Digest(*manifest))
-                    .await
-                    .map_err(InternalError::from)?;
-                let is_pushed_here = self.content.is_pushed_here(name, manifest).await?;
+                let listed =
+                    self.store.meta().artifact(name, &Reference::Digest(*manifest)).map_err(InternalError::from)?;
+                let is_pushed_here = self.content.is_pushed_here(name, manifest)?;
                 if self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for)
                     || remover.respects(KeepReason::PushedHere) && is_pushed_here
                 {
@@ -149,9 +142,7 @@ impl Placement {
                 // Otherwise the first layers of a slow download could make room for its last ones.
                 let period = if remover == Remover::Policy { unused_for } else { Duration::MAX };
                 for blob in blobs.iter().filter(|_| !is_pushed_here) {
-                    if !needed.contains(blob)
-                        && self.store.arrived_within(blob, period).await.map_err(InternalError::from)?
-                    {
+                    if !needed.contains(blob) && self.store.arrived_within(blob, period).map_err(InternalError::from)? {
                         needed.insert(*blob);
                         kept.entry("recent_fetch").or_default().insert(*manifest);
                     }
@@ -186,23 +177,18 @@ impl Placement {
         name: &RepositoryName,
         larger_than: Option<u64>,
     ) -> Result<BTreeMap<Digest, Vec<Digest>>, MetaError> {
-        let (meta, mut found, mut after) = (self.store.meta(), BTreeMap::<_, Vec<_>>::new(), None);
-        loop {
-            let page = meta.manifests_in(name, ManifestLocation::Stored, after, PAGE).await?;
-            for manifest in &page.items {
-                yield_now().await;
-                for blob in meta.pinned_blobs(name, manifest).await? {
-                    if self.content.blob_size(name, &blob).await? > larger_than {
-                        found.entry(*manifest).or_default().push(blob);
-                    }
-                    tokio::task::coop::consume_budget().await;
+        let (meta, mut found) = (self.store.meta(), BTreeMap::<_, Vec<_>>::new());
+        let mut stored = meta.walk_manifests(name, ManifestLocation::Stored);
+        while let Some(manifest) = &stored.next().await? {
+            yield_now().await;
+            for blob in meta.pinned_blobs(name, manifest)? {
+                if self.content.blob_size(name, &blob)? > larger_than {
+                    found.entry(*manifest).or_default().push(blob);
                 }
-            }
-            after = page.items.last().copied();
-            if !page.more {
-                return Ok(found);
+                tokio::task::coop::consume_budget().await;
             }
         }
+        Ok(found)
     }
 
     /// The images of a repository that stay with all platforms, apart from those of sets.
@@ -215,7 +201,7 @@ impl Placement {
     ) -> Result<Vec<(Digest, KeepReason)>, ArtifactError> {
         self.record_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
-        let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
+        let wanted = self.rules_wanting_here(view, placement, name, &inventory)?;
         let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted, remover)).await?;
         let mut reasons = Vec::new();
         for (at, (image, details)) in inventory.images.iter().zip(&inventory.details).enumerate() {
@@ -227,8 +213,7 @@ impl Placement {
                 (KeepReason::PendingTag, self.gates.is_awaited(name, &image.digest)),
                 (
                     KeepReason::PushedHere,
-                    remover.respects(KeepReason::PushedHere)
-                        && self.content.is_pushed_here(name, &image.digest).await?,
+                    remover.respects(KeepReason::PushedHere) && self.content.is_pushed_here(name, &image.digest)?,
                 ),
             ];
             reasons.extend(
@@ -262,7 +247,7 @@ impl Placement {
         platforms: &BTreeSet<String>,
     ) -> Result<Option<Digest>, ArtifactError> {
         if Box::pin(self.refusal(name, newest, platforms, EvidenceSource::Local)).await?.is_some() {
-            for (digest, _) in self.registry.valid_versions(name, tag).await?.into_iter().take(MAX_FORERUNNERS) {
+            for (digest, _) in self.registry.valid_versions(name, tag)?.into_iter().take(MAX_FORERUNNERS) {
                 if self.registry.availability(name, &Reference::Digest(digest), platforms).await?.offline.is_ok() {
                     return Ok(Some(digest));
                 }
@@ -319,14 +304,14 @@ impl Placement {
     }
 
     /// The rules that want each image at this site, by the image's index in the inventory.
-    pub(crate) async fn rules_wanting_here<'a>(
+    pub(crate) fn rules_wanting_here<'a>(
         &self,
         view: &PlacementView,
         placement: &ProjectPlacement<'a>,
         name: &RepositoryName,
         inventory: &RepositoryInventory,
     ) -> Result<BTreeMap<usize, Vec<&'a PlacementRule>>, InternalError> {
-        let last_pull = self.store.meta().repository(name).await?.and_then(|repository| repository.last_pull);
+        let last_pull = self.store.meta().repository(name)?.and_then(|repository| repository.last_pull);
         let (mut wanted, now) = (BTreeMap::<_, Vec<_>>::new(), self.clock.now());
         for assigned in placement.at_site(view.me(), name.path(), &inventory.images, now) {
             let pulled = inventory.details.get(assigned.image).and_then(|image| image.pulled);

@@ -49,13 +49,13 @@ impl Placement {
     async fn count_usage(&self) -> Result<ContentUsage, ArtifactError> {
         let (view, counted, all) = (self.content.placement_view().await, self.clock.now(), BTreeSet::new());
         let (mut repositories, mut blobs) =
-            (RepositoryWalk::default(), BTreeMap::<Digest, (u64, Option<KeepReason>)>::new());
+            (RepositoryWalk::new(self), BTreeMap::<Digest, (u64, Option<KeepReason>)>::new());
         let mut add = |blob, size, reason: Option<KeepReason>| {
             let (_, first) = blobs.entry(blob).or_insert((size, reason));
             *first = first.iter().copied().chain(reason).min();
         };
         let (mut kept, mut pinned) = (Vec::new(), BTreeMap::new());
-        while let Some((project, name)) = repositories.next(self).await? {
+        while let Some((project, name)) = repositories.next().await? {
             let stored = self.stored_blobs(&name, None).await.map_err(InternalError::from)?;
             if stored.is_empty() {
                 continue;
@@ -63,12 +63,12 @@ impl Placement {
             for manifest in stored.keys() {
                 add(
                     *manifest,
-                    self.store.meta().held(manifest).await.map_err(InternalError::from)?.map_or(0, |row| row.size),
+                    self.store.meta().held(manifest).map_err(InternalError::from)?.map_or(0, |row| row.size),
                     None,
                 );
             }
             for blob in stored.into_values().flatten() {
-                add(blob, self.content.blob_size(&name, &blob).await.map_err(InternalError::from)?.unwrap_or(0), None);
+                add(blob, self.content.blob_size(&name, &blob).map_err(InternalError::from)?.unwrap_or(0), None);
                 tokio::task::coop::consume_budget().await;
             }
             let reasons =
@@ -93,7 +93,7 @@ impl Placement {
         for (size, reason) in blobs.into_values() {
             *sums.entry(reason.map_or("spare", KeepReason::name)).or_default() += size;
         }
-        let total = self.store.meta().counts().await.map_err(InternalError::from)?.bytes;
+        let total = self.store.meta().counts().map_err(InternalError::from)?.bytes;
         let rest = total.saturating_sub(sums.values().sum());
         // A cached layer that a pushed image shares is counted already.
         let cached = self.cache.totals().held.saturating_sub(pinned.values().sum()).min(rest);

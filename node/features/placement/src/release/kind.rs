@@ -141,14 +141,14 @@ impl GovernedResource for TagOverrideKind {
         let (project, item) =
             placement.model.read(|it| it.project_of(&scope?).cloned().zip(TagOverride::get(it, scope, id)))?;
         let (name, digest) = (format!("{}/{}", project.name, item.repository).parse().ok()?, item.digest?);
-        let exists = placement.content.lists(&name, &Reference::Digest(digest)).await.ok()?;
+        let exists = placement.content.lists(&name, &Reference::Digest(digest)).ok()?;
         if !exists {
             return Some(format!("{name} has no image {digest}, so no site can change over to it"));
         }
         if let Some(why) = placement.refusal_to_release(&name, digest, EvidenceSource::Local).await.ok()? {
             return Some(format!("no site changes over to {digest}: {why}"));
         }
-        let own = placement.registry.newest_version(&name, &item.tag.parse().ok()?).await.ok()?;
+        let own = placement.registry.newest_version(&name, &item.tag.parse().ok()?).ok()?;
         own.is_none().then(|| format!("there is no tag {name}:{}", item.tag))
     }
 }

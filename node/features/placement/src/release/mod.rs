@@ -108,13 +108,11 @@ impl Placement {
         }
         overrides.retain(|it| plan.ended.iter().chain(&plan.saved).all(|other| other.id != it.id));
         overrides.extend(plan.saved.clone());
-        let versions = self
-            .version_names(
-                name,
-                tag,
-                overrides.iter().map(|it| it.digest).chain([plan.from, plan.to]).flatten().collect(),
-            )
-            .await?;
+        let versions = self.version_names(
+            name,
+            tag,
+            overrides.iter().map(|it| it.digest).chain([plan.from, plan.to]).flatten().collect(),
+        )?;
         let mut notes: Vec<_> = plan.ended.iter().map(|it| format!("The override for {} ends.", it.sites)).collect();
         let winners: Vec<_> = sites.iter().map(|site| override_at(&overrides, site)).collect();
         for other in overrides.iter().filter(|it| Some(*it) != plan.saved.as_ref() && winners.contains(&Some(*it))) {
@@ -155,7 +153,7 @@ impl Placement {
 
     async fn plan_tag(&self, command: &TagCommand, overrides: &[TagOverride]) -> Result<Plan, ArtifactError> {
         let TagCommand { name, tag, at, .. } = command;
-        let current = self.registry.newest_version(name, tag).await?;
+        let current = self.registry.newest_version(name, tag)?;
         let same: Vec<_> = overrides
             .iter()
             .filter(|it| at.as_ref().is_some_and(|at| kind::is_same_selector(at, &it.sites)))
@@ -185,7 +183,7 @@ impl Placement {
                 conflict(format!("{name}:{tag} has no earlier version that can be pulled: choose one with `tag move`"))
             })?,
             (Some(to), _) => {
-                let found = self.store.meta().artifact(name, to).await.map_err(InternalError::from)?;
+                let found = self.store.meta().artifact(name, to).map_err(InternalError::from)?;
                 found.ok_or(ArtifactError::UnknownArtifact)?.digest
             }
         };
@@ -276,9 +274,9 @@ impl Placement {
     /// The version before the tag's current one that exists and is not refused. A return to a version drops those after
     /// it, so a second rollback goes further back, and never releases the bad version again.
     async fn previous_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
-        let (meta, current, mut line) = (self.store.meta(), self.registry.newest_version(name, tag).await?, Vec::new());
-        let history = meta.tag_history(name, tag, MAX_HISTORY).await.map_err(InternalError::from)?;
-        let former = meta.former_targets(name, tag).await.map_err(InternalError::from)?;
+        let (meta, current, mut line) = (self.store.meta(), self.registry.newest_version(name, tag)?, Vec::new());
+        let history = meta.tag_history(name, tag, MAX_HISTORY).map_err(InternalError::from)?;
+        let former = meta.former_targets(name, tag).map_err(InternalError::from)?;
         let valid = history.iter().filter(|it| !it.is_void).filter_map(|it| it.digest);
         for digest in valid.chain(former.iter().map(|(digest, _)| *digest)).rev().chain(current) {
             line.truncate(line.iter().position(|it| *it == digest).unwrap_or(line.len()));
@@ -286,7 +284,7 @@ impl Placement {
         }
         line.retain(|digest| Some(*digest) != current);
         for digest in line.into_iter().rev().take(MAX_TRIED) {
-            if self.content.lists(name, &Reference::Digest(digest)).await.map_err(InternalError::from)?
+            if self.content.lists(name, &Reference::Digest(digest)).map_err(InternalError::from)?
                 && self.refusal_to_release(name, digest, EvidenceSource::Local).await?.is_none()
             {
                 return Ok(Some(digest));
@@ -296,7 +294,7 @@ impl Placement {
     }
 
     /// The tags of these versions, apart from `tag`.
-    async fn version_names(
+    fn version_names(
         &self,
         name: &RepositoryName,
         tag: &Tag,
@@ -304,7 +302,7 @@ impl Placement {
     ) -> Result<BTreeMap<String, Vec<String>>, InternalError> {
         let mut names = BTreeMap::new();
         for digest in digests {
-            let tags = self.store.meta().tags_of(name, &digest, SHOWN_TAGS).await?;
+            let tags = self.store.meta().tags_of(name, &digest, SHOWN_TAGS)?;
             names.insert(
                 digest.to_string(),
                 tags.iter().filter(|it| it.name != *tag).map(|it| it.name.to_string()).collect(),

@@ -84,7 +84,7 @@ impl Placement {
             Box::pin(registry.review_changeovers(Some(name))).await.ok();
         }
         let expected =
-            registry.override_here(name, tag).and_then(|it| it.digest).or(registry.newest_version(name, tag).await?);
+            registry.override_here(name, tag).and_then(|it| it.digest).or(registry.newest_version(name, tag)?);
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
         let is_download = |it: &PullObstacle| matches!(it, PullObstacle::NotStored | PullObstacle::PartlyStored);
@@ -118,8 +118,7 @@ impl Placement {
         metered: bool,
         filter: Option<&SiteFilter>,
     ) -> Result<Vec<TagSite>, ArtifactError> {
-        let (digest, overrides) =
-            (self.registry.newest_version(name, tag).await?, self.registry.overrides_of(name, tag));
+        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag));
         let (mut sites, shown) = (self.serving_sites(project, name).await, self.site.shown().await.sites);
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
         let overviews: BTreeMap<NodeKey, SiteOverview> =
@@ -177,8 +176,7 @@ impl Placement {
                 resources::invalid("the tags of a proxy cache follow its upstream: see `portolan rollout`").into()
             );
         }
-        let (digest, overrides) =
-            (self.registry.newest_version(name, tag).await?, self.registry.overrides_of(name, tag));
+        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag));
         if digest.is_none() && overrides.is_empty() {
             return Err(ArtifactError::UnknownArtifact);
         }
@@ -191,7 +189,7 @@ impl Placement {
         let mut named: std::collections::BTreeSet<_> =
             overrides.iter().map(|it| it.digest).chain([digest, previous]).flatten().collect();
         named.extend(sites.iter().flat_map(|it| it.in_use.iter().flatten().chain(&it.served)));
-        let versions = self.version_names(name, tag, named).await?;
+        let versions = self.version_names(name, tag, named)?;
         let overrides = overrides.iter().filter(|_| admin.is_some()).map(super::kind::to_response).collect();
         Ok(TagSites {
             repository: name.to_string(),

@@ -79,7 +79,7 @@ impl Placement {
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
         let tagged = match reference {
-            Reference::Tag(tag) => self.registry.valid_versions(name, tag).await?.first().map(|(_, at)| *at),
+            Reference::Tag(tag) => self.registry.valid_versions(name, tag)?.first().map(|(_, at)| *at),
             Reference::Digest(_) => None,
         };
         let release = Release { tagged, ..release };
@@ -180,16 +180,16 @@ impl Placement {
             rules: Vec::new(),
             tagged: None,
         };
-        let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
+        let pushed = self.store.meta().artifact(name, reference).map_err(InternalError::from)?;
         let Some(proxied) = self.cache.proxied(name).filter(|_| pushed.is_none()) else {
-            let lineage = self.lineage(name, reference).await?;
+            let lineage = self.lineage(name, reference)?;
             let mut releases = self.releases(view, project, name, Some(lineage.as_slice())).await?;
             let found = lineage.iter().find_map(|digest| releases.iter().position(|it| it.image.digest == *digest));
             let found = found.map(|at| releases.swap_remove(at));
             return Ok(found.or_else(|| pushed.map(|it| unplaced(it.digest, it.pushed))));
         };
         let digest = match reference {
-            Reference::Tag(tag) => self.cache.newest(&proxied, tag).await.map_err(ManifestError::from)?,
+            Reference::Tag(tag) => self.cache.newest(&proxied, tag).map_err(ManifestError::from)?,
             Reference::Digest(digest) => Some(*digest),
         };
         // Policies may use either name of an image of Docker Hub.

@@ -76,7 +76,7 @@ impl<'a> Survey<'a> {
         reach: Reach,
         admin: Option<&AdminPermit>,
     ) -> Self {
-        let (reports, versions) = (placement.known_reports(view).await, placement.site_versions().await);
+        let (reports, versions) = (placement.known_reports(view).await, placement.site_versions());
         let sites = placement.site.shown().await.sites;
         let overviews = sites.into_iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
         Self { placement, view, reach, shows_details: admin.is_some(), overviews, reports, versions }

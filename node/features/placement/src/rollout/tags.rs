@@ -21,7 +21,7 @@ use crate::Placement;
 
 impl Placement {
     /// The time at which an override of a tag was last set or ended.
-    async fn last_override(
+    fn last_override(
         &self,
         scope: ScopeId,
         name: &RepositoryName,
@@ -30,13 +30,10 @@ impl Placement {
         let (meta, kind) = (self.store.meta(), RecordKind::TAG_OVERRIDE);
         let mut last = self.registry.overrides_of(name, tag).iter().map(|it| it.updated).max();
         for id in self.model.read(|snapshot| snapshot.tag_overrides().ended(&scope)) {
-            for end in meta.heads(&Topic { scope, kind, key: RecordKey::named(&id.to_string()) }).await? {
+            for end in meta.heads(&Topic { scope, kind, key: RecordKey::named(&id.to_string()) })? {
                 let follows = end.record.body().into_iter().flat_map(|body| &body.prev).copied().collect();
-                let ended = meta
-                    .held_records(follows)
-                    .await?
-                    .into_iter()
-                    .find_map(|it| Value::read(kind, it.value.as_deref()?).ok());
+                let ended =
+                    meta.held_records(follows)?.into_iter().find_map(|it| Value::read(kind, it.value.as_deref()?).ok());
                 // After a cut of the history, it may have been an override of any tag.
                 if !matches!(ended, Some(Value::TagOverride(it)) if it.repository != name.path() || it.tag != tag.as_str())
                 {
@@ -55,7 +52,7 @@ impl Placement {
         (name, tag): (&RepositoryName, &Tag),
         (metered, filter): (bool, Option<&SiteFilter>),
     ) -> Result<Rollout, ArtifactError> {
-        let Some(changed) = self.last_override(project.scope, name, tag).await? else { return Ok(rollout) };
+        let Some(changed) = self.last_override(project.scope, name, tag)? else { return Ok(rollout) };
         let mut rows: BTreeMap<_, _> = rollout.sites.drain(..).map(|row| (row.site.clone(), row)).collect();
         for site in self.served_at_sites(project, (name, tag), metered, filter).await? {
             let state = match site.state {

@@ -79,7 +79,7 @@ impl Placement {
     }
 
     /// The images to which the tags of these rules last pointed.
-    pub(crate) async fn cached_images(
+    pub(crate) fn cached_images(
         &self,
         proxied: &ProxiedRepository,
         rules: &[&PlacementRule],
@@ -89,8 +89,8 @@ impl Placement {
         let created = rules.iter().map(|rule| rule.policy().created).min().unwrap_or_default();
         let mut images = BTreeMap::new();
         for tag in tags {
-            let Some(digest) = self.cache.newest(proxied, &tag).await.map_err(ManifestError::from)? else { continue };
-            let observed = self.cache.observed(proxied, &tag).await.map_err(ManifestError::from)?;
+            let Some(digest) = self.cache.newest(proxied, &tag).map_err(ManifestError::from)? else { continue };
+            let observed = self.cache.observed(proxied, &tag).map_err(ManifestError::from)?;
             let pushed = observed.map_or(created, |observed| observed.at.max(created));
             images.entry(digest).or_insert_with(|| bare_image(digest, pushed)).tags.push(tag.to_string());
         }
@@ -140,8 +140,8 @@ impl Placement {
     async fn check_tag(&self, key: &CachedTag, platforms: &[BTreeSet<String>]) {
         let ((name, tag), at) = (key, self.clock.monotonic());
         let Some(proxied) = self.cache.proxied(name).map(ProxiedRepository::prefetching) else { return };
-        let recorded = self.cache.observed(&proxied, tag).await.ok().flatten().map(|observed| observed.digest);
-        let digest = self.cache.newest(&proxied, tag).await.ok().flatten();
+        let recorded = self.cache.observed(&proxied, tag).ok().flatten().map(|observed| observed.digest);
+        let digest = self.cache.newest(&proxied, tag).ok().flatten();
         let last = self.sync.tag_checks.lock().get(key).cloned().unwrap_or_default();
         let has_moved = digest != last.digest || recorded != last.recorded && recorded != digest;
         let is_current = !has_moved && last.platforms == platforms && !last.is_due(&proxied, tag, at);
@@ -149,7 +149,7 @@ impl Placement {
             return;
         }
         let failure = Box::pin(self.resolve_tag(&proxied, tag, platforms)).await.err();
-        let digest = self.cache.newest(&proxied, tag).await.ok().flatten();
+        let digest = self.cache.newest(&proxied, tag).ok().flatten();
         let failures = if failure.is_some() { last.failures.saturating_add(1) } else { 0 };
         let counts = |it: &CacheError| {
             digest.is_none()

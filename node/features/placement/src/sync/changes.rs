@@ -98,7 +98,7 @@ impl Placement {
         let meta = self.store.meta();
 
         if !changes.late.is_empty() {
-            for held in meta.held_records(changes.late.clone()).await?.iter().filter(|held| held.value.is_some()) {
+            for held in meta.held_records(changes.late.clone())?.iter().filter(|held| held.value.is_some()) {
                 changes.late.retain(|id| *id != held.record.id());
                 changes.record(held, &self.gates);
             }
@@ -117,10 +117,9 @@ impl Placement {
         let Recheck::Parts(parts) = &recheck else { return Ok(recheck) };
         let (meta, mut next) = (self.store.meta(), Vec::from_iter(parts.iter().copied()));
         while let Some(digest) = next.pop() {
-            let mut owners = meta.parents_of(name, &digest, MAX_TRACKED + 1).await?;
-            owners.extend(meta.artifact(name, &Reference::Digest(digest)).await?.and_then(|view| view.subject));
-            owners
-                .extend(meta.tags_of(name, &digest, MAX_TRACKED).await?.iter().filter_map(|it| attached_to(&it.name)));
+            let mut owners = meta.parents_of(name, &digest, MAX_TRACKED + 1)?;
+            owners.extend(meta.artifact(name, &Reference::Digest(digest))?.and_then(|view| view.subject));
+            owners.extend(meta.tags_of(name, &digest, MAX_TRACKED)?.iter().filter_map(|it| attached_to(&it.name)));
             for owner in owners {
                 if !recheck.includes(&owner) {
                     recheck.add(Some(owner));

@@ -91,13 +91,13 @@ impl Placement {
         }
     }
 
-    pub(crate) async fn site_versions(&self) -> SiteVersions {
-        SiteVersions(VERSIONS.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default())
+    pub(crate) fn site_versions(&self) -> SiteVersions {
+        SiteVersions(VERSIONS.get(self.store.meta(), "").ok().flatten().unwrap_or_default())
     }
 
     /// Stores the versions of all sites. Those without a recent status are asked; `asked` has the times.
     async fn collect_versions(&self, asked: &mut BTreeMap<NodeKey, Duration>, is_watched: bool) {
-        let (sites, before, now) = (self.site.shown().await.sites, self.site_versions().await, self.clock.monotonic());
+        let (sites, before, now) = (self.site.shown().await.sites, self.site_versions(), self.clock.monotonic());
         let mut versions: BTreeMap<_, _> =
             sites.iter().filter_map(|it| Some((it.node.clone(), before.of(it)?))).collect();
         let is_metered_here = sites.iter().any(|site| site.here && site.metered);

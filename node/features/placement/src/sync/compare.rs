@@ -75,7 +75,7 @@ impl Placement {
         recheck: Recheck,
         shares: &mut Shares<'_>,
     ) -> Result<(), ArtifactError> {
-        let row = self.store.meta().repository(name).await.map_err(InternalError::from)?;
+        let row = self.store.meta().repository(name).map_err(InternalError::from)?;
         let (manifests, tags, last_pull) = row.map_or((0, 0, None), |row| (row.manifests, row.tags, row.last_pull));
         let is_cache = project.proxied.is_some();
         let (inventory, now) = (self.inventory(view.rules(), name).await?, self.clock.now());

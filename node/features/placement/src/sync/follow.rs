@@ -107,7 +107,7 @@ impl Placement {
     /// Returns whether the work queue reflects everything committed before the round.
     async fn round(&self, follower: &mut Follower, is_asked: bool) -> Result<bool, InternalError> {
         if is_asked {
-            self.model.refresh().await?;
+            self.model.refresh()?;
         }
         let rules = self.model.placement_rules();
         if rules.is_empty() {
@@ -120,13 +120,13 @@ impl Placement {
             return Ok(true);
         }
         if follower.inputs.is_none() {
-            follower.changes.place = self.store.meta().last_cursor().await?;
+            follower.changes.place = self.store.meta().last_cursor()?;
         }
         if is_asked && rules.all().any(|(_, rule)| rule.depends_on_pulls()) {
             self.record_pulls().await?;
         }
         self.read_changes(&mut follower.changes).await?;
-        self.model.refresh().await?;
+        self.model.refresh()?;
         let view = self.notice_inputs(follower).await?;
         let unjudged = std::mem::take(&mut self.work_queue().unjudged);
         for name in std::mem::take(&mut *self.sync.touched.lock()).into_iter().chain(unjudged) {

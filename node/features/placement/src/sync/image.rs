@@ -180,7 +180,7 @@ impl Placement {
     async fn region_leader(&self, claim: &Claim) -> Option<NodeKey> {
         let (leader, roster) = (claim.leader?, self.site.records().present());
         let region = |site: &NodeKey| roster.place(site).map(|place| place.region);
-        let pushers = self.transfers.pushers(&claim.repository, &claim.digest).await.unwrap_or_default();
+        let pushers = self.transfers.pushers(&claim.repository, &claim.digest).unwrap_or_default();
         if pushers.iter().any(|site| region(site) == region(&leader)) {
             return None;
         }

@@ -263,7 +263,7 @@ impl Placement {
     pub(crate) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
         let mut reports = LastReports::default();
         for site in sites {
-            let row = REPORTS.get(self.store.meta(), &site.to_string()).await.ok().flatten();
+            let row = REPORTS.get(self.store.meta(), &site.to_string()).ok().flatten();
             reports.sites.extend(row.map(|row| (site, row.into_iter().collect())));
             tokio::task::coop::consume_budget().await;
         }

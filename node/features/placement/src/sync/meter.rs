@@ -155,7 +155,7 @@ impl PolicyMeter {
         policy: &PlacementPolicy,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, MetaError> {
-        let stored = match USED.get(store.meta(), &stored_name(key)).await {
+        let stored = match USED.get(store.meta(), &stored_name(key)) {
             // The budget counts as spent until the month ends, or until it is raised.
             Err(MetaError::Damaged(_)) => {
                 let month = Windows::parse(policy).map_or(0, |windows| windows.month(clock.now()));

@@ -27,17 +27,17 @@ pub struct PreheatStart {
 }
 
 impl Placement {
-    async fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalError> {
-        Ok(STARTS.get(self.store.meta(), "").await?.unwrap_or_default())
+    fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalError> {
+        Ok(STARTS.get(self.store.meta(), "")?.unwrap_or_default())
     }
 
     /// The starts of a policy, the newest first.
-    pub async fn preheat_starts(
+    pub fn preheat_starts(
         &self,
         _permit: &AdminPermit,
         policy: &PlacementPolicy,
     ) -> Result<Vec<PreheatStart>, InternalError> {
-        let all = self.stored_starts().await?;
+        let all = self.stored_starts()?;
         Ok(all.into_iter().filter(|start| start.policy == (policy.id, policy.created)).collect())
     }
 
@@ -48,7 +48,7 @@ impl Placement {
         policy: &PlacementPolicy,
     ) -> Result<u32, InternalError> {
         let _turn = self.sync.starting.lock().await;
-        let mut all = self.stored_starts().await?;
+        let mut all = self.stored_starts()?;
         let id = all.first().map_or(0, |last| last.id).max(policy.id).saturating_add(1);
         all.insert(0, PreheatStart { id, at: self.clock.now(), policy: (policy.id, policy.created) });
         all.truncate(KEPT);

@@ -69,7 +69,7 @@ impl Scanning {
     /// Returns an image's full report, if it is available before the deadline.
     pub(super) async fn report_of(&self, image: &JudgedImage, deadline: Duration) -> Option<ScanReport> {
         let scope = image.project.scope;
-        let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;
+        let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).ok()?;
         self.report_until((scope, &image.repository), &verdicts.first()?.verdict, deadline).await
     }
 }

@@ -208,7 +208,7 @@ impl Scanning {
             self.evaluated_images(&index, (&Self::exported_findings(permit), &ImageChoice::default()), None).await;
         let (mut incomplete, text) = (Vec::new(), |id| index.texts.get(id));
         for image in &images {
-            if !self.meets(image, &criteria).await? {
+            if !self.meets(image, &criteria)? {
                 continue;
             }
             let scanner = text(image.verdict.scanner);
@@ -252,7 +252,7 @@ impl Scanning {
     }
 
     /// Whether an image is in a chosen repository, and it or an index above it has a chosen tag and all chosen labels.
-    async fn meets(&self, image: &JudgedImage, criteria: &ScanDataExportRequest) -> Result<bool, ArtifactError> {
+    fn meets(&self, image: &JudgedImage, criteria: &ScanDataExportRequest) -> Result<bool, ArtifactError> {
         let (repositories, tags) = (listed(criteria.repositories.as_ref()), listed(criteria.tags.as_ref()));
         let is_met = |patterns: &[&str], text: &str| patterns.iter().any(|pattern| rights::matches(pattern, text));
         let labels = criteria.labels.as_deref().unwrap_or_default();
@@ -270,7 +270,7 @@ impl Scanning {
         if tags.is_empty() || is_met(&tags, "") {
             return Ok(true);
         }
-        Ok(self.tags_above(image).await?.iter().any(|tag| is_met(&tags, tag.as_str())))
+        Ok(self.tags_above(image)?.iter().any(|tag| is_met(&tags, tag.as_str())))
     }
 }
 

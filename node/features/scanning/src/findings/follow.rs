@@ -16,8 +16,6 @@ use tokio::sync::{MappedMutexGuard, MutexGuard};
 use super::index::{FindingIndex, ImagePlace};
 use crate::Scanning;
 
-/// Records read at once.
-const PAGE: usize = 256;
 /// The most indexes that are remembered for an image.
 pub(super) const MAX_PARENTS: usize = 8;
 
@@ -41,19 +39,12 @@ pub(super) struct Follower {
 impl Follower {
     /// Marks every image with a verdict as changed, and skips the records so far.
     async fn start(&mut self, meta: &MetaStore) -> Result<(), MetaError> {
-        let (place, mut after) = (meta.last_cursor().await?, None);
-        loop {
-            let mut topics = meta.topics_of_kind(RecordKind::VERDICT, after.as_ref(), PAGE).await?;
-            for topic in &topics {
-                self.changed.extend(topic.key.as_manifest().map(|(name, digest)| (topic.scope, name, digest)));
-            }
-            after = topics.pop();
-            if after.is_none() {
-                self.place = place;
-                return Ok(());
-            }
-            yield_now().await;
+        let (place, mut topics) = (meta.last_cursor()?, meta.walk_topics(RecordKind::VERDICT, None));
+        while let Some(topic) = topics.next().await? {
+            self.changed.extend(topic.key.as_manifest().map(|(name, digest)| (topic.scope, name, digest)));
         }
+        self.place = place;
+        Ok(())
     }
 
     fn record(&mut self, record: &Record) {
@@ -123,7 +114,7 @@ impl Scanning {
         while let Some((scope, repository)) = follower.touched.first().cloned() {
             let images = follower.index.projects.get_mut(&scope).and_then(|all| all.get_mut(&repository));
             for (digest, image) in images.into_iter().flatten() {
-                let place = self.place_of_image(&repository, digest).await?;
+                let place = self.place_of_image(&repository, digest)?;
                 if place.is_some() != image.place.is_some() {
                     follower.changed.insert((scope, repository.clone(), *digest));
                 }
@@ -134,13 +125,11 @@ impl Scanning {
         }
         while let Some(key) = follower.changed.first().cloned() {
             let (scope, repository, digest) = &key;
-            let place = self.place_of_image(repository, digest).await?;
+            let place = self.place_of_image(repository, digest)?;
             // The verdicts of deleted images are dropped. Caches change without records, so theirs are all kept.
             let is_wanted = place.is_some() || self.cache.proxied(repository).is_some();
-            let verdicts =
-                if is_wanted { self.gates.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
-            let heads =
-                if is_wanted { meta.heads(&verdict_topic(*scope, repository, digest)).await? } else { Vec::new() };
+            let verdicts = if is_wanted { self.gates.verdicts_of(*scope, repository, digest)? } else { Vec::new() };
+            let heads = if is_wanted { meta.heads(&verdict_topic(*scope, repository, digest))? } else { Vec::new() };
             follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), place);
             follower.changed.pop_first();
             if heads.iter().any(|head| head.record.value().is_some() && head.value.is_none()) {
@@ -152,13 +141,13 @@ impl Scanning {
     }
 
     /// Returns a pushed image's position in its repository; `None` if there is no such image.
-    async fn place_of_image(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<ImagePlace>, MetaError> {
+    fn place_of_image(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<ImagePlace>, MetaError> {
         let meta = self.store.meta();
-        if meta.artifact(name, &Reference::Digest(*digest)).await?.is_none() {
+        if meta.artifact(name, &Reference::Digest(*digest))?.is_none() {
             return Ok(None);
         }
-        let parents = meta.parents_of(name, digest, MAX_PARENTS).await?;
-        let stands_alone = parents.is_empty() || !meta.tags_of(name, digest, 1).await?.is_empty();
+        let parents = meta.parents_of(name, digest, MAX_PARENTS)?;
+        let stands_alone = parents.is_empty() || !meta.tags_of(name, digest, 1)?.is_empty();
         Ok(Some(ImagePlace { parents, stands_alone }))
     }
 }

@@ -57,9 +57,9 @@ impl Scanning {
     async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ArtifactError> {
         let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());
         while let Some(digest) = open.pop() {
-            let row = self.store.meta().artifact(repository, &Reference::Digest(digest)).await;
+            let row = self.store.meta().artifact(repository, &Reference::Digest(digest));
             let children = match row.map_err(InternalError::from)? {
-                Some(_) => self.content.parts_named(repository, &digest).await?.1,
+                Some(_) => self.content.parts_named(repository, &digest)?.1,
                 None => {
                     let cached = self.gates.manifest_here(repository, &digest).await?;
                     cached.iter().flat_map(|manifest| manifest.children()).map(|child| child.digest).collect()

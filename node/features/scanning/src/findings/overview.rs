@@ -239,10 +239,10 @@ impl Scanning {
             base::workers::yield_now().await;
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_state(scope, repository, &digest);
-            let verdicts = self.gates.verdicts_of(scope, repository, &digest).await.map_err(InternalError::from)?;
+            let verdicts = self.gates.verdicts_of(scope, repository, &digest).map_err(InternalError::from)?;
             let verdict = verdicts.into_iter().next();
             let scanned =
-                self.last_scanned((scope, repository, &digest), verdict.as_ref()).await.map_err(InternalError::from)?;
+                self.last_scanned((scope, repository, &digest), verdict.as_ref()).map_err(InternalError::from)?;
             let (mut obstacle, mut is_uncached) = (None, false);
             if verdict.is_none() {
                 // An index may also name attestations, which nobody scans.
@@ -295,9 +295,7 @@ impl Scanning {
     ) -> Result<Option<(Digest, Timestamp)>, InternalError> {
         let (meta, name) = (self.store.meta(), self.gates.recorded_name(repository));
         let made = async |digest: Digest| {
-            Ok::<_, InternalError>(
-                meta.artifact(&name, &Reference::Digest(digest)).await?.map(|row| (digest, row.pushed)),
-            )
+            Ok::<_, InternalError>(meta.artifact(&name, &Reference::Digest(digest))?.map(|row| (digest, row.pushed)))
         };
         if let Some(digest) = image.verdict.as_ref().and_then(|one| one.verdict.sbom)
             && let Some(found) = made(digest).await?
@@ -307,8 +305,7 @@ impl Scanning {
         // An SBOM can be made without a verdict.
         for media_type in SBOM_TYPES {
             let Ok(media_type) = media_type.parse() else { continue };
-            let listed =
-                meta.referrers(&name, &image.digest, Some(&media_type), Page { after: None, limit: 16 }).await?;
+            let listed = meta.referrers(&name, &image.digest, Some(&media_type), Page { after: None, limit: 16 })?;
             if let Some(ours) = listed.items.iter().find(|one| one.annotations.contains_key(MADE_BY)) {
                 return made(ours.digest).await;
             }

@@ -126,9 +126,8 @@ impl Scanning {
             return Ok(None);
         };
         self.transfers.try_small_blob(&recorded, &digest, size).await;
-        let row = self.store.meta().blob(&recorded, &digest).await.map_err(InternalError::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, &digest).await.is_err()
-        {
+        let row = self.store.meta().blob(&recorded, &digest).map_err(InternalError::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, &digest).is_err() {
             return Ok(None);
         }
         let bytes = self.store.read_whole(&digest, size, &self.scope).await.map_err(InternalError::from)?;

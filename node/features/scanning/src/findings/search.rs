@@ -257,7 +257,7 @@ impl Scanning {
         drop(index);
         for (image, item) in &mut shown {
             if with_tags && scope.tags.has(&image.repository) {
-                item.tags = self.tags_above(image).await?.iter().map(ToString::to_string).collect();
+                item.tags = self.tags_above(image)?.iter().map(ToString::to_string).collect();
             }
         }
         self.describe_findings(&mut shown).await;
@@ -343,10 +343,10 @@ impl Scanning {
     }
 
     /// The tags of an image and of the indexes that name it.
-    pub(super) async fn tags_above(&self, image: &JudgedImage) -> Result<BTreeSet<Tag>, InternalError> {
+    pub(super) fn tags_above(&self, image: &JudgedImage) -> Result<BTreeSet<Tag>, InternalError> {
         let (mut tags, cached) = (BTreeSet::new(), self.artifacts.images(&image.repository));
         for digest in image.place.parents.iter().chain([&image.digest]) {
-            let pushed = self.store.meta().tags_of(&image.repository, digest, MAX_TAGS).await?;
+            let pushed = self.store.meta().tags_of(&image.repository, digest, MAX_TAGS)?;
             tags.extend(pushed.into_iter().map(|tag| tag.name));
             tags.extend(cached.iter().filter(|one| one.digest == *digest).flat_map(|one| one.tags.iter().cloned()));
         }

@@ -115,8 +115,7 @@ impl Scanning {
         let (mut total, mut in_part) = (0, BTreeSet::new());
         for project in &projects {
             if choice.repository.is_none() && scope.repositories.has_all_of(&project.name) {
-                total +=
-                    self.store.meta().list_totals(Some(&project.name)).await.map_err(InternalError::from)?.artifacts;
+                total += self.store.meta().list_totals(Some(&project.name)).map_err(InternalError::from)?.artifacts;
             } else {
                 in_part.insert(project.name.clone());
             }
@@ -129,7 +128,7 @@ impl Scanning {
         };
         let read = |slice| {
             let find = FindRepositories { slice, ..find.clone() };
-            async move { Ok(self.store.meta().find_repositories(find).await?) }
+            async move { Ok(self.store.meta().find_repositories(find)?) }
         };
         let pushed = artifacts::survey(read, |view| is_chosen(&view.name)).await?;
         total += pushed.iter().map(|view| view.artifacts).sum::<u64>();

@@ -75,8 +75,8 @@ impl AuditCopies {
     }
 
     /// The position up to which a site's changes are stored.
-    pub async fn position(&self, node: NodeKey) -> Result<u64, MetaError> {
-        Ok(SOURCES.get(&self.meta, &node.to_string()).await?.unwrap_or_default().position)
+    pub fn position(&self, node: NodeKey) -> Result<u64, MetaError> {
+        Ok(SOURCES.get(&self.meta, &node.to_string())?.unwrap_or_default().position)
     }
 
     /// Stores the changes between two positions of a site's log, all or none. `quota` is in bytes.
@@ -89,7 +89,7 @@ impl AuditCopies {
         received: Timestamp,
     ) -> Result<Receipt, MetaError> {
         let (_turn, node) = (self.writing.lock().await, node.to_string());
-        let Source { position, mut bytes, .. } = SOURCES.get(&self.meta, &node).await?.unwrap_or_default();
+        let Source { position, mut bytes, .. } = SOURCES.get(&self.meta, &node)?.unwrap_or_default();
         if after > position {
             return Ok(Receipt::Has(position));
         }
@@ -97,7 +97,7 @@ impl AuditCopies {
         for entry in entries {
             let copy = AuditCopy { node: node.clone(), received, entry };
             let key = format!("{}{node:.16}{:016x}", Self::key_at(copy.time()), !copy.entry.seq);
-            if self.meta.local(COPIES.name(&key)).await?.is_none() {
+            if self.meta.local(COPIES.name(&key))?.is_none() {
                 rows.extend([COPIES.row(key, &copy)]);
             }
         }
@@ -117,12 +117,12 @@ impl AuditCopies {
             Some(copy) => Ok((key, bytes.len(), copy)),
             None => Err(MetaError::Damaged(format!("the audit copy {key} can't be read"))),
         };
-        self.meta.locals_after(COPIES.prefix, key, 256).await?.into_iter().map(read).collect()
+        self.meta.locals_after(COPIES.prefix, key, 256)?.into_iter().map(read).collect()
     }
 
     /// Removes the old copies of the sites that have used three quarters of their quota.
     pub async fn make_room(&self, now: Timestamp) -> Result<(), MetaError> {
-        let mut crowded = BTreeMap::from_iter(SOURCES.list(&self.meta, "").await?);
+        let mut crowded = BTreeMap::from_iter(SOURCES.list(&self.meta, "")?);
         crowded.retain(|_, source| source.bytes > source.quota / 4 * 3);
         if crowded.is_empty() {
             return Ok(());
@@ -149,7 +149,7 @@ impl AuditCopies {
                 }
             }
             for (node, bytes) in freed {
-                let source = SOURCES.get(&self.meta, &node).await?.unwrap_or_default();
+                let source = SOURCES.get(&self.meta, &node)?.unwrap_or_default();
                 rows.push(SOURCES.row(node, &Source { bytes: source.bytes.saturating_sub(bytes), ..source }));
             }
             if !rows.is_empty() {

@@ -108,9 +108,9 @@ impl Audit {
     }
 
     /// Whether nothing waits to be written.
-    pub async fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         let is_empty = self.sink.is_empty() && !self.sink.has_repeated(self.clock.now());
-        is_empty && self.meta().outbox(1).await.is_ok_and(|waiting| waiting.is_empty())
+        is_empty && self.meta().outbox(1).is_ok_and(|waiting| waiting.is_empty())
     }
 
     /// Flushes the pending counts of repeated entries. No more entries may follow.
@@ -142,7 +142,7 @@ impl Audit {
         if self.clock.within(FLUSH_PATIENCE, self.log.lock()).await.is_none() {
             return 0;
         }
-        if self.is_failing() || (self.is_idle().await && self.log.try_lock().is_ok()) {
+        if self.is_failing() || (self.is_idle() && self.log.try_lock().is_ok()) {
             return 0;
         }
         let (this, runtime) = (Arc::clone(self), tokio::runtime::Handle::current());
@@ -196,8 +196,8 @@ impl Audit {
     }
 
     /// The position up to which an authority has confirmed this site's changes.
-    pub async fn confirmed(&self, authority: NodeKey) -> Result<u64, AuditError> {
-        Ok(CONFIRMED.get(self.meta(), &authority.to_string()).await?.filter(|seq| *seq <= self.last()).unwrap_or(0))
+    pub fn confirmed(&self, authority: NodeKey) -> Result<u64, AuditError> {
+        Ok(CONFIRMED.get(self.meta(), &authority.to_string())?.filter(|seq| *seq <= self.last()).unwrap_or(0))
     }
 
     /// Stores that position.
@@ -210,7 +210,7 @@ impl Audit {
         let mut positions = BTreeSet::new();
         for authority in authorities {
             self.flush().await;
-            let (mut after, last, mut count) = (self.confirmed(*authority).await?, self.last(), 0);
+            let (mut after, last, mut count) = (self.confirmed(*authority)?, self.last(), 0);
             while after < last && count < MAX_UNDELIVERED {
                 let (changes, end) = self.changes_after(after).await?;
                 positions.extend(changes.iter().map(|entry| entry.seq));
@@ -262,7 +262,7 @@ impl Audit {
         let _turn = self.turn.lock().await;
         let (anchor, files) = {
             let _log = self.log.lock().await;
-            let anchor = anchor(self.meta()).await?;
+            let anchor = anchor(self.meta())?;
             (anchor, segments(&*self.fs, &self.dir)?)
         };
         let (fs, dir) = (Arc::clone(&self.fs), self.dir.clone());
@@ -317,6 +317,6 @@ impl Audit {
 ///
 /// # Errors
 /// [`AuditError::Meta`].
-pub async fn anchor(meta: &MetaStore) -> Result<Option<Head>, AuditError> {
-    Ok(meta.setting(HEAD).await?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
+pub fn anchor(meta: &MetaStore) -> Result<Option<Head>, AuditError> {
+    Ok(meta.setting(HEAD)?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
 }

@@ -181,7 +181,7 @@ impl AuditLog {
         self.settle(meta).await?;
         let mut moved = 0;
         loop {
-            let events = meta.outbox(BATCH).await?;
+            let events = meta.outbox(BATCH)?;
             let newest = events.last().map(|event| event.seq);
             let mut waiting: Vec<AuditEntry> = events
                 .iter()
@@ -235,7 +235,7 @@ impl AuditLog {
         if self.anchored.is_some() {
             return Ok(());
         }
-        let known = match meta.setting(HEAD).await? {
+        let known = match meta.setting(HEAD)? {
             None => Head::default(),
             Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
         };

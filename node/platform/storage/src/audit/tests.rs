@@ -68,8 +68,8 @@ fn written(dir: &Scratch) -> Vec<Vec<u64>> {
     files.iter().map(|file| file.iter().filter_map(|entry| entry.event).collect()).collect()
 }
 
-async fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &MetaStore) -> AuditChainReport {
-    verify_now(fs, dir, anchor(meta).await.unwrap()).unwrap()
+fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &MetaStore) -> AuditChainReport {
+    verify_now(fs, dir, anchor(meta).unwrap()).unwrap()
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn a_failed_write_leaves_no_half_line_and_the_log_goes_on_in_its_file() {
     assert_eq!(log.drain(&meta).await.unwrap(), 2, "the note waited as well");
     assert_eq!(written(&dir), [[1, 2]]);
     let fs: Arc<dyn FileSystem> = Arc::new(disk);
-    let found = look(&fs, &dir.path("audit"), &meta).await;
+    let found = look(&fs, &dir.path("audit"), &meta);
     assert_eq!((found.entries, found.broken), (3, None));
 }
 
@@ -120,7 +120,7 @@ async fn a_full_queue_drops_and_says_how_many_and_what_is_switched_off_is_not_wr
         sink.record(login(n));
     }
     assert_eq!(log.drain(&meta).await.unwrap(), 8193);
-    assert_eq!(meta.counts().await.unwrap().outbox, 0, "an event that is not written does not wait for ever");
+    assert_eq!(meta.counts().unwrap().outbox, 0, "an event that is not written does not wait for ever");
     let files = everything(&base::os::RealDisk, &dir.path("audit"));
     let last = files[0].last().unwrap();
     assert_eq!(last.told.after, Some(serde_json::json!({ "dropped": 808 })));
@@ -172,13 +172,13 @@ proptest! {
             let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
             three_files(&disk, &meta).await;
             let fs = disk.file_system();
-            assert_eq!(look(&fs, Path::new("/data/audit"), &meta).await.broken, None);
+            assert_eq!(look(&fs, Path::new("/data/audit"), &meta).broken, None);
             let mut bytes = bytes_of(&disk, FIRSTS[file]);
             let at = at.index(bytes.len());
             let line = 1 + bytes[..at].iter().filter(|byte| **byte == b'\n').count() as u64;
             bytes[at] ^= to;
             put(&*fs, FIRSTS[file], &bytes);
-            let broken = look(&fs, Path::new("/data/audit"), &meta).await.broken.expect("it is found");
+            let broken = look(&fs, Path::new("/data/audit"), &meta).broken.expect("it is found");
             assert_eq!((broken.file, broken.line), (Segment::name(FIRSTS[file]), line), "{}", broken.why);
         });
     }
@@ -195,19 +195,19 @@ async fn a_line_a_file_or_a_tail_that_is_gone_is_found() {
         for gone in 0..lines.len() {
             let left: Vec<_> = lines.iter().enumerate().filter(|(at, _)| *at != gone).map(|(_, line)| *line).collect();
             put(&*fs, first, &left.concat());
-            let broken = look(&fs, dir, &meta).await.broken.unwrap();
+            let broken = look(&fs, dir, &meta).broken.unwrap();
             assert_eq!(broken.seq, first + gone as u64, "{}", broken.why);
             put(&*fs, first, &lines[..gone].concat());
-            let broken = look(&fs, dir, &meta).await.broken.unwrap();
+            let broken = look(&fs, dir, &meta).broken.unwrap();
             assert_eq!(broken.seq, first + gone as u64, "{}", broken.why);
         }
         let path = dir.join(Segment::name(first));
         fs.remove_file(&path).unwrap();
-        let broken = look(&fs, dir, &meta).await.broken.unwrap();
+        let broken = look(&fs, dir, &meta).broken.unwrap();
         assert_eq!(broken.seq, first, "file {n}: {}", broken.why);
         fs.open(&path, protocol::io::Access::Create).unwrap();
         put(&*fs, first, &whole);
-        assert_eq!(look(&fs, dir, &meta).await.broken, None);
+        assert_eq!(look(&fs, dir, &meta).broken, None);
     }
 }
 
@@ -229,7 +229,7 @@ async fn a_node_that_starts_on_a_cut_log_says_so_in_it_and_keeps_what_it_cut() {
         log.drain(&meta).await.unwrap();
         make(&meta, "later").await;
         assert_eq!(log.drain(&meta).await.unwrap(), 1);
-        let broken = look(&fs, dir, &meta).await.broken.unwrap();
+        let broken = look(&fs, dir, &meta).broken.unwrap();
         assert_eq!(broken.seq, 12, "still after it went on: {}", broken.why);
         let kept = disk.contents().into_keys().find(|path| path.to_string_lossy().contains(".torn-"));
         assert_eq!(kept.is_some(), tampered);
@@ -250,18 +250,18 @@ async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_foun
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     let dry = PurgeRules { dry_run: true, ..rules("pull_artifact", 15) };
     let counted = log.purge(&dry, act("root", 99), &meta).await.unwrap();
-    assert_eq!((counted.purged, look(&fs, dir, &meta).await.purged), (4, 0), "a dry run only counts");
+    assert_eq!((counted.purged, look(&fs, dir, &meta).purged), (4, 0), "a dry run only counts");
     assert!(log.purge(&PurgeRules::default(), act("root", 99), &meta).await.unwrap() == PurgeReport::default());
     let report = log.purge(&rules("pull_artifact", 15), act("root", 99), &meta).await.unwrap();
     assert_eq!((report.purged, report.files_rewritten, report.files_removed), (4, 2, 0));
-    let found = look(&fs, dir, &meta).await;
+    let found = look(&fs, dir, &meta);
     assert_eq!((found.entries, found.purged, found.broken.clone()), (12, 4, None), "{found:?}");
     // Purge the rest of the first two files, and more of a file that was already purged once.
     let report =
         log.purge(&rules("pull_artifact login_user create_project", 15), act("root", 99), &meta).await.unwrap();
     assert_eq!((report.purged, report.files_removed), (7, 2), "{report:?}");
     log.purge(&rules("login_user", 99), act("root", 100), &meta).await.unwrap();
-    let found = look(&fs, dir, &meta).await;
+    let found = look(&fs, dir, &meta);
     assert_eq!(found.broken, None);
     let cut = found.begins_after.unwrap();
     assert_eq!((cut.seq, &*cut.by), (10, "root"));
@@ -271,20 +271,20 @@ async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_foun
         let mut bytes = whole.clone();
         bytes[at] ^= 1;
         put(&*fs, 11, &bytes);
-        assert!(look(&fs, dir, &meta).await.broken.is_some(), "byte {at}");
+        assert!(look(&fs, dir, &meta).broken.is_some(), "byte {at}");
     }
     put(&*fs, 11, &whole);
     for segment in segments(&*fs, dir).unwrap() {
         let bytes = bytes_of(&disk, segment.first);
         fs.remove_file(&dir.join(Segment::name(segment.first))).unwrap();
-        assert!(look(&fs, dir, &meta).await.broken.is_some(), "file {}", segment.first);
+        assert!(look(&fs, dir, &meta).broken.is_some(), "file {}", segment.first);
         fs.open(&dir.join(Segment::name(segment.first)), protocol::io::Access::Create).unwrap();
         put(&*fs, segment.first, &bytes);
     }
     let mut again = AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();
     make(&meta, "later").await;
     again.drain(&meta).await.unwrap();
-    assert_eq!(look(&fs, dir, &meta).await.broken, None);
+    assert_eq!(look(&fs, dir, &meta).broken, None);
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn marks_of_a_purge_that_never_was_are_found() {
         let follows = entry::Follows { chain: entry(lines[0]).chain, event: 2 };
         let stone = entry::Stone { purged: 7, to: 7, follows, event: 2, chain: entry(lines[1]).chain };
         put(&*fs, 6, &[lines[0], &stone.line().unwrap(), &lines[2..].concat()].concat());
-        let broken = look(&fs, dir, &meta).await.broken.unwrap();
+        let broken = look(&fs, dir, &meta).broken.unwrap();
         assert!(broken.why.contains("not by a purge"), "{}", broken.why);
     });
 }
@@ -393,7 +393,7 @@ fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
         fs.open(&dir.join(Segment::name(16)), protocol::io::Access::Create).unwrap();
         AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();
         assert_eq!((bytes_of(&disk, 11), aside().len()), (whole, 3));
-        assert_eq!(look(&fs, dir, &meta).await.broken, None);
+        assert_eq!(look(&fs, dir, &meta).broken, None);
     });
 }
 
@@ -408,7 +408,7 @@ async fn a_purge_that_is_stopped_removes_nothing() {
         let stop = || asked.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= after;
         let outcome = log.purge_unless(&rules("pull_artifact", 99), act("root", 99), &meta, &stop).await;
         assert!(matches!(outcome, Err(AuditError::Stopped)), "{after}: {outcome:?}");
-        let found = look(&fs, dir, &meta).await;
+        let found = look(&fs, dir, &meta);
         assert_eq!((found.entries, found.purged, found.broken), (15, 0, None));
     }
     assert_eq!(log.purge(&rules("pull_artifact", 99), act("root", 99), &meta).await.unwrap().purged, 6);

@@ -13,9 +13,7 @@ use protocol::view::{MemoryViewStore, Topic, View};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::entry::has_entry;
-use super::{LinkOf, Listing, MetaError, MetaStore, Page, RecordAt};
-
-const PAGE: usize = 256;
+use super::{LinkOf, MetaError, MetaStore, Page, Pager, RecordAt};
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,7 +77,7 @@ pub async fn rows_follow_records(meta: &MetaStore) -> Result<Report, MetaError> 
     let mut expected = checking.expected();
     checking.projects(&expected.projects).await?;
     checking.tags(std::mem::take(&mut expected.repositories)).await?;
-    checking.manifests(&expected).await?;
+    checking.manifests(&expected)?;
     checking.entries(&expected.meant).await?;
     Ok(checking.report)
 }
@@ -93,10 +91,9 @@ fn reopens(held: &StoredRecord) -> bool {
 impl Checking<'_> {
     /// Reads the trust records.
     async fn trust(&mut self) -> Result<(), MetaError> {
-        let (mut acts, mut after, mut lives, mut others) = (Vec::new(), None, BTreeSet::new(), false);
-        loop {
-            let Listing { items, more } = self.meta.records(after, PAGE).await?;
-            after = items.last().map(RecordAt::of);
+        let (mut acts, mut lives, mut others) = (Vec::new(), BTreeSet::new(), false);
+        let mut records = self.meta.walk_records(None);
+        while let Some(items) = records.next_page().await? {
             let life =
                 |held: &StoredRecord| held.record.body().map(|body| (held.record.author(), body.position.incarnation));
             // The grants that admitted this node do not count as records of other sites.
@@ -109,48 +106,42 @@ impl Checking<'_> {
                 |held: &StoredRecord| self.trust.bearing(&held.record, held.value.as_deref()) != TrustImpact::None;
             others |= items.iter().any(|held| is_act(held) && !own(held));
             acts.extend(items.into_iter().filter(is_act));
-            if !more {
-                self.alone = !others && lives.len() < 2;
-                self.trust = MeshTrust::from_records(self.meta.membership().root, &acts);
-                return Ok(());
-            }
         }
+        self.alone = !others && lives.len() < 2;
+        self.trust = MeshTrust::from_records(self.meta.membership().root, &acts);
+        Ok(())
     }
 
     /// Reads all records, scope by scope.
     async fn read(&mut self) -> Result<(), MetaError> {
         let mut after: Option<RecordAt> = None;
         let mut of_scope = RecordSet::default();
-        loop {
-            let Listing { items, more } = self.meta.records(after, PAGE).await?;
-            for held in items {
-                let at = RecordAt::of(&held);
-                if after.is_some_and(|before| before.scope != at.scope) {
-                    self.scope(&std::mem::take(&mut of_scope)).await?;
-                }
-                after = Some(at);
-                self.report.records += 1;
-                if self.meta.is_anchor(at.id).await? {
-                    of_scope.anchor(&held.record);
-                }
-                let taken = of_scope.insert(held.record, held.value);
-                taken.map_err(|error| MetaError::Damaged(format!("record {}: {error}", at.id)))?;
+        let mut records = self.meta.walk_records(None);
+        while let Some(held) = records.next().await? {
+            let at = RecordAt::of(&held);
+            if after.is_some_and(|before| before.scope != at.scope) {
+                self.scope(&std::mem::take(&mut of_scope))?;
             }
-            if !more {
-                return self.scope(&of_scope).await;
+            after = Some(at);
+            self.report.records += 1;
+            if self.meta.is_anchor(at.id)? {
+                of_scope.anchor(&held.record);
             }
+            let taken = of_scope.insert(held.record, held.value);
+            taken.map_err(|error| MetaError::Damaged(format!("record {}: {error}", at.id)))?;
         }
+        self.scope(&of_scope)
     }
 
     /// Evaluates the records of a scope, and compares the stored heads with the result.
-    async fn scope(&mut self, records: &RecordSet) -> Result<(), MetaError> {
+    fn scope(&mut self, records: &RecordSet) -> Result<(), MetaError> {
         let view = View::from_scratch(*self.trust.mesh(), records, &self.trust);
         let topics: BTreeSet<Topic> = records.iter().filter_map(|held| Topic::of(&held.record)).collect();
         for topic in topics {
             let mut heads: Vec<_> = view.versions(records, &topic).into_iter().filter(|version| version.head).collect();
             heads.sort_unstable_by_key(|version| Reverse((!version.deletes, version.rank)));
             let heads: Vec<RecordId> = heads.iter().map(|version| version.rank.id).collect();
-            let kept = self.meta.heads(&topic).await?;
+            let kept = self.meta.heads(&topic)?;
             let kept: Vec<RecordId> = kept.iter().map(|held| held.record.id()).collect();
             self.hold(kept == heads, || format!("{topic:?} has the heads {heads:?}, but the index has {kept:?}"));
             if has_entry(topic.kind) || topic == Topic::project(topic.scope) {
@@ -194,17 +185,11 @@ impl Checking<'_> {
     }
 
     async fn projects(&mut self, expected: &BTreeMap<ProjectName, super::StoredProject>) -> Result<(), MetaError> {
-        let mut found = BTreeMap::new();
-        let mut page = Page { after: None, limit: PAGE };
-        loop {
-            let listing = self.meta.projects(page).await?;
-            let last = listing.items.last().map(|project| project.name.to_string());
-            found.extend(listing.items.into_iter().map(|project| (project.name.clone(), project)));
-            if !listing.more {
-                break;
-            }
-            page = Page { after: last, limit: PAGE };
-        }
+        let projects = Pager::<super::StoredProject>::new(|last, limit| {
+            self.meta.projects(Page::after(last.map(|it| &it.name), limit))
+        });
+        let found =
+            BTreeMap::from_iter(projects.collect(usize::MAX).await?.into_iter().map(|it| (it.name.clone(), it)));
         self.hold(found == *expected, || format!("projects are {found:?}, but the records say {expected:?}"));
         Ok(())
     }
@@ -212,13 +197,14 @@ impl Checking<'_> {
     /// Checks that entries match the effective values, each listed at the number of its last change.
     async fn entries(&mut self, meant: &BTreeSet<ScopeId>) -> Result<(), MetaError> {
         let mut found = BTreeMap::new();
-        let mut after = 0;
-        loop {
-            let entries = self.meta.entries(after, PAGE).await?;
-            let Some(last) = entries.last().map(|entry| entry.at) else { break };
-            self.hold(last > after, || format!("an entry of change {last} comes after {after}"));
-            after = last.max(after + 1);
-            found.extend(entries.into_iter().filter_map(|entry| Some((entry.topic, entry.value?))));
+        let (mut entries, mut after) = (self.meta.walk_entries(), 0);
+        while let Some(entry) = entries.next().await? {
+            if entry.at <= after {
+                self.hold(false, || format!("an entry of change {} comes after {after}", entry.at));
+                break;
+            }
+            after = entry.at;
+            found.extend(entry.value.map(|value| (entry.topic, value)));
         }
         let shown = |topic: &Topic| has_entry(topic.kind) || meant.contains(&topic.scope);
         let expected: BTreeMap<Topic, Value> =
@@ -228,18 +214,12 @@ impl Checking<'_> {
     }
 
     async fn tags(&mut self, mut expected: BTreeMap<RepositoryName, BTreeMap<Tag, Digest>>) -> Result<(), MetaError> {
-        let mut page = Page { after: None, limit: PAGE };
-        loop {
-            let listing = self.meta.repositories(page).await?;
-            for repository in &listing.items {
-                let tags = expected.remove(repository).unwrap_or_default();
-                self.tags_of(repository, &tags).await?;
-            }
-            if !listing.more {
-                break;
-            }
-            page = Page { after: listing.items.last().map(ToString::to_string), limit: PAGE };
+        let mut repositories = self.meta.walk_repositories(None);
+        while let Some(repository) = &repositories.next().await? {
+            let tags = expected.remove(repository).unwrap_or_default();
+            self.tags_of(repository, &tags).await?;
         }
+
         self.hold(expected.is_empty(), || format!("according to the records, the repositories are {expected:?}"));
         Ok(())
     }
@@ -250,33 +230,28 @@ impl Checking<'_> {
         expected: &BTreeMap<Tag, Digest>,
     ) -> Result<(), MetaError> {
         let (mut found, mut served) = (BTreeSet::new(), true);
-        let mut page = Page { after: None, limit: PAGE };
-        while let Some(listing) = self.meta.tags(repository, page).await? {
-            for tag in &listing.items {
-                let named = self.meta.manifest(repository, &Reference::Tag(tag.clone())).await?;
-                // A tag may point to a manifest that is absent here.
-                served &= match named {
-                    Some(manifest) => Some(&manifest.digest) == expected.get(tag),
-                    None => !self.alone,
-                };
-                found.insert(tag.clone());
-            }
-            if !listing.more {
-                break;
-            }
-            page = Page { after: listing.items.last().map(ToString::to_string), limit: PAGE };
+        let mut tags = self.meta.walk_tags(repository);
+        while let Some(tag) = &tags.next().await? {
+            let named = self.meta.manifest(repository, &Reference::Tag(tag.clone()))?;
+            // A tag may point to a manifest that is absent here.
+            served &= match named {
+                Some(manifest) => Some(&manifest.digest) == expected.get(tag),
+                None => !self.alone,
+            };
+            found.insert(tag.clone());
         }
+
         let same = served && found.iter().eq(expected.keys());
         self.hold(same, || format!("the tags of {repository} are {found:?}, but the records say {expected:?}"));
         Ok(())
     }
 
-    async fn manifests(&mut self, expected: &Expected) -> Result<(), MetaError> {
+    fn manifests(&mut self, expected: &Expected) -> Result<(), MetaError> {
         let mut count = 0;
         let mut published: BTreeMap<ProjectName, BTreeMap<Digest, u64>> =
             expected.projects.keys().map(|name| (name.clone(), BTreeMap::new())).collect();
         for ((at, digest), media_type) in &expected.manifests {
-            let (repository, is_held) = (&at.repository, self.meta.holds_manifest(at, digest).await?);
+            let (repository, is_held) = (&at.repository, self.meta.holds_manifest(at, digest)?);
             count += u64::from(is_held);
             if !expected.meant.contains(&at.project) {
                 // The manifest may also be in the project that holds the name, and is then checked there.
@@ -284,19 +259,19 @@ impl Checking<'_> {
                     let other = LinkOf { project: *project, ..at.clone() };
                     expected.manifests.contains_key(&(other, *digest))
                 });
-                let shown = self.meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some();
+                let shown = self.meta.manifest(repository, &Reference::Digest(*digest))?.is_some();
                 self.hold(of_other || !shown, || {
                     format!("{repository}@{digest} belongs to a project that has lost its name")
                 });
                 continue;
             }
-            let found = self.meta.manifest(repository, &Reference::Digest(*digest)).await?;
+            let found = self.meta.manifest(repository, &Reference::Digest(*digest))?;
             self.hold(found.is_some() == is_held, || format!("{repository}@{digest} is held, and not served"));
             if let Some(manifest) = &found {
                 let of_project = published.entry(repository.project()).or_default();
                 of_project.insert(*digest, manifest.bytes.len() as u64);
-                for blob in self.meta.pinned_blobs(repository, digest).await? {
-                    let linked = self.meta.blob(repository, &blob).await?;
+                for blob in self.meta.pinned_blobs(repository, digest)? {
+                    let linked = self.meta.blob(repository, &blob)?;
                     of_project.extend(linked.map(|row| (blob, row.size)));
                 }
             }
@@ -306,17 +281,17 @@ impl Checking<'_> {
                 format!("{repository}@{digest} is {found:?}, but the records say {media_type:?}")
             });
         }
-        let counted = self.meta.counts().await?.manifests.saturating_sub(self.meta.remote_count().await?);
+        let counted = self.meta.counts()?.manifests.saturating_sub(self.meta.remote_count()?);
         self.hold(counted == count, || format!("there are {counted} manifests, but the records account for {count}"));
-        self.usage(published).await
+        self.usage(published)
     }
 }
 
 impl Checking<'_> {
     /// Checks that each project's usage equals the size of its published content.
-    async fn usage(&mut self, published: BTreeMap<ProjectName, BTreeMap<Digest, u64>>) -> Result<(), MetaError> {
+    fn usage(&mut self, published: BTreeMap<ProjectName, BTreeMap<Digest, u64>>) -> Result<(), MetaError> {
         for (project, digests) in published {
-            let (found, sum) = (self.meta.project_bytes(&project).await?, digests.values().sum::<u64>());
+            let (found, sum) = (self.meta.project_bytes(&project)?, digests.values().sum::<u64>());
             self.hold(found == sum, || format!("the project {project} uses {found} bytes, {sum} are published in it"));
         }
         Ok(())

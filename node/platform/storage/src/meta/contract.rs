@@ -180,8 +180,8 @@ impl Site {
         self.meta.mount_blob(mount).await.unwrap()
     }
 
-    pub(super) async fn has_blob(&self, repo: &str, name: &str) -> bool {
-        self.meta.blob(&repository(repo), &blob(name)).await.unwrap().is_some()
+    pub(super) fn has_blob(&self, repo: &str, name: &str) -> bool {
+        self.meta.blob(&repository(repo), &blob(name)).unwrap().is_some()
     }
 
     pub(super) async fn publish(&self, publish: PublishManifest) -> PublishOutcome {
@@ -194,36 +194,36 @@ impl Site {
         digest
     }
 
-    pub(super) async fn due(&self, now: u64) -> Vec<Candidate> {
-        self.meta.candidates(at(now), None, 1000).await.unwrap()
+    pub(super) fn due(&self, now: u64) -> Vec<Candidate> {
+        self.meta.candidates(at(now), None, 1000).unwrap()
     }
 
-    pub(super) async fn events(&self) -> Vec<Event> {
-        self.meta.outbox(1000).await.unwrap()
+    pub(super) fn events(&self) -> Vec<Event> {
+        self.meta.outbox(1000).unwrap()
     }
 
-    pub(super) async fn bytes_of(&self, project: &str) -> u64 {
-        self.meta.project_bytes(&project.parse().unwrap()).await.unwrap()
+    pub(super) fn bytes_of(&self, project: &str) -> u64 {
+        self.meta.project_bytes(&project.parse().unwrap()).unwrap()
     }
 }
 
 async fn settings_are_kept_and_replaced(site: Site) {
-    assert_eq!(site.meta.setting("a").await.unwrap(), None);
+    assert_eq!(site.meta.setting("a").unwrap(), None);
     site.meta.put_setting("a", b"1".to_vec()).await.unwrap();
     site.meta.put_setting("b", Vec::new()).await.unwrap();
     site.meta.put_setting("a", b"22".to_vec()).await.unwrap();
-    assert_eq!(site.meta.setting("a").await.unwrap(), Some(b"22".to_vec()));
-    assert_eq!(site.meta.setting("b").await.unwrap(), Some(Vec::new()));
+    assert_eq!(site.meta.setting("a").unwrap(), Some(b"22".to_vec()));
+    assert_eq!(site.meta.setting("b").unwrap(), Some(Vec::new()));
 }
 
 async fn a_project_is_made_once(site: Site) {
     assert!(site.project("p").await);
     let other = StoredProject { name: "p".parse().unwrap(), public: true, sparse: true, created: at(9) };
     assert!(!site.meta.create_project(other, act(9)).await.unwrap());
-    let kept = site.meta.project(&"p".parse().unwrap()).await.unwrap().unwrap();
+    let kept = site.meta.project(&"p".parse().unwrap()).unwrap().unwrap();
     assert_eq!((kept.public, kept.sparse, kept.created), (false, false, at(1)), "the first stays");
-    assert_eq!(site.meta.project(&"q".parse().unwrap()).await.unwrap(), None);
-    let events = site.events().await;
+    assert_eq!(site.meta.project(&"q".parse().unwrap()).unwrap(), None);
+    let events = site.events();
     assert_eq!(events.len(), 1, "one project, one event");
     assert_eq!(events[0].what, EventDetail::ProjectCreated { project: "p".parse().unwrap(), public: false });
 }
@@ -236,12 +236,12 @@ async fn projects_and_repositories_are_paged_in_order(site: Site) {
     let names = |listing: super::Listing<StoredProject>| {
         (listing.items.iter().map(|p| p.name.to_string()).collect::<Vec<_>>(), listing.more)
     };
-    let projects = |want| async { names(site.meta.projects(want).await.unwrap()) };
+    let projects = |want| async { names(site.meta.projects(want).unwrap()) };
     assert_eq!(projects(Page { after: None, limit: 2 }).await, (vec!["a".into(), "a-b".into()], true));
     assert_eq!(projects(page("a-b", 2)).await, (vec!["a.b".into(), "ab".into()], true));
     assert_eq!(projects(page("ab", 1)).await, (vec!["b".into()], false));
     assert_eq!(projects(page("a5", 9)).await, (vec!["ab".into(), "b".into()], false), "after need not exist");
-    let repositories = site.meta.repositories(page("a-b/r", 2)).await.unwrap();
+    let repositories = site.meta.repositories(page("a-b/r", 2)).unwrap();
     let names: Vec<_> = repositories.items.iter().map(ToString::to_string).collect();
     assert_eq!((names, repositories.more), (vec!["a.b/r".into(), "a/r".into()], true), "in the order of bytes");
 }
@@ -250,17 +250,17 @@ async fn events_come_in_order_and_are_forgotten_when_acknowledged(site: Site) {
     for name in ["a", "b", "c"] {
         site.project(name).await;
     }
-    let events = site.events().await;
+    let events = site.events();
     assert!(events.windows(2).all(|pair| pair[1].seq == pair[0].seq + 1));
     assert_eq!(events[0].act, act(1), "who, when and under which request");
-    assert_eq!(site.meta.outbox(2).await.unwrap(), events[..2], "the oldest first");
+    assert_eq!(site.meta.outbox(2).unwrap(), events[..2], "the oldest first");
     site.meta.acknowledge(events[1].seq).await.unwrap();
-    assert_eq!(site.events().await, events[2..]);
+    assert_eq!(site.events(), events[2..]);
     site.meta.acknowledge(events[2].seq).await.unwrap();
     site.meta.acknowledge(events[0].seq).await.unwrap();
-    assert!(site.events().await.is_empty());
+    assert!(site.events().is_empty());
     site.project("d").await;
-    assert_eq!(site.events().await[0].seq, events[2].seq + 1, "a position is never reused");
+    assert_eq!(site.events()[0].seq, events[2].seq + 1, "a position is never reused");
 }
 
 async fn positions_begin_at_one_and_are_only_raised(site: Site) {
@@ -269,7 +269,7 @@ async fn positions_begin_at_one_and_are_only_raised(site: Site) {
     site.project("b").await;
     site.meta.raise_events(3).await.unwrap();
     site.project("c").await;
-    let positions: Vec<u64> = site.events().await.iter().map(|event| event.seq).collect();
+    let positions: Vec<u64> = site.events().iter().map(|event| event.seq).collect();
     assert_eq!(positions, [1, 7, 8]);
 }
 
@@ -281,7 +281,7 @@ async fn counts_follow(site: Site) {
     (push.tags, push.blobs) = (vec![tag("t"), tag("u")], vec![needed("four")]);
     site.published(push).await;
     site.published(manifest("p/b", "manifest")).await;
-    let counts = site.meta.counts().await.unwrap();
+    let counts = site.meta.counts().unwrap();
     let expected = super::Counts {
         projects: 1,
         repositories: 2,
@@ -293,9 +293,9 @@ async fn counts_follow(site: Site) {
         outbox: 3,
     };
     assert_eq!(counts, expected);
-    for candidate in site.due(100).await {
+    for candidate in site.due(100) {
         site.meta.collect(&candidate, at(100)).await.unwrap();
     }
-    let counts = site.meta.counts().await.unwrap();
+    let counts = site.meta.counts().unwrap();
     assert_eq!((counts.candidates, counts.blobs, counts.bytes), (0, 2, 12), "p/a needs it still");
 }

@@ -3,9 +3,8 @@
 use base::workers::yield_now;
 use protocol::record::StoredRecord;
 
+use super::pager::PAGE;
 use super::{MetaError, MetaStore};
-
-const PAGE: usize = 256;
 
 /// A reader of the records after a cursor. It yields between pages, so that a long backlog holds up no other task.
 #[derive(Debug)]
@@ -21,7 +20,7 @@ impl RecordFeed<'_> {
         if std::mem::replace(&mut self.has_read, true) {
             yield_now().await;
         }
-        let page = self.meta.records_after(self.cursor, PAGE).await?;
+        let page = self.meta.records_after(self.cursor, PAGE)?;
         let Some((last, _)) = page.last() else { return Ok(None) };
         self.cursor = *last;
         Ok(Some(page))
@@ -55,9 +54,9 @@ impl MetaStore {
         distance: u64,
         matches: &(dyn Fn(&StoredRecord) -> bool + Sync),
     ) -> Result<u64, MetaError> {
-        let last = self.last_cursor().await?;
+        let last = self.last_cursor()?;
         for back in (0..distance.min(last)).step_by(PAGE) {
-            let page = self.records_after((last - back).saturating_sub(PAGE as u64), PAGE).await?;
+            let page = self.records_after((last - back).saturating_sub(PAGE as u64), PAGE)?;
             if let Some((cursor, _)) = page.iter().rfind(|(_, stored)| matches(stored)) {
                 return Ok(*cursor);
             }

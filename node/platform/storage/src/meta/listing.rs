@@ -265,13 +265,13 @@ pub async fn delete_in_steps(
     act: &AuditContext,
 ) -> Result<DeletedRepository, MetaError> {
     let project = name.project();
-    let scope = meta.scope(&project).await?;
+    let scope = meta.scope(&project)?;
     let mut from = DeletedTo::Nothing;
     loop {
         match meta.delete_repository(name, (&from, most), due, act.clone()).await? {
             DeletedRepository::More(to) => {
                 // The next step would delete in whichever project has the name by then.
-                if meta.scope(&project).await? != scope {
+                if meta.scope(&project)? != scope {
                     return Ok(DeletedRepository::Absent);
                 }
                 from = to;

@@ -56,22 +56,22 @@ pub const ALL: LocalTable<Vec<u8>> = LocalTable { prefix: "", codec: Codec::RAW,
 
 impl<V> LocalTable<V> {
     /// Reads a row.
-    pub async fn get(&self, meta: &MetaStore, key: &str) -> Result<Option<V>, MetaError> {
-        meta.local(self.name(key)).await?.map_or(Ok(None), |bytes| self.decode(key, &bytes))
+    pub fn get(&self, meta: &MetaStore, key: &str) -> Result<Option<V>, MetaError> {
+        meta.local(self.name(key))?.map_or(Ok(None), |bytes| self.decode(key, &bytes))
     }
 
     /// Reads the rows whose keys begin with `start`, each with the rest of its key.
-    pub async fn list(&self, meta: &MetaStore, start: &str) -> Result<Vec<(String, V)>, MetaError> {
+    pub fn list(&self, meta: &MetaStore, start: &str) -> Result<Vec<(String, V)>, MetaError> {
         let mut rows = Vec::new();
-        for (rest, bytes) in meta.locals(self.name(start)).await? {
+        for (rest, bytes) in meta.locals(self.name(start))? {
             rows.extend(self.decode(format_args!("{start}{rest}"), &bytes)?.map(|value| (rest, value)));
         }
         Ok(rows)
     }
 
     /// The same without the values, so also for unreadable rows.
-    pub async fn keys(&self, meta: &MetaStore, start: &str) -> Result<Vec<String>, MetaError> {
-        Ok(meta.locals(self.name(start)).await?.into_iter().map(|(rest, _)| rest).collect())
+    pub fn keys(&self, meta: &MetaStore, start: &str) -> Result<Vec<String>, MetaError> {
+        Ok(meta.locals(self.name(start))?.into_iter().map(|(rest, _)| rest).collect())
     }
 
     /// Stores a row.
@@ -114,13 +114,13 @@ impl<V> LocalTable<V> {
 
 impl MetaStore {
     /// Reads a setting in postcard. Settings predate the tables, and have names of their own.
-    pub async fn setting_as<V: Serialize + DeserializeOwned>(
+    pub fn setting_as<V: Serialize + DeserializeOwned>(
         &self,
         name: &'static str,
         unreadable: Unreadable<V>,
     ) -> Result<Option<V>, MetaError> {
         let table = LocalTable { prefix: name, codec: Codec::POSTCARD, unreadable };
-        self.setting(name).await?.map_or(Ok(None), |bytes| table.decode("", &bytes))
+        self.setting(name)?.map_or(Ok(None), |bytes| table.decode("", &bytes))
     }
 }
 

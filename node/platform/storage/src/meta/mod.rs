@@ -5,7 +5,8 @@
 //!
 //! - **Durability**: when a writing intent returns `Ok`, its effects survive a power cut. Many waiting intents may
 //!   share one synced transaction (group commit).
-//! - **Reads** see the last committed state and never wait for a writer.
+//! - **Reads** are plain functions. They see the last committed state and never wait for a writer. A [`Pager`] walks
+//!   long listings.
 //! - **Records**: projects, manifests and tags are defined by the live versions of signed records
 //!   ([`protocol::record`]). An intent that changes them writes records, each following the heads of its topic, and the
 //!   derived rows in the same transaction. Nothing else writes those rows ([`check`] compares the two). Blobs, links,
@@ -24,6 +25,7 @@ pub mod holds;
 mod intent;
 mod listing;
 pub mod local_table;
+mod pager;
 pub mod prune;
 pub mod redate;
 pub mod redb;
@@ -60,10 +62,11 @@ pub use listing::{
     TagView, TaggedArtifact, delete_in_steps,
 };
 pub use local_table::LocalRow;
+pub use pager::Pager;
 pub use protocol::view::Topic;
 pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};
 
-/// The boxed future that an intent returns.
+/// The boxed future that a writing intent returns.
 pub type MetaFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, MetaError>> + Send + 'a>>;
 
 /// An error from a metadata engine. Facts about the requested content are returned as values, not errors.

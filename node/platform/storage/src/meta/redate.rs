@@ -12,31 +12,23 @@ use protocol::trust::Grant;
 use protocol::view::Topic;
 
 use super::author::AHEAD;
-use super::{AuditContext, Listing, MetaError, MetaStore, RecordAt};
-
-/// Records read per batch.
-const PAGE: usize = 256;
+use super::{AuditContext, MetaError, MetaStore, RecordAt};
 
 /// Switches to the corrected clock, once peers confirm it, and rewrites this node's future-dated records that are still
 /// heads. Returns their number.
 pub async fn redate(meta: &MetaStore, now: Timestamp, due: Timestamp) -> Result<usize, MetaError> {
     meta.set_back(now).await?;
     let mesh = *meta.trust().mesh();
-    let projects = meta.scopes().await?.into_iter().map(|(_, scope)| scope);
+    let projects = meta.scopes()?.into_iter().map(|(_, scope)| scope);
     let of_mesh = [ScopeId::trust(&mesh), ScopeId::mesh_wide(&mesh), ScopeId::personal(&mesh)];
     let scopes: Vec<ScopeId> = of_mesh.into_iter().chain(projects).collect();
     let mut again = 0;
     for scope in scopes {
-        let mut after = RecordAt { scope, time: HybridTime::at(now.plus(AHEAD)), id: RecordId([255; 32]) };
-        loop {
-            let Listing { items, more } = meta.records(Some(after), PAGE).await?;
-            let of_scope = items.iter().take_while(|held| held.record.scope() == scope).count();
-            for held in items.iter().take(of_scope).filter(|held| held.record.author() == meta.author()) {
+        let start = RecordAt { scope, time: HybridTime::at(now.plus(AHEAD)), id: RecordId([255; 32]) };
+        let mut records = meta.walk_records(Some(start));
+        while let Some(held) = &records.next().await? {
+            if held.record.author() == meta.author() {
                 again += usize::from(say_again(meta, held, now, due).await?);
-            }
-            match items.last() {
-                Some(last) if more && of_scope == items.len() => after = RecordAt::of(last),
-                Some(_) | None => break,
             }
         }
     }
@@ -46,7 +38,7 @@ pub async fn redate(meta: &MetaStore, now: Timestamp, due: Timestamp) -> Result<
 async fn say_again(meta: &MetaStore, held: &StoredRecord, now: Timestamp, due: Timestamp) -> Result<bool, MetaError> {
     let Some(body) = held.record.body() else { return Ok(false) };
     let topic = Topic { scope: held.record.scope(), kind: body.kind, key: body.key.clone() };
-    let is_head = meta.heads(&topic).await?.iter().any(|head| head.record.id() == held.record.id());
+    let is_head = meta.heads(&topic)?.iter().any(|head| head.record.id() == held.record.id());
     // Verdicts reference endorsements by id, so a rewritten one would not count. An upstream's response is fetched
     // again.
     if !is_head || matches!(body.kind, RecordKind::ENDORSEMENT | RecordKind::FAREWELL | RecordKind::UPSTREAM_TAG) {
@@ -64,7 +56,7 @@ async fn say_again(meta: &MetaStore, held: &StoredRecord, now: Timestamp, due: T
         request: "clock".into(),
         via: super::ActorOrigin::default(),
     };
-    let (mut head, mut earlier) = (held.record.id(), followed(meta, held, now).await?.into_iter());
+    let (mut head, mut earlier) = (held.record.id(), followed(meta, held, now)?.into_iter());
     loop {
         let prev = std::iter::once(head).chain(earlier.by_ref().take(MAX_PREV - 1)).collect();
         match meta.rewrite_record(topic.clone(), value.clone(), prev, due, act.clone()).await? {
@@ -77,13 +69,13 @@ async fn say_again(meta: &MetaStore, held: &StoredRecord, now: Timestamp, due: T
 /// Returns the predecessors of a future-dated record, following other future-dated ones: first those that other sites
 /// have, then the future-dated ones. These reach other sites one by one as their times come, and each would be live
 /// until the next unless the rewrite names it.
-async fn followed(meta: &MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
+fn followed(meta: &MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
     let (mut seen, mut there, mut open) = (BTreeSet::new(), Vec::new(), vec![held.clone()]);
     let mut future = Vec::new();
     while let Some(held) = open.pop() {
         let prev = held.record.body().map(|body| body.prev.clone()).unwrap_or_default();
         let prev = prev.into_iter().filter(|id| seen.insert(*id)).collect();
-        for before in meta.held_records(prev).await? {
+        for before in meta.held_records(prev)? {
             if before.record.time().moment() > now.plus(AHEAD) {
                 future.push(before.record.id());
                 open.push(before);

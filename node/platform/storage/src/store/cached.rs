@@ -40,7 +40,7 @@ impl Store {
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        let row = self.meta().blob(repository, digest).await?.filter(|row| row.quarantined.is_none());
+        let row = self.meta().blob(repository, digest)?.filter(|row| row.quarantined.is_none());
         let Some(BlobRow { size, root, .. }) = row else { return Ok(false) };
         let link = LinkBlob {
             repository: repository.clone(),
@@ -68,10 +68,10 @@ impl Store {
         // Evaluate at the maximum time, when every lease has expired.
         let verdict = self.meta().collect(&candidate, Timestamp(u64::MAX)).await?;
         let GcDecision::Free { size } = verdict else { return Ok(0) };
-        if self.is_spared(digest).await {
+        if self.is_spared(digest) {
             return Ok(0);
         }
-        match self.object(digest).await? {
+        match self.object(digest)? {
             Some((objects, _)) => objects.trash(digest).await?,
             None => self.engines.blobs.discard(digest).await?,
         };
@@ -94,8 +94,8 @@ mod tests {
         AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
     }
 
-    async fn scope_of(store: &Store, repository: &RepositoryName) -> ScopeId {
-        store.meta().scope(&repository.project()).await.unwrap().unwrap()
+    fn scope_of(store: &Store, repository: &RepositoryName) -> ScopeId {
+        store.meta().scope(&repository.project()).unwrap().unwrap()
     }
 
     #[tokio::test]
@@ -108,7 +108,7 @@ mod tests {
         }
         let store = test_disk.store(meta, Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone()))));
         let names: [RepositoryName; 2] = ["hub/library/app", "shop/app"].map(|name| name.parse().unwrap());
-        let scopes = [scope_of(&store, &names[0]).await, scope_of(&store, &names[1]).await];
+        let scopes = [scope_of(&store, &names[0]), scope_of(&store, &names[1])];
         let [hub, shop] = [(&names[0], scopes[0]), (&names[1], scopes[1])];
         let bytes = Bytes::from_static(b"a layer");
         let digest = Digest::sha256(&bytes);
@@ -118,9 +118,9 @@ mod tests {
         assert!(store.keep_cached(hub, &digest, long, act()).await.unwrap());
         assert!(store.cache(shop, &digest, bytes.clone(), act()).await.unwrap());
         assert_eq!(store.drop_cached(hub, &digest).await.unwrap(), 0, "another repository holds it");
-        assert!(store.meta().blob(hub.0, &digest).await.unwrap().is_none() && store.open(&digest).unwrap().is_some());
+        assert!(store.meta().blob(hub.0, &digest).unwrap().is_none() && store.open(&digest).unwrap().is_some());
         assert_eq!(store.drop_cached(shop, &digest).await.unwrap(), 7);
-        assert!(store.open(&digest).unwrap().is_none() && store.meta().held(&digest).await.unwrap().is_none());
+        assert!(store.open(&digest).unwrap().is_none() && store.meta().held(&digest).unwrap().is_none());
         assert_eq!(store.drop_cached(shop, &digest).await.unwrap(), 0);
         let other = (shop.0, hub.1);
         assert!(!store.cache(other, &digest, bytes, act()).await.unwrap(), "the name is another project's by now");
@@ -141,14 +141,11 @@ mod tests {
         let (known, other) = (Bytes::from_static(b"of before"), Bytes::from_static(b"of today"));
         let before = test_disk.store(Arc::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
         assert!(
-            before
-                .cache((&hub, scope_of(&before, &hub).await), &Digest::sha256(&known), known.clone(), act())
-                .await
-                .unwrap()
+            before.cache((&hub, scope_of(&before, &hub)), &Digest::sha256(&known), known.clone(), act()).await.unwrap()
         );
         let store = test_disk.store(meta, blobs);
         store.spare(SparedBlobs::RowsOf(earlier));
-        let hub = (&hub, scope_of(&store, &hub).await);
+        let hub = (&hub, scope_of(&store, &hub));
         for (bytes, freed) in [(known, 0), (other, 8)] {
             let digest = Digest::sha256(&bytes);
             assert!(store.cache(hub, &digest, bytes, act()).await.unwrap());

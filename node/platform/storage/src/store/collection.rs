@@ -8,13 +8,10 @@ use protocol::{Digest, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
-use crate::meta::{Candidate, GcDecision, MetaError};
+use crate::meta::{Candidate, GcDecision, Listing, MetaError, Pager};
 
 // The pruned blobs in the trash, with their times. Without its row a blob only stays there longer.
 crate::local_table!(PRUNED: Timestamp = "pruned ", TIME, Discard);
-
-/// Candidates examined between two clock readings.
-const GC_BATCH: usize = 256;
 
 /// Candidates collected at once, which share their transactions. On a disk each takes a thread.
 const AT_ONCE: usize = 8;
@@ -43,7 +40,7 @@ impl Store {
                 tracing::warn!(%error, "the trash could not be emptied");
             }
         }
-        if self.recovery().await?.is_some_and(|it| it.is_pending) {
+        if self.recovery()?.is_some_and(|it| it.is_pending) {
             return Ok(report);
         }
         let now = self.clock.now();
@@ -51,7 +48,8 @@ impl Store {
         let due = if in_haste { Timestamp(u64::MAX) } else { now };
         // Responses to pushers from before a restart are unknown. Only an administrator's request overrides that.
         let doubt = in_haste.then_some(if is_ordered { Duration::ZERO } else { self.leases.exists });
-        let mut after = None;
+        let mut candidates =
+            Pager::new(|last, limit| Ok(Listing::up_to(limit, self.meta().candidates(due, last.cloned(), limit)?)));
         // A link may be a candidate more than once (its push, a later delete); a real run takes it the first time. As
         // many entries as there is garbage.
         let mut foreseen = BTreeSet::new();
@@ -60,7 +58,7 @@ impl Store {
                 // A batch writes, and may itself use up the space.
                 self.make_room();
             }
-            let batch = self.meta().candidates(due, after.take(), GC_BATCH).await?;
+            let Some(batch) = candidates.next_page().await? else { break };
             for whole in batch.chunks(if self.objects.is_some() { AT_ONCE_IN_BUCKET } else { AT_ONCE }) {
                 let group = &whole[..whole.iter().take_while(|_| !stop()).count()];
                 let is_new = |it: &&Candidate| !dry_run || foreseen.insert((it.digest, it.link.clone()));
@@ -81,15 +79,10 @@ impl Store {
                     return Ok(report);
                 }
             }
-            if batch.len() < GC_BATCH {
-                break;
-            }
-            after = batch.into_iter().last();
         }
         if !dry_run {
             self.empty_trash(&mut report, in_haste).await?;
-            let pruned =
-                PRUNED.list(self.meta(), "").await?.into_iter().filter(|(_, at)| now.since(*at) > self.leases.trash);
+            let pruned = PRUNED.list(self.meta(), "")?.into_iter().filter(|(_, at)| now.since(*at) > self.leases.trash);
             let expired: Vec<_> = pruned.map(|(digest, _)| PRUNED.removal(digest)).collect();
             if !expired.is_empty() {
                 self.meta().put_locals(expired).await?;
@@ -102,7 +95,7 @@ impl Store {
             report.trash_removed += count;
             report.trash_bytes += bytes;
         }
-        report.held = self.on_hold().await?;
+        report.held = self.on_hold()?;
         report.coming = self.coming().await?;
         Ok(report)
     }
@@ -116,7 +109,7 @@ impl Store {
         doubt: Option<Duration>,
     ) -> Result<GcDecision, StoreError> {
         let verdict = match mode {
-            GcMode::Dry => self.meta().evaluate(candidate, now).await.map_err(StoreError::from),
+            GcMode::Dry => self.meta().evaluate(candidate, now).map_err(StoreError::from),
             GcMode::None | GcMode::Now | GcMode::NowExceptHolds => self.collect_one(candidate, now, doubt).await,
         };
         let Err(StoreError::Meta(MetaError::Damaged(what))) = &verdict else { return verdict };
@@ -145,13 +138,10 @@ impl Store {
 
     /// Deletes the pruned blobs in the trash before their time, since other sites have read and kept theirs.
     pub async fn purge_pruned(&self) -> Result<(), StoreError> {
-        let listed = PRUNED.keys(self.meta(), "").await?;
+        let listed = PRUNED.keys(self.meta(), "")?;
         for digest in listed.iter().filter_map(|digest| digest.parse().ok()).collect::<Vec<Digest>>() {
             let (_lock, blobs) = (self.locks.lock(&digest).await, &self.engines.blobs);
-            if self.meta().held(&digest).await?.is_none()
-                && blobs.open(&digest)?.is_none()
-                && blobs.revive(&digest).await?
-            {
+            if self.meta().held(&digest)?.is_none() && blobs.open(&digest)?.is_none() && blobs.revive(&digest).await? {
                 blobs.discard(&digest).await?;
             }
         }
@@ -186,7 +176,7 @@ impl Store {
     ) -> Result<GcDecision, StoreError> {
         let _lock = self.locks.lock(&candidate.digest).await;
         if let Some(doubt) = doubt {
-            match self.meta().evaluate(candidate, now).await? {
+            match self.meta().evaluate(candidate, now)? {
                 GcDecision::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
                     return Ok(GcDecision::Leased(until));
                 }
@@ -197,7 +187,7 @@ impl Store {
         }
         let verdict = self.meta().collect(candidate, now).await?;
         if matches!(verdict, GcDecision::Free { .. }) {
-            if self.is_spared(&candidate.digest).await {
+            if self.is_spared(&candidate.digest) {
                 return Ok(GcDecision::Unlink);
             }
             self.trash(&candidate.digest).await?;
@@ -213,7 +203,7 @@ impl Store {
         doubt: Duration,
         now: Timestamp,
     ) -> Result<bool, StoreError> {
-        let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
+        let Some(row) = self.meta().held(digest)? else { return Ok(false) };
         if self.told.may_be_relied_on(digest, row.committed, doubt, now) {
             return Ok(false);
         }

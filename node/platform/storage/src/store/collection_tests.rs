@@ -144,16 +144,16 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
         if emptied {
             store.collect_garbage(GcMode::Now, || false).await.unwrap();
         }
-        let project = store.meta().scope(&repository().project()).await.unwrap().unwrap();
+        let project = store.meta().scope(&repository().project()).unwrap().unwrap();
         let seen = store.look_into_trash((&repository(), project), &pushed, &test_disk.scope).await.unwrap();
         assert_eq!(seen.len(), if emptied { 0 } else { 2 });
         for blob in seen.keys() {
-            assert!(store.meta().blob(&repository(), blob).await.unwrap().is_none(), "a look links nothing");
+            assert!(store.meta().blob(&repository(), blob).unwrap().is_none(), "a look links nothing");
         }
         store.take_from_trash((&repository(), project, project), &pushed, &act(), &test_disk.scope).await.unwrap();
         let mut back = usize::from(store.open(&pushed).unwrap().is_some());
         for blob in [Digest::sha256(b"{}"), Digest::sha256(b"a layer")] {
-            back += usize::from(store.meta().blob(&repository(), &blob).await.unwrap().is_some());
+            back += usize::from(store.meta().blob(&repository(), &blob).unwrap().is_some());
         }
         assert_eq!(back, found);
     }

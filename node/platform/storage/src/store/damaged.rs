@@ -41,10 +41,10 @@ impl Store {
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        if self.meta().held(digest).await?.as_ref() != Some(row) || row.quarantined.is_some() {
+        if self.meta().held(digest)?.as_ref() != Some(row) || row.quarantined.is_some() {
             return Ok(false);
         }
-        if let Some((objects, _)) = self.object(digest).await? {
+        if let Some((objects, _)) = self.object(digest)? {
             if objects.discard(digest).await? {
                 tracing::warn!(%digest, "a damaged file was removed from the working copy");
             }
@@ -66,7 +66,7 @@ impl Store {
 
     /// Quarantines a blob that a reader found missing or of the wrong length. Returns whether that was still the case.
     pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
-        let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
+        let Some(row) = self.meta().held(digest)? else { return Ok(false) };
         let act =
             AuditContext { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
         self.quarantine(digest, &row, Damage::Length, act).await
@@ -104,13 +104,13 @@ impl Store {
         self.damaged.listed.get_or_try_init(|| list).await?;
         let (suspects, mut damaged) = (self.damaged.suspects.borrow().clone(), BTreeSet::new());
         for digest in suspects {
-            if !self.is_damaged(&digest).await? {
+            if !self.is_damaged(&digest)? {
                 self.damaged.suspects.send_if_modified(|suspects| {
                     suspects.remove(&digest);
                     false
                 });
                 // It may have been found damaged again since the first check.
-                if !self.is_damaged(&digest).await? {
+                if !self.is_damaged(&digest)? {
                     continue;
                 }
                 self.record_damaged(digest);
@@ -120,8 +120,8 @@ impl Store {
         Ok(damaged)
     }
 
-    async fn is_damaged(&self, digest: &Digest) -> Result<bool, StoreError> {
-        Ok(self.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_some()))
+    fn is_damaged(&self, digest: &Digest) -> Result<bool, StoreError> {
+        Ok(self.meta().held(digest)?.is_some_and(|row| row.quarantined.is_some()))
     }
 
     /// Opens the bytes of a blob that was found damaged.

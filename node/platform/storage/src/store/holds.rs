@@ -16,9 +16,6 @@ use crate::meta::holds::ManifestHold;
 use crate::meta::local_table::Unreadable;
 use crate::meta::{Candidate, GcDecision, LinkOf, MetaError};
 
-/// Holds read at once.
-const PAGE: usize = 256;
-
 /// Digests whose sizes are added up for a report.
 const COUNTED: usize = 16_384;
 
@@ -60,13 +57,13 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Meta`].
-    pub async fn on_hold(&self) -> Result<HoldTotals, StoreError> {
-        let next_end = self.meta().holds(None, 1).await?.first().map(|(hold, _)| self.hold_end(hold));
-        Ok(HoldTotals { next_end, ended_early: self.ended_early().await?, ..self.meta().hold_totals(COUNTED).await? })
+    pub fn on_hold(&self) -> Result<HoldTotals, StoreError> {
+        let next_end = self.meta().holds(None, 1)?.first().map(|(hold, _)| self.hold_end(hold));
+        Ok(HoldTotals { next_end, ended_early: self.ended_early()?, ..self.meta().hold_totals(COUNTED)? })
     }
 
-    async fn ended_early(&self) -> Result<Option<HoldsEndedEarly>, StoreError> {
-        let noted = self.meta().setting_as(ENDED_EARLY, Unreadable::Discard).await?;
+    fn ended_early(&self) -> Result<Option<HoldsEndedEarly>, StoreError> {
+        let noted = self.meta().setting_as(ENDED_EARLY, Unreadable::Discard)?;
         Ok(noted.filter(|noted: &HoldsEndedEarly| noted.at.plus(self.leases.hold) > self.now()))
     }
 
@@ -76,11 +73,8 @@ impl Store {
     /// # Errors
     /// [`StoreError::Meta`]; what was released so far stays released.
     pub async fn release_holds(&self, project: Option<&ProjectName>) -> Result<u64, StoreError> {
-        let (mut after, mut released) = (None, 0);
-        loop {
-            let page = self.meta().holds(after, PAGE).await?;
-            let Some((last, _)) = page.last() else { return Ok(released) };
-            after = Some(last.clone());
+        let (mut holds, mut released) = (self.meta().walk_holds(), 0);
+        while let Some(page) = holds.next_page().await? {
             self.make_room();
             for (hold, _) in page {
                 if project.is_none_or(|project| hold.repository.project_str() == project.as_str()) {
@@ -88,6 +82,7 @@ impl Store {
                 }
             }
         }
+        Ok(released)
     }
 
     /// The last step of a run of garbage collection. `doubt` is as for [`Store::collect_one`].
@@ -102,22 +97,17 @@ impl Store {
         let expired = watch().clock.expired_through(self.leases.hold, self.now(), self.clock.monotonic());
         // The parts of an index stay as long as it does, and go in the second round.
         for _ in 0..if mode == GcMode::Dry { 1 } else { 2 } {
-            let mut after = None;
-            'round: loop {
-                let page = self.meta().holds(after, PAGE).await?;
-                let Some((last, _)) = page.last() else { break };
-                after = Some(last.clone());
-                for (hold, is_part) in page {
-                    let is_over = Some(hold.start) <= expired;
-                    let frees_own = mode == GcMode::Now || (doubt.is_some() && self.is_tight());
-                    if !(is_over || frees_own) || stop() {
-                        break 'round;
-                    }
-                    if mode == GcMode::Dry {
-                        report.released += 1;
-                    } else if !is_part && (is_over || hold.is_own) {
-                        self.end_hold(hold, doubt, report).await?;
-                    }
+            let mut holds = self.meta().walk_holds();
+            while let Some((hold, is_part)) = holds.next().await? {
+                let is_over = Some(hold.start) <= expired;
+                let frees_own = mode == GcMode::Now || (doubt.is_some() && self.is_tight());
+                if !(is_over || frees_own) || stop() {
+                    break;
+                }
+                if mode == GcMode::Dry {
+                    report.released += 1;
+                } else if !is_part && (is_over || hold.is_own) {
+                    self.end_hold(hold, doubt, report).await?;
                 }
             }
         }
@@ -143,8 +133,8 @@ impl Store {
         let (before, leased) = (report.released, report.leased);
         // Bytes under a lease come back later. Going on would end more holds than the space needs.
         while !stop() && self.is_tight() && report.leased == leased {
-            let Some((hold, _)) = self.meta().holds(None, 1).await?.pop() else { break };
-            if self.is_spared_by_restart(&hold, doubt.unwrap_or_default()).await? {
+            let Some((hold, _)) = self.meta().holds(None, 1)?.pop() else { break };
+            if self.is_spared_by_restart(&hold, doubt.unwrap_or_default())? {
                 break;
             }
             tracing::warn!(repository = %hold.repository, digest = %hold.digest,
@@ -152,7 +142,7 @@ impl Store {
             self.end_hold(hold, doubt, report).await?;
         }
         if report.released > before {
-            let earlier = self.ended_early().await?.map_or(0, |noted| noted.manifests);
+            let earlier = self.ended_early()?.map_or(0, |noted| noted.manifests);
             let noted = HoldsEndedEarly { manifests: earlier + report.released - before, at: self.now() };
             let bytes =
                 postcard::to_extend(&noted, Vec::new()).map_err(|error| MetaError::Engine(error.to_string()))?;
@@ -163,11 +153,11 @@ impl Store {
 
     /// Whether the layers of a held image stay only because a pusher from before the restart may rely on them. Ending
     /// the hold would then lose the image and free nothing.
-    async fn is_spared_by_restart(&self, hold: &ManifestHold, doubt: Duration) -> Result<bool, StoreError> {
-        for digest in self.meta().blobs_on_hold(hold).await? {
+    fn is_spared_by_restart(&self, hold: &ManifestHold, doubt: Duration) -> Result<bool, StoreError> {
+        for digest in self.meta().blobs_on_hold(hold)? {
             let link = Some(LinkOf { project: hold.project, repository: hold.repository.clone() });
-            let verdict = self.meta().evaluate(&Candidate { due: Timestamp(0), digest, link }, self.now()).await?;
-            if let (GcDecision::Leased(_), Some(row)) = (verdict, self.meta().held(&digest).await?)
+            let verdict = self.meta().evaluate(&Candidate { due: Timestamp(0), digest, link }, self.now())?;
+            if let (GcDecision::Leased(_), Some(row)) = (verdict, self.meta().held(&digest)?)
                 && self.told.is_unknown(row.committed, doubt, self.now())
             {
                 return Ok(true);

@@ -13,12 +13,11 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{SmallBlobRead, Store, StoreError};
-use crate::meta::{AuditContext, LinkBlob, ManifestLocation, MetaError, Page, PublishManifest};
+use crate::meta::{AuditContext, LinkBlob, ManifestLocation, MetaError, PublishManifest};
 
 pub(crate) const SETTING: &str = "store.recovery";
 /// The time for which a recovery is reported, and files without a row stay: they may be pushes that no other site got.
 const GRACE: Duration = Duration::from_secs(30 * 86_400);
-const PAGE: usize = 256;
 /// The manifests that are adopted at once, so that they share commits.
 const AT_ONCE: usize = 64;
 
@@ -35,15 +34,15 @@ pub struct Recovery {
 
 impl Store {
     /// The recovery that is pending or recent.
-    pub async fn recovery(&self) -> Result<Option<Recovery>, MetaError> {
-        let stored = self.meta().setting(SETTING).await?.map(|bytes| postcard::from_bytes::<Recovery>(&bytes));
+    pub fn recovery(&self) -> Result<Option<Recovery>, MetaError> {
+        let stored = self.meta().setting(SETTING)?.map(|bytes| postcard::from_bytes::<Recovery>(&bytes));
         let stored = stored.transpose().map_err(|error| MetaError::Damaged(format!("{SETTING}: {error}")))?;
         Ok(stored.filter(|it| it.is_pending || self.now().since(it.at) < GRACE))
     }
 
     /// Whether records may still return, or that can't be read.
-    pub async fn is_recovering(&self) -> bool {
-        self.recovery().await.map_or(true, |it| it.is_some_and(|it| it.is_pending))
+    pub fn is_recovering(&self) -> bool {
+        self.recovery().map_or(true, |it| it.is_some_and(|it| it.is_pending))
     }
 
     /// Stores the state of a recovery.
@@ -53,35 +52,28 @@ impl Store {
 
     /// Verifies and links the files that live manifests need and no row names. Returns their number.
     pub async fn adopt_files(&self, scope: &TaskScope) -> Result<u64, StoreError> {
-        let (meta, mut adopted, mut after) = (self.meta(), 0, None);
-        loop {
-            let names = meta.repositories(Page { after, limit: PAGE }).await?;
-            for name in &names.items {
-                for location in [ManifestLocation::Remote, ManifestLocation::Stored] {
-                    let mut page = meta.manifests_in(name, location, None, PAGE).await?.items;
-                    while let Some(&last) = page.last() {
-                        let adopt = |digest| async move {
-                            (digest, Box::pin(self.adopt_files_of(name, digest, location, scope)).await)
-                        };
-                        let mut outcomes = stream::iter(page).map(adopt).buffer_unordered(AT_ONCE);
-                        while let Some((digest, outcome)) = outcomes.next().await {
-                            match outcome {
-                                Err(error @ StoreError::Blobs(_)) => {
-                                    tracing::warn!(%digest, %error, "the files of a manifest can't be adopted")
-                                }
-                                files => adopted += files?,
+        let (mut names, mut adopted) = (self.meta().walk_repositories(None), 0);
+        while let Some(name) = &names.next().await? {
+            for location in [ManifestLocation::Remote, ManifestLocation::Stored] {
+                let mut manifests = self.meta().walk_manifests(name, location);
+                while let Some(page) = manifests.next_page().await? {
+                    let adopt = |digest| async move {
+                        (digest, Box::pin(self.adopt_files_of(name, digest, location, scope)).await)
+                    };
+                    let mut outcomes = stream::iter(page).map(adopt).buffer_unordered(AT_ONCE);
+                    while let Some((digest, outcome)) = outcomes.next().await {
+                        match outcome {
+                            Err(error @ StoreError::Blobs(_)) => {
+                                tracing::warn!(%digest, %error, "the files of a manifest can't be adopted")
                             }
-                            yield_now().await;
+                            files => adopted += files?,
                         }
-                        page = meta.manifests_in(name, location, Some(last), PAGE).await?.items;
+                        yield_now().await;
                     }
                 }
             }
-            after = names.items.last().map(ToString::to_string);
-            if !names.more {
-                return Ok(adopted);
-            }
         }
+        Ok(adopted)
     }
 
     /// A record must state a file's content root, so a digest alone gives no project the bytes of another.
@@ -92,14 +84,14 @@ impl Store {
         location: ManifestLocation,
         scope: &TaskScope,
     ) -> Result<u64, StoreError> {
-        let Some(project) = self.meta().scope(&name.project()).await? else { return Ok(0) };
+        let Some(project) = self.meta().scope(&name.project())? else { return Ok(0) };
         let act = AuditContext {
             actor: "portolan".into(),
             at: self.now(),
             request: "recovery".into(),
             via: Default::default(),
         };
-        let (heads, mut adopted) = (self.meta().heads(&Topic::manifest(project, name, &manifest)).await?, 0);
+        let (heads, mut adopted) = (self.meta().heads(&Topic::manifest(project, name, &manifest))?, 0);
         for head in heads {
             let Some(Ok(Value::Pushed(pushed))) = head.value.as_deref().map(|it| Value::read(RecordKind::MANIFEST, it))
             else {
@@ -108,7 +100,7 @@ impl Store {
             for claim in &pushed.blobs {
                 let BlobClaim { digest, size, root: Some(root) } = *claim else { continue };
                 let _lock = self.locks.lock(&digest).await;
-                if self.meta().blob(name, &digest).await?.is_none() && self.has_claimed(claim, scope).await? {
+                if self.meta().blob(name, &digest)?.is_none() && self.has_claimed(claim, scope).await? {
                     self.upload_file(&digest).await?;
                     let (repository, project, lease) = (name.clone(), Some(project), self.lease_end());
                     adopted += u64::from(
@@ -147,6 +139,6 @@ impl Store {
 
     /// Files in the trash were dropped on purpose, and stay there.
     async fn has_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
-        Ok(self.stored_size(&claim.digest).await? == Some(claim.size) && self.find_claimed(claim, scope).await?)
+        Ok(self.stored_size(&claim.digest)? == Some(claim.size) && self.find_claimed(claim, scope).await?)
     }
 }

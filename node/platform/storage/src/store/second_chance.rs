@@ -25,10 +25,10 @@ impl Store {
         scope: &TaskScope,
     ) -> Result<(), StoreError> {
         self.revive_manifest(manifest).await?;
-        for claim in self.claims_of(&Topic::manifest(from, repository, manifest)).await? {
+        for claim in self.claims_of(&Topic::manifest(from, repository, manifest))? {
             let BlobClaim { digest, size, root: Some(root) } = claim else { continue };
             let _lock = self.locks.lock(&digest).await;
-            if self.meta().blob(repository, &digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+            if self.meta().blob(repository, &digest)?.is_some_and(|row| row.quarantined.is_none()) {
                 continue;
             }
             if self.find_claimed(&claim, scope).await? {
@@ -53,7 +53,7 @@ impl Store {
     ) -> Result<BTreeMap<Digest, u64>, StoreError> {
         self.revive_manifest(manifest).await?;
         let mut found = BTreeMap::new();
-        for claim in self.claims_of(&Topic::manifest(from, repository, manifest)).await? {
+        for claim in self.claims_of(&Topic::manifest(from, repository, manifest))? {
             if claim.root.is_none() || found.contains_key(&claim.digest) {
                 continue;
             }
@@ -80,12 +80,12 @@ impl Store {
     }
 
     /// Returns the blob claims of a manifest's heads and of the versions before its delete.
-    async fn claims_of(&self, manifest: &Topic) -> Result<Vec<BlobClaim>, StoreError> {
-        let heads = self.meta().heads(manifest).await?;
+    fn claims_of(&self, manifest: &Topic) -> Result<Vec<BlobClaim>, StoreError> {
+        let heads = self.meta().heads(manifest)?;
         let mut said = heads.clone();
         let before = heads.iter().filter_map(|held| held.record.body()).flat_map(|body| body.prev.clone()).collect();
         let mut claims = Vec::new();
-        said.extend(self.meta().held_records(before).await?);
+        said.extend(self.meta().held_records(before)?);
         for held in said {
             let value = held.record.body().zip(held.value.as_deref());
             if let Some(Ok(Value::Pushed(pushed))) = value.map(|(body, value)| Value::read(body.kind, value)) {
@@ -99,7 +99,7 @@ impl Store {
     /// digest's lock. Bytes without a trusted row are verified first, so knowing only a digest gives no access.
     pub(super) async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
         let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(false) };
-        let found = match self.meta().held(&digest).await? {
+        let found = match self.meta().held(&digest)? {
             Some(row) => Some((row.size, row.root)).filter(|_| row.quarantined.is_none()),
             None if self.put_back(&digest).await? => match self.load(&digest).await? {
                 Some(blob) => {

@@ -15,7 +15,7 @@ impl Edge {
         let mut commits = self.services.model.store().meta().commits();
         let ended = async {
             loop {
-                self.services.model.refresh().await.unwrap();
+                self.services.model.refresh().unwrap();
                 if self.waiting().await.is_empty() {
                     return;
                 }

@@ -30,7 +30,7 @@ impl Edge {
 async fn a_record_of_any_kind_ends_the_generation() {
     let edge = Edge::start().await;
     let (meta, registry, at) = (edge.model.store().meta(), &edge.app.parts.registry, edge.app.clock().now());
-    let scope = meta.scopes().await.unwrap()[0].1;
+    let scope = meta.scopes().unwrap()[0].1;
     for &kind in RecordKind::ALL {
         let (before, topic) = (registry.pull_generation(), Topic { scope, kind, key: RecordKey::named("1") });
         let act = AuditContext { actor: "test".into(), at, request: "r".into(), via: Default::default() };

@@ -22,13 +22,13 @@ impl Running {
         let publish = PublishManifest::of(&name, digest, &parsed, bytes, store.due(), act(&self.env));
         let tags = tag.iter().map(|tag| tag.parse().unwrap()).collect();
         store.publish(PublishManifest { tags, ..publish }).await.unwrap();
-        assert!(self.lists(&digest.to_string()).await);
+        assert!(self.lists(&digest.to_string()));
         digest
     }
 
-    async fn lists(&self, reference: &str) -> bool {
+    fn lists(&self, reference: &str) -> bool {
         let reference: Reference = reference.parse().unwrap();
-        self.node.handles.store.meta().artifact(&"app/web".parse().unwrap(), &reference).await.unwrap().is_some()
+        self.node.handles.store.meta().artifact(&"app/web".parse().unwrap(), &reference).unwrap().is_some()
     }
 
     /// Deletes what has been untagged for 30 days, and returns the number of manifests.
@@ -83,13 +83,13 @@ async fn an_untagged_image_ages_from_its_arrival_whatever_its_date() {
     shop.push("last", Some("last"), None).await;
     let first = Running::open(dir, config, env).await;
     let history = async || {
-        first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9).await
+        first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9)
     };
-    eventually("the pushes", async || first.lists(&by_digest).await && history().await.unwrap().len() == 2).await;
+    eventually("the pushes", async || first.lists(&by_digest) && history().await.unwrap().len() == 2).await;
     eventually("all records", async || {
         let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
-        let is_read = first.node.handles.store.meta().kept(picture.place, 1).await.unwrap().0.is_empty();
-        first.lists("last").await && picture.agreed.is_some() && is_read
+        let is_read = first.node.handles.store.meta().kept(picture.place, 1).unwrap().0.is_empty();
+        first.lists("last") && picture.agreed.is_some() && is_read
     })
     .await;
     assert_eq!(first.delete_untagged().await, 0);
@@ -112,7 +112,7 @@ async fn signatures_outlast_a_delete_that_another_site_can_still_overrule() {
         let tag = format!("{}.sig", image.to_string().replace(':', "-"));
         first.push(&format!("signature of {name}"), Some(&tag), None).await;
         let referrer = first.push(&format!("report on {name}"), None, Some(image)).await;
-        eventually("the image", async || shop.lists(&image.to_string()).await).await;
+        eventually("the image", async || shop.lists(&image.to_string())).await;
         images.push([image.to_string(), tag, referrer.to_string()]);
     }
     let (dir, config, env) = shop.stop().await;
@@ -124,13 +124,13 @@ async fn signatures_outlast_a_delete_that_another_site_can_still_overrule() {
     let shop = Running::open(dir, config, env).await;
     shop.push("wanted", Some("stable"), None).await;
     let first = Running::open(away.0, away.1, away.2).await;
-    eventually("the tag", async || first.lists("stable").await).await;
+    eventually("the tag", async || first.lists("stable")).await;
 
     calendar.turn(31);
     assert_eq!(first.delete_untagged().await, 2);
     for (names, stays) in images.iter().zip([true, false]) {
         for name in names {
-            assert_eq!(first.lists(name).await, stays, "{name}");
+            assert_eq!(first.lists(name), stays, "{name}");
         }
     }
     shop.stop().await;

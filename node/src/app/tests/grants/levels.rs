@@ -13,7 +13,7 @@ impl Running {
         let meta = self.node.handles.store.meta();
         let fields = field.map(|tag| NumberedFields::default().with(tag, &true)).unwrap_or_default();
         loop {
-            let entries = meta.entries(0, 1000).await?;
+            let entries = meta.entries(0, 1000)?;
             let app = entries
                 .iter()
                 .find(|entry| matches!(&entry.value, Some(Value::Project(is)) if is.name.as_str() == "app"))
@@ -23,7 +23,7 @@ impl Running {
             if meta.amend(Amendment { at, writes, local: Vec::new(), emit: Vec::new(), due: Timestamp(0), act }).await?
                 == AmendOutcome::Done
             {
-                let head = meta.heads(&app.topic).await?.remove(0);
+                let head = meta.heads(&app.topic)?.remove(0);
                 return Ok(Value::decode(RecordKind::PROJECT, &head.value.unwrap()).unwrap().1);
             }
         }

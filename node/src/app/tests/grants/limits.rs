@@ -32,7 +32,7 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
         let (id, mut chain) = (record.id(), signer.node.handles.store.meta().membership().chain.clone());
         chain.push(StoredRecord { record, value: Some(value.as_slice().into()) });
         assert_eq!(matches!(admission.evaluate(guest, chain).await.unwrap(), HandshakeResult::Full(_)), counts);
-        assert_eq!(admission.store.meta().held_records(vec![id]).await.unwrap().len(), usize::from(counts));
+        assert_eq!(admission.store.meta().held_records(vec![id]).unwrap().len(), usize::from(counts));
     }
     drop(admission);
     shop.stop().await;

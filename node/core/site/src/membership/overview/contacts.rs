@@ -57,18 +57,18 @@ impl Contacts {
 }
 
 /// Whether the other sites refused this one when it last ran.
-pub async fn was_removed(meta: &MetaStore) -> bool {
-    CONTACTS.get(meta, "").await.ok().flatten().is_some_and(|contacts| contacts.is_removed)
+pub fn was_removed(meta: &MetaStore) -> bool {
+    CONTACTS.get(meta, "").ok().flatten().is_some_and(|contacts| contacts.is_removed)
 }
 
 impl Site {
-    pub(super) async fn saved_contacts(&self) -> Contacts {
-        CONTACTS.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default()
+    pub(super) fn saved_contacts(&self) -> Contacts {
+        CONTACTS.get(self.store.meta(), "").ok().flatten().unwrap_or_default()
     }
 
     /// Stores and logs which sites went offline or came back since the last call.
     pub async fn save_contacts(&self) {
-        let (mesh, before) = (self.shown().await, self.saved_contacts().await);
+        let (mesh, before) = (self.shown().await, self.saved_contacts());
         let after = before.updated(&mesh);
         if after == before {
             return;

@@ -35,44 +35,44 @@ fn pushed(publish: &PublishManifest, claims: &[(&str, bool)]) -> ManifestValue {
     }
 }
 
-async fn absent(site: &Site) -> Vec<String> {
-    let listing = site.meta.absent_manifests(None, 100).await.unwrap();
+fn absent(site: &Site) -> Vec<String> {
+    let listing = site.meta.absent_manifests(None, 100).unwrap();
     assert!(!listing.more);
     listing.items.iter().map(|(repository, digest)| format!("{repository} {digest}")).collect()
 }
 
 async fn a_manifest_of_another_site_is_absent_until_its_bytes_come(site: Site) {
     let (mut others, scope) = site.among_others().await;
-    assert!(absent(&site).await.is_empty(), "all that was published here is here");
+    assert!(absent(&site).is_empty(), "all that was published here is here");
     let (a, t) = (repository("p/a"), tag("new"));
     let theirs = manifest("p/a", "theirs");
     let digest = theirs.digest;
     others.sites[0].push(scope, &a, &digest, &pushed(&theirs, &[]), "one", at(50)).unwrap();
     others.sites[0].tag(scope, &a, &t, Some(digest), "one", at(51)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!(absent(&site).await, [format!("p/a {digest}")]);
-    let named = site.meta.absent_manifest(&a, &Reference::Tag(t.clone())).await.unwrap();
+    assert_eq!(absent(&site), [format!("p/a {digest}")]);
+    let named = site.meta.absent_manifest(&a, &Reference::Tag(t.clone())).unwrap();
     assert_eq!(named, Some(digest));
-    assert!(site.meta.manifest(&a, &Reference::Tag(t.clone())).await.unwrap().is_none());
-    let events = site.events().await.len();
+    assert!(site.meta.manifest(&a, &Reference::Tag(t.clone())).unwrap().is_none());
+    let events = site.events().len();
     assert!(site.meta.receive_manifest(theirs.clone()).await.unwrap());
     assert!(site.meta.receive_manifest(theirs.clone()).await.unwrap(), "again is no harm");
-    assert!(absent(&site).await.is_empty());
-    assert_eq!(site.events().await.len(), events, "nobody did anything here");
-    let found = site.meta.manifest(&a, &Reference::Tag(t)).await.unwrap().unwrap();
+    assert!(absent(&site).is_empty());
+    assert_eq!(site.events().len(), events, "nobody did anything here");
+    let found = site.meta.manifest(&a, &Reference::Tag(t)).unwrap().unwrap();
     assert_eq!((found.digest, found.bytes), (digest, theirs.bytes.clone()));
-    assert!(site.meta.is_in_project(&digest, &scope).await.unwrap());
-    assert!(!site.meta.is_in_project(&digest, &ScopeId([0; 32])).await.unwrap());
+    assert!(site.meta.is_in_project(&digest, &scope).unwrap());
+    assert!(!site.meta.is_in_project(&digest, &ScopeId([0; 32])).unwrap());
     site.sound().await;
     // A manifest that is not alive is rejected, and one deleted before it arrives is no longer wanted.
     assert!(!site.meta.receive_manifest(manifest("p/a", "nobody's")).await.unwrap());
     let gone = manifest("p/a", "gone");
     others.sites[0].push(scope, &a, &gone.digest, &pushed(&gone, &[]), "one", at(60)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!(absent(&site).await.len(), 1);
+    assert_eq!(absent(&site).len(), 1);
     others.sites[0].delete_manifest(scope, &a, &gone.digest, "one", at(61)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert!(absent(&site).await.is_empty() && !site.meta.receive_manifest(gone).await.unwrap());
+    assert!(absent(&site).is_empty() && !site.meta.receive_manifest(gone).await.unwrap());
     site.sound().await;
 }
 
@@ -99,10 +99,10 @@ async fn a_blob_that_is_here_is_linked_where_its_root_is_claimed_and_not_by_its_
     others.sites[0].push(scope, &a, &theirs.digest, &said, "one", at(50)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
     assert!(site.meta.receive_manifest(PublishManifest { sparse: true, ..theirs.clone() }).await.unwrap());
-    assert!(site.meta.blob(&a, &blob("had")).await.unwrap().is_some());
-    assert!(site.meta.blob(&a, &blob("heard of")).await.unwrap().is_none(), "who only knows a digest gets nothing");
-    assert_eq!(site.meta.pinned_by(&a, &blob("heard of")).await.unwrap(), Some(theirs.digest), "it is wanted");
-    assert_eq!(site.meta.pins_of(&a, &blob("heard of"), 9).await.unwrap(), [theirs.digest]);
+    assert!(site.meta.blob(&a, &blob("had")).unwrap().is_some());
+    assert!(site.meta.blob(&a, &blob("heard of")).unwrap().is_none(), "who only knows a digest gets nothing");
+    assert_eq!(site.meta.pinned_by(&a, &blob("heard of")).unwrap(), Some(theirs.digest), "it is wanted");
+    assert_eq!(site.meta.pins_of(&a, &blob("heard of"), 9).unwrap(), [theirs.digest]);
     site.sound().await;
 }
 
@@ -122,18 +122,18 @@ async fn delete(site: &Site, publish: &PublishManifest) {
 
 async fn a_quota_counts_content_at_other_sites_once_wherever_its_bytes_are(site: Site) {
     let mut mesh = site.among_others().await;
-    let used = async || site.meta.project_totals(&"p".parse().unwrap()).await.unwrap().bytes;
+    let used = async || site.meta.project_totals(&"p".parse().unwrap()).unwrap().bytes;
     let before = used().await;
     let [one, two] = [("p/a", "one"), ("p/b", "two")]
         .map(|(repository, name)| PublishManifest { blobs: vec![needed("layer")], ..manifest(repository, name) });
     hear(&site, &mut mesh, &one, &["layer"]).await;
     hear(&site, &mut mesh, &PublishManifest { tags: vec![tag("t")], ..two.clone() }, &["layer"]).await;
-    assert_eq!(site.meta.repository(&two.repository).await.unwrap().unwrap().created, at(50));
+    assert_eq!(site.meta.repository(&two.repository).unwrap().unwrap().created, at(50));
     let full = before + 3 + 3 + 5;
     let refused = site.publish(PublishManifest { quota: Some(full), ..manifest("p/a", "more") }).await;
     assert_eq!(refused, PublishOutcome::OverQuota { used: full, adds: 4, limit: full });
     for (name, content, size) in [("p/b", "layer", Some(5)), ("p/c", "layer", None), ("p/b", "two", None)] {
-        let recorded = site.meta.recorded_blob(&repository(name), &blob(content)).await.unwrap();
+        let recorded = site.meta.recorded_blob(&repository(name), &blob(content)).unwrap();
         assert_eq!(recorded.and_then(|recorded| recorded.size), size, "{content} in {name}");
     }
     assert!(site.meta.receive_manifest(one.clone()).await.unwrap());
@@ -163,26 +163,26 @@ async fn remote_manifests_are_listed_and_deleted_like_stored_ones(site: Site) {
         hear(&site, &mut mesh, publish, &[]).await;
     }
     let all = ListingRange { offset: 0, limit: 9 };
-    let list = async |order| site.meta.artifacts(&b, order, all).await.unwrap().unwrap();
+    let list = async |order| site.meta.artifacts(&b, order, all).unwrap().unwrap();
     let (shelf, every) = (list(ArtifactOrder::Newest).await, list(ArtifactOrder::Digest).await);
     assert_eq!((shelf.total, shelf.items[0].digest, shelf.items[0].total), (1, index.digest, 10));
     assert_eq!((every.total, every.items.len()), (3, 3));
     assert!(site.meta.receive_manifest(PublishManifest { act: act(99), ..child }).await.unwrap());
     assert_eq!(list(ArtifactOrder::Digest).await, every, "a fetch changes neither numbers nor times");
     for expected in [1, 2, 0] {
-        let untagged = site.meta.untagged(&b, None, 9).await.unwrap().items;
+        let untagged = site.meta.untagged(&b, None, 9).unwrap().items;
         assert_eq!(untagged.len(), expected);
         for (digest, pushed) in untagged {
             assert!(site.meta.delete_untagged(&b, &digest, pushed, at(1000), act(100)).await.unwrap());
         }
     }
-    assert_eq!((list(ArtifactOrder::Newest).await.total, site.meta.remote_count().await.unwrap()), (0, 0));
+    assert_eq!((list(ArtifactOrder::Newest).await.total, site.meta.remote_count().unwrap()), (0, 0));
     site.sound().await;
 }
 
 async fn what_belongs_to_a_stored_manifest_is_wanted_whichever_came_first(site: Site) {
     let mut mesh = site.among_others().await;
-    let wanted = async || site.meta.wanted_manifests(None, 9).await.unwrap().items;
+    let wanted = async || site.meta.wanted_manifests(None, 9).unwrap().items;
     hear(&site, &mut mesh, &manifest("p/a", "unrelated"), &[]).await;
     for is_stored_first in [true, false] {
         let named = |name: &str| manifest("p/a", &format!("{name} {is_stored_first}"));

@@ -41,7 +41,7 @@ async fn asked(meta: &Arc<MetaStore>, name: &str, manifest: &Digest, blob: &Dige
         quota: None,
     };
     macro_rules! told {
-        ($($what:literal: $ask:expr),+ $(,)?) => { vec![$(($what, format!("{:?}", $ask.await.unwrap()))),+] };
+        ($($what:literal: $ask:expr),+ $(,)?) => { vec![$(($what, format!("{:?}", $ask.unwrap()))),+] };
     }
     told![
         "a manifest by digest": meta.manifest(&name, &by_digest),
@@ -53,9 +53,9 @@ async fn asked(meta: &Arc<MetaStore>, name: &str, manifest: &Digest, blob: &Dige
         "an absent manifest": meta.absent_manifest(&name, &by_digest),
         "all absent manifests": meta.absent_manifests(None, 99),
         "a blob": meta.blob(&name, blob),
-        "a blob that is relied on": meta.hold_blob(&name, blob, at(1), at(2)),
+        "a blob that is relied on": meta.hold_blob(&name, blob, at(1), at(2)).await,
         "who has a blob": meta.blob_repositories(blob, 99),
-        "a mount": meta.mount_blob(mount),
+        "a mount": meta.mount_blob(mount).await,
         "tags": meta.tags(&name, all()),
         "tags in pages": meta.shown_tags(&name, WHOLE),
         "tags of a manifest": meta.tags_of(&name, manifest, 99),
@@ -96,7 +96,7 @@ async fn close(site: &Site, project: &str, full: bool) {
 }
 
 async fn amend(site: &Site, write: Write) {
-    let last = site.meta.entries(0, 999).await.unwrap().last().map_or(0, |entry| entry.at);
+    let last = site.meta.entries(0, 999).unwrap().last().map_or(0, |entry| entry.at);
     let amend = Amendment { at: last, writes: vec![write], local: vec![], emit: vec![], due: at(400), act: act(20) };
     assert_eq!(site.meta.amend(amend).await.unwrap(), AmendOutcome::Done);
 }
@@ -110,16 +110,16 @@ async fn shows_nothing(site: &Site, name: &str, (manifest, layer): (Digest, Dige
             assert_eq!(*found, expected, "{what}");
         }
     }
-    assert_eq!(site.bytes_of("app").await, 0);
+    assert_eq!(site.bytes_of("app"), 0);
 }
 
 async fn a_late_mount_does_not_reach_a_project_made_anew(site: Site) {
     site.project("vault").await;
     site.project("app").await;
-    let old = site.meta.scope(&"app".parse().unwrap()).await.unwrap();
+    let old = site.meta.scope(&"app".parse().unwrap()).unwrap();
     close(&site, "app", true).await;
     assert!(site.project("app").await);
-    let new = site.meta.scope(&"app".parse().unwrap()).await.unwrap();
+    let new = site.meta.scope(&"app".parse().unwrap()).unwrap();
     site.link("vault/plan", "in", 500).await;
     site.link("app/web", "out", 500).await;
     let mount = |from: &str, to: &str, name: &str| MountBlob {
@@ -134,9 +134,9 @@ async fn a_late_mount_does_not_reach_a_project_made_anew(site: Site) {
     };
     for (app, is_mounted) in [(old, false), (new, true)] {
         site.meta.mount_blob(MountBlob { to_project: app, ..mount("vault/plan", "app/web", "in") }).await.unwrap();
-        assert_eq!(site.has_blob("app/web", "in").await, is_mounted);
+        assert_eq!(site.has_blob("app/web", "in"), is_mounted);
         site.meta.mount_blob(MountBlob { from_project: app, ..mount("app/web", "vault/plan", "out") }).await.unwrap();
-        assert_eq!(site.has_blob("vault/plan", "out").await, is_mounted);
+        assert_eq!(site.has_blob("vault/plan", "out"), is_mounted);
     }
 }
 
@@ -144,7 +144,7 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     site.project("elsewhere").await;
     site.project("app").await;
     let old = fill(&site, "app/web").await;
-    let scope = site.meta.scope(&"app".parse().unwrap()).await.unwrap().unwrap();
+    let scope = site.meta.scope(&"app".parse().unwrap()).unwrap().unwrap();
     let told = asked(&site.meta, "app/web", &old.0, &old.1).await;
     assert!(
         told.iter().filter(|(_, told)| told.contains("plans")).count() > 5,
@@ -165,26 +165,26 @@ async fn a_project_made_anew_starts_empty(site: Site) {
         act: act(21),
         quota: None,
     };
-    assert!(!site.meta.link_blob(late).await.unwrap() && !site.has_blob("app/web", "late").await);
+    assert!(!site.meta.link_blob(late).await.unwrap() && !site.has_blob("app/web", "late"));
     let late = PublishManifest { project: Some(scope), ..manifest("app/web", "late") };
     assert!(matches!(site.publish(late).await, PublishOutcome::NoProject));
     shows_nothing(&site, "app/web", old).await;
     // Pushing the same image again restores none of the old metadata or pulls.
     site.link("app/web", "layer", 50).await;
     site.published(PublishManifest { blobs: vec![needed("layer")], ..manifest("app/web", "image") }).await;
-    let view = site.meta.repository(&repository("app/web")).await.unwrap().unwrap();
+    let view = site.meta.repository(&repository("app/web")).unwrap().unwrap();
     assert_eq!((&*view.description, view.manifests, view.tags), ("", 1, 0));
     site.sound().await;
     // The first project's content is collected separately, and the second keeps its own.
     let mut freed = 0;
-    for candidate in site.due(1000).await {
+    for candidate in site.due(1000) {
         let is_old = candidate.link.as_ref().is_some_and(|link| link.project == scope);
         let verdict = site.meta.collect(&candidate, at(1000)).await.unwrap();
         freed += u64::from(is_old && matches!(verdict, GcDecision::Unlink | GcDecision::Free { .. }));
     }
     assert_eq!(freed, 2, "the layer's link and the loose one");
-    assert!(site.has_blob("app/web", "layer").await);
-    assert!(site.meta.held(&blob("loose")).await.unwrap().is_none());
+    assert!(site.has_blob("app/web", "layer"));
+    assert!(site.meta.held(&blob("loose")).unwrap().is_none());
 }
 
 fn pushed(manifest: &PublishManifest) -> ManifestValue {
@@ -212,12 +212,12 @@ async fn what_another_site_pushed_to_a_deleted_project_shows_in_none(site: Site)
     meet(&site.meta, away).await;
     for name in ["m", "n", "late"] {
         let digest = Reference::Digest(blob(name));
-        assert!(site.meta.manifest(&repository("p/a"), &digest).await.unwrap().is_none(), "{name}");
-        assert_eq!(site.meta.absent_manifest(&repository("p/a"), &digest).await.unwrap(), None, "{name}");
+        assert!(site.meta.manifest(&repository("p/a"), &digest).unwrap().is_none(), "{name}");
+        assert_eq!(site.meta.absent_manifest(&repository("p/a"), &digest).unwrap(), None, "{name}");
     }
-    assert_eq!(site.meta.artifacts(&repository("p/a"), ArtifactOrder::Digest, WHOLE).await.unwrap(), None);
+    assert_eq!(site.meta.artifacts(&repository("p/a"), ArtifactOrder::Digest, WHOLE).unwrap(), None);
     let (at_old, digest) = held("late");
-    assert!(!site.meta.holds_manifest(&at_old, &digest).await.unwrap(), "it never came");
+    assert!(!site.meta.holds_manifest(&at_old, &digest).unwrap(), "it never came");
     site.sound().await;
 }
 
@@ -230,15 +230,15 @@ async fn of_two_projects_the_one_without_the_name_shows_nothing(site: Site) {
     others.sites[0].create_project(&name, [9; 16], settings, "one", at(30)).unwrap();
     assert!(site.project("app").await);
     let private = fill(&site, mine).await;
-    let scope = site.meta.scope(&name).await.unwrap().unwrap();
+    let scope = site.meta.scope(&name).unwrap().unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    let meant = site.meta.scope(&name).await.unwrap().unwrap();
+    let meant = site.meta.scope(&name).unwrap().unwrap();
     assert_ne!(meant, scope);
     shows_nothing(&site, mine, private).await;
     let held = LinkOf { repository: repository(mine), project: scope };
-    assert!(site.meta.holds_manifest(&held, &private.0).await.unwrap(), "and it is held on to");
-    assert!(site.meta.is_in_project(&private.1, &scope).await.unwrap());
-    assert!(!site.meta.is_in_project(&private.1, &meant).await.unwrap());
+    assert!(site.meta.holds_manifest(&held, &private.0).unwrap(), "and it is held on to");
+    assert!(site.meta.is_in_project(&private.1, &scope).unwrap());
+    assert!(!site.meta.is_in_project(&private.1, &meant).unwrap());
     site.sound().await;
 }
 
@@ -252,9 +252,9 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     }
     let image = image("app/web");
     site.published(image.clone()).await;
-    let from = site.meta.scope(&name).await.unwrap().unwrap();
+    let from = site.meta.scope(&name).unwrap().unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    let meant = site.meta.scope(&name).await.unwrap().unwrap();
+    let meant = site.meta.scope(&name).unwrap().unwrap();
     let fetch = |digest| {
         let (repository, due, act) = (repository("app/web"), at(900), act(70));
         site.meta.adopt_manifest(AdoptManifest { repository, digest, from, due, act })
@@ -262,11 +262,11 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     assert!(!fetch(image.digest).await.unwrap(), "no record of that project keeps it");
     others.sites[0].push(meant, &image.repository, &image.digest, &pushed(&image), "one", at(60)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert!(!site.has_blob("app/web", "layer").await);
+    assert!(!site.has_blob("app/web", "layer"));
     assert!(fetch(image.digest).await.unwrap());
     assert!(!fetch(blob("another")).await.unwrap());
-    let found = site.meta.manifest(&image.repository, &Reference::Digest(image.digest)).await.unwrap();
+    let found = site.meta.manifest(&image.repository, &Reference::Digest(image.digest)).unwrap();
     assert_eq!(found.map(|manifest| manifest.bytes), Some(image.bytes));
-    assert!(site.has_blob("app/web", "layer").await && site.has_blob("app/web", "config").await);
+    assert!(site.has_blob("app/web", "layer") && site.has_blob("app/web", "config"));
     site.sound().await;
 }

@@ -26,14 +26,14 @@ fn of_bytes(due: u64, name: &str) -> Candidate {
 }
 
 impl Site {
-    async fn of_link(&self, due: u64, repo: &str, name: &str) -> Candidate {
+    fn of_link(&self, due: u64, repo: &str, name: &str) -> Candidate {
         let repository = repository(repo);
-        let project = self.meta.scope(&repository.project()).await.unwrap().unwrap();
+        let project = self.meta.scope(&repository.project()).unwrap().unwrap();
         Candidate { due: at(due), digest: blob(name), link: Some(LinkOf { repository, project }) }
     }
 
     async fn collect(&self, candidate: &Candidate, now: u64) -> GcDecision {
-        let evaluated = self.meta.evaluate(candidate, at(now)).await.unwrap();
+        let evaluated = self.meta.evaluate(candidate, at(now)).unwrap();
         let verdict = self.meta.collect(candidate, at(now)).await.unwrap();
         assert_eq!(evaluated, verdict, "what is judged is what is done");
         verdict
@@ -49,12 +49,12 @@ impl Site {
 async fn a_link_nobody_needs_is_freed_after_its_lease(site: Site) {
     site.project("p").await;
     site.link("p/a", "four", 50).await;
-    assert_eq!(site.due(49).await, []);
-    let due = site.due(50).await;
-    assert_eq!(due, [site.of_link(50, "p/a", "four").await]);
+    assert_eq!(site.due(49), []);
+    let due = site.due(50);
+    assert_eq!(due, [site.of_link(50, "p/a", "four")]);
     assert_eq!(site.collect(&due[0], 50).await, GcDecision::Free { size: 4 });
-    assert!(site.meta.held(&blob("four")).await.unwrap().is_none() && !site.has_blob("p/a", "four").await);
-    assert_eq!((site.bytes_of("p").await, site.due(1000).await), (0, vec![]));
+    assert!(site.meta.held(&blob("four")).unwrap().is_none() && !site.has_blob("p/a", "four"));
+    assert_eq!((site.bytes_of("p"), site.due(1000)), (0, vec![]));
     assert_eq!(site.collect(&due[0], 51).await, GcDecision::Needed, "gone already");
 }
 
@@ -62,35 +62,35 @@ async fn a_shared_blob_is_unlinked_only(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.link("p/b", "x", 60).await;
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 55).await, GcDecision::Unlink);
-    assert!(!site.has_blob("p/a", "x").await && site.has_blob("p/b", "x").await);
-    assert_eq!(site.collect(&site.of_link(60, "p/b", "x").await, 60).await, GcDecision::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 55).await, GcDecision::Unlink);
+    assert!(!site.has_blob("p/a", "x") && site.has_blob("p/b", "x"));
+    assert_eq!(site.collect(&site.of_link(60, "p/b", "x"), 60).await, GcDecision::Free { size: 1 });
     site.link("p/a", "m", 70).await;
     site.published(manifest("p/a", "m")).await;
     assert_eq!(
-        site.collect(&site.of_link(70, "p/a", "m").await, 70).await,
+        site.collect(&site.of_link(70, "p/a", "m"), 70).await,
         GcDecision::Unlink,
         "a manifest has the same bytes"
     );
-    assert!(site.meta.held(&blob("m")).await.unwrap().is_some());
+    assert!(site.meta.held(&blob("m")).unwrap().is_some());
 }
 
 async fn a_pinned_blob_is_needed(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.pin("p/a", "m", &["x"]).await;
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, GcDecision::Needed);
-    assert_eq!(site.due(1000).await, [], "the candidate is dropped");
-    assert!(site.has_blob("p/a", "x").await);
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 50).await, GcDecision::Needed);
+    assert_eq!(site.due(1000), [], "the candidate is dropped");
+    assert!(site.has_blob("p/a", "x"));
 }
 
 async fn a_candidate_waits_for_a_longer_lease(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.meta.hold_blob(&repository("p/a"), &blob("x"), at(60), at(80)).await.unwrap();
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, GcDecision::Leased(at(80)));
-    assert_eq!((site.due(79).await, site.due(80).await), (vec![], vec![site.of_link(80, "p/a", "x").await]));
-    assert_eq!(site.collect(&site.of_link(80, "p/a", "x").await, 80).await, GcDecision::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 50).await, GcDecision::Leased(at(80)));
+    assert_eq!((site.due(79), site.due(80)), (vec![], vec![site.of_link(80, "p/a", "x")]));
+    assert_eq!(site.collect(&site.of_link(80, "p/a", "x"), 80).await, GcDecision::Free { size: 1 });
 }
 
 async fn unpinned_blobs_stay_until_due_whatever_older_candidates_say(site: Site) {
@@ -98,11 +98,11 @@ async fn unpinned_blobs_stay_until_due_whatever_older_candidates_say(site: Site)
     site.link("p/a", "x", 50).await;
     site.pin("p/a", "m", &["x"]).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
-    assert!(site.has_blob("p/a", "x").await);
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, GcDecision::Leased(at(200)));
-    assert_eq!(site.due(199).await, []);
-    assert!(site.due(200).await.contains(&site.of_link(200, "p/a", "x").await));
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, GcDecision::Free { size: 1 });
+    assert!(site.has_blob("p/a", "x"));
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 100).await, GcDecision::Leased(at(200)));
+    assert_eq!(site.due(199), []);
+    assert!(site.due(200).contains(&site.of_link(200, "p/a", "x")));
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x"), 200).await, GcDecision::Free { size: 1 });
 }
 
 async fn a_second_manifest_keeps_the_pin(site: Site) {
@@ -112,12 +112,12 @@ async fn a_second_manifest_keeps_the_pin(site: Site) {
     site.pin("p/a", "m", &["x", "y"]).await;
     site.pin("p/a", "n", &["x"]).await;
     for name in ["x", "y"] {
-        assert_eq!(site.collect(&site.of_link(50, "p/a", name).await, 50).await, GcDecision::Needed);
+        assert_eq!(site.collect(&site.of_link(50, "p/a", name), 50).await, GcDecision::Needed);
     }
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
-    let due = site.due(1000).await;
+    let due = site.due(1000);
     let links: Vec<_> = due.iter().filter(|candidate| candidate.link.is_some()).collect();
-    assert_eq!(links, [&site.of_link(200, "p/a", "y").await]);
+    assert_eq!(links, [&site.of_link(200, "p/a", "y")]);
 }
 
 async fn bytes_of_a_deleted_manifest_are_freed_when_due(site: Site) {
@@ -131,10 +131,10 @@ async fn bytes_of_a_deleted_manifest_are_freed_when_due(site: Site) {
     site.published(manifest("p/a", "four")).await;
     delete(90, 40).await;
     assert_eq!(site.collect(&of_bytes(50, "four"), 60).await, GcDecision::Leased(at(90)), "the later promise holds");
-    assert_eq!(site.due(90).await, [of_bytes(90, "four")]);
+    assert_eq!(site.due(90), [of_bytes(90, "four")]);
     assert_eq!(site.collect(&of_bytes(90, "four"), 90).await, GcDecision::Free { size: 4 });
-    assert_eq!(site.meta.held(&blob("four")).await.unwrap(), None);
-    assert_eq!(site.meta.counts().await.unwrap().bytes, 0);
+    assert_eq!(site.meta.held(&blob("four")).unwrap(), None);
+    assert_eq!(site.meta.counts().unwrap().bytes, 0);
 }
 
 async fn what_came_back_is_needed(site: Site) {
@@ -143,20 +143,20 @@ async fn what_came_back_is_needed(site: Site) {
     site.meta.unlink_blob(&repository("p/a"), &blob("x"), at(90), act(20)).await.unwrap();
     site.link_at("p/b", "x", 95, 30).await;
     assert_eq!(site.collect(&of_bytes(90, "x"), 100).await, GcDecision::Needed);
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, GcDecision::Needed, "that link is gone");
-    assert!(site.has_blob("p/b", "x").await);
-    assert_eq!(site.collect(&site.of_link(95, "p/b", "x").await, 100).await, GcDecision::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 100).await, GcDecision::Needed, "that link is gone");
+    assert!(site.has_blob("p/b", "x"));
+    assert_eq!(site.collect(&site.of_link(95, "p/b", "x"), 100).await, GcDecision::Free { size: 1 });
 }
 
 async fn judging_and_listing_change_nothing(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
-    let before = site.meta.counts().await.unwrap();
-    for candidate in site.due(50).await {
-        assert_eq!(site.meta.evaluate(&candidate, at(50)).await.unwrap(), GcDecision::Free { size: 1 });
+    let before = site.meta.counts().unwrap();
+    for candidate in site.due(50) {
+        assert_eq!(site.meta.evaluate(&candidate, at(50)).unwrap(), GcDecision::Free { size: 1 });
     }
-    assert_eq!(site.meta.counts().await.unwrap(), before);
-    assert!(site.has_blob("p/a", "x").await && site.due(50).await.len() == 1);
+    assert_eq!(site.meta.counts().unwrap(), before);
+    assert!(site.has_blob("p/a", "x") && site.due(50).len() == 1);
 }
 
 async fn candidates_are_paged_in_their_order(site: Site) {
@@ -166,11 +166,11 @@ async fn candidates_are_paged_in_their_order(site: Site) {
     }
     site.published(manifest("p/a", "m")).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(50), act(20)).await.unwrap();
-    let whole = site.due(50).await;
+    let whole = site.due(50);
     assert!(whole.len() == 5 && whole.is_sorted(), "{whole:?}");
     let mut paged = Vec::new();
     loop {
-        let next = site.meta.candidates(at(50), paged.last().cloned(), 2).await.unwrap();
+        let next = site.meta.candidates(at(50), paged.last().cloned(), 2).unwrap();
         if next.is_empty() {
             break;
         }
@@ -185,10 +185,10 @@ async fn the_lease_of_a_push_ends_with_its_manifest(site: Site) {
     site.link("p/b", "x", 5000).await;
     site.pin("p/a", "m", &["x"]).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 199).await, GcDecision::Leased(at(200)));
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, GcDecision::Unlink);
-    assert!(site.has_blob("p/b", "x").await, "no manifest came there: that push has its lease");
-    assert_eq!(site.collect(&site.of_link(200, "p/b", "x").await, 4999).await, GcDecision::Leased(at(5000)));
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x"), 199).await, GcDecision::Leased(at(200)));
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x"), 200).await, GcDecision::Unlink);
+    assert!(site.has_blob("p/b", "x"), "no manifest came there: that push has its lease");
+    assert_eq!(site.collect(&site.of_link(200, "p/b", "x"), 4999).await, GcDecision::Leased(at(5000)));
 }
 
 async fn a_push_after_the_manifest_has_a_lease_of_its_own(site: Site) {
@@ -197,11 +197,11 @@ async fn a_push_after_the_manifest_has_a_lease_of_its_own(site: Site) {
     site.pin("p/a", "m", &["x"]).await;
     site.link("p/a", "x", 500).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
-    assert!(site.due(499).await.iter().all(|candidate| candidate.link.is_none()));
-    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 300).await, GcDecision::Leased(at(500)));
+    assert!(site.due(499).iter().all(|candidate| candidate.link.is_none()));
+    assert_eq!(site.collect(&site.of_link(500, "p/a", "x"), 300).await, GcDecision::Leased(at(500)));
     assert!(!site.meta.end_keep(&blob("x"), at(500)).await.unwrap(), "a lease is no matter of deletes");
     site.pin("p/a", "n", &["x"]).await;
-    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 500).await, GcDecision::Needed);
+    assert_eq!(site.collect(&site.of_link(500, "p/a", "x"), 500).await, GcDecision::Needed);
 }
 
 async fn what_a_delete_left_goes_at_once_unless_it_is_leased(site: Site) {
@@ -215,7 +215,7 @@ async fn what_a_delete_left_goes_at_once_unless_it_is_leased(site: Site) {
     for (name, verdict) in [("x", GcDecision::Free { size: 1 }), ("y", GcDecision::Leased(at(300)))] {
         assert!(!site.meta.end_keep(&blob(name), at(199)).await.unwrap(), "another delete may have come");
         assert!(site.meta.end_keep(&blob(name), at(200)).await.unwrap());
-        assert_eq!(site.collect(&site.of_link(200, "p/a", name).await, 101).await, verdict);
+        assert_eq!(site.collect(&site.of_link(200, "p/a", name), 101).await, verdict);
     }
 }
 
@@ -226,12 +226,12 @@ async fn what_waits_is_told_once_and_without_what_is_needed(site: Site) {
     }
     site.pin("p/a", "m", &["xx"]).await;
     let waiting = Waiting { blobs: 1, bytes: 4, until: Some(at(50)), more: false };
-    assert_eq!(site.meta.waiting(at(49), 99).await.unwrap(), waiting);
-    assert_eq!(site.meta.waiting(at(50), 99).await.unwrap(), Waiting::default(), "that goes with the next run");
+    assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
+    assert_eq!(site.meta.waiting(at(50), 99).unwrap(), Waiting::default(), "that goes with the next run");
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(90), act(10)).await.unwrap();
     let waiting = Waiting { blobs: 3, bytes: 7, until: Some(at(90)), more: false };
-    assert_eq!(site.meta.waiting(at(49), 99).await.unwrap(), waiting);
-    assert!(site.meta.waiting(at(49), 1).await.unwrap().more);
+    assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
+    assert!(site.meta.waiting(at(49), 1).unwrap().more);
 }
 
 async fn untagged_manifests_go_when_nobody_would_miss_them(site: Site) {
@@ -245,11 +245,11 @@ async fn untagged_manifests_go_when_nobody_would_miss_them(site: Site) {
         site.published(push).await;
     }
     let (a, meta) = (repository("p/a"), &site.meta);
-    let told = meta.untagged(&a, None, 99).await.unwrap();
+    let told = meta.untagged(&a, None, 99).unwrap();
     let mut expected = [(blob("moved"), at(10)), (blob("alone"), at(10))];
     expected.sort();
     assert_eq!(told.items, expected, "a signature of what is there stays, and the parts of an index");
-    assert!(meta.untagged(&a, None, 1).await.unwrap().more);
+    assert!(meta.untagged(&a, None, 1).unwrap().more);
     let again = manifest("p/a", "alone");
     site.published(PublishManifest { act: act(70), ..again }).await;
     for (name, pushed, goes) in [
@@ -268,5 +268,5 @@ async fn untagged_manifests_go_when_nobody_would_miss_them(site: Site) {
         assert_eq!(gone, goes, "{name} pushed by {pushed}");
     }
     meta.delete_tag(&a, &tag("index"), at(200), act(100)).await.unwrap();
-    assert_eq!(meta.untagged(&a, None, 99).await.unwrap().items, [(blob("index"), at(10))], "its parts follow it");
+    assert_eq!(meta.untagged(&a, None, 99).unwrap().items, [(blob("index"), at(10))], "its parts follow it");
 }

@@ -107,16 +107,16 @@ impl World {
 
 async fn held_content_is_out_of_service_and_returns_whole_with_one_undelete(site: Site) {
     let mut world = World::new(site).await;
-    let (meta, name, empty) = (Arc::clone(&world.site.meta), repository("p/b"), world.site.bytes_of("p").await);
+    let (meta, name, empty) = (Arc::clone(&world.site.meta), repository("p/b"), world.site.bytes_of("p"));
     let deleted = world.push(image("deleted"), "deleted", true).await;
     world.delete_elsewhere(deleted, "thief").await;
-    assert_eq!(world.site.bytes_of("p").await, empty);
+    assert_eq!(world.site.bytes_of("p"), empty);
     let held = world.gc_after(2 * 3600, GcMode::None).await.held;
     assert_eq!((held.manifests, held.bytes), (1, image("deleted").to_string().len() as u64 + 13));
-    assert!(world.stores("deleted") && !world.site.has_blob("p/b", "deleted").await);
+    assert!(world.stores("deleted") && !world.site.has_blob("p/b", "deleted"));
     assert_eq!(world.site.mount("p/b", "p/c", "deleted", 0).await, None);
     for digest in [deleted, blob("deleted")] {
-        assert!(!meta.is_in_project(&digest, &world.scope).await.unwrap(), "no other site gets it");
+        assert!(!meta.is_in_project(&digest, &world.scope).unwrap(), "no other site gets it");
     }
 
     let child = world.push(image("child"), "child", false).await;
@@ -124,29 +124,29 @@ async fn held_content_is_out_of_service_and_returns_whole_with_one_undelete(site
     let mut signature = image("signature");
     signature["subject"] = descriptor(&index("child").to_string());
     let signature = world.push(signature, "signature", false).await;
-    let used = world.site.bytes_of("p").await;
+    let used = world.site.bytes_of("p");
     for other in &mut world.others.sites {
         other.close_project(world.scope, "admin", at(60)).unwrap();
     }
     world.hear().await;
     assert_eq!(world.gc_after(29 * DAY, GcMode::Now).await.freed, 0);
-    let closed = meta.closed_projects(9).await.unwrap();
+    let closed = meta.closed_projects(9).unwrap();
     assert_eq!((closed.len(), closed[0].closings.len(), closed[0].unseen), (1, 2, false));
 
-    let (at, due) = (meta.entries(0, 999).await.unwrap().last().unwrap().at, world.store.due());
+    let (at, due) = (meta.entries(0, 999).unwrap().last().unwrap().at, world.store.due());
     let writes = vec![Write::Reopen(name.project())];
     let undone = meta.amend(Amendment { at, writes, local: vec![], emit: vec![], due, act: act(70) }).await;
     assert_eq!(undone.unwrap(), AmendOutcome::Done);
     assert_eq!(world.gc_after(31 * DAY, GcMode::Now).await.held.manifests, 0);
     for (digest, is_served) in [(child, true), (parent, true), (signature, true), (deleted, false)] {
-        assert_eq!(meta.manifest(&name, &Reference::Digest(digest)).await.unwrap().is_some(), is_served);
+        assert_eq!(meta.manifest(&name, &Reference::Digest(digest)).unwrap().is_some(), is_served);
     }
     for layer in ["shared", "child", "signature"] {
-        assert!(world.stores(layer) && world.site.has_blob("p/b", layer).await, "{layer}");
+        assert!(world.stores(layer) && world.site.has_blob("p/b", layer), "{layer}");
     }
-    assert_eq!(meta.referring(&name, &parent, all()).await.unwrap().items, [signature]);
+    assert_eq!(meta.referring(&name, &parent, all()).unwrap().items, [signature]);
     // The two manifests in `p/a` can't be parsed, so they did not return.
-    assert_eq!(world.site.bytes_of("p").await, used - empty);
+    assert_eq!(world.site.bytes_of("p"), used - empty);
     world.site.sound().await;
 }
 
@@ -192,7 +192,7 @@ async fn a_hold_ends_by_who_deleted_and_why(site: Site) {
             assert_eq!(world.stores(layer), day < gone_on, "{layer} on day {day}");
         }
     }
-    assert_eq!(world.store.on_hold().await.unwrap(), Default::default());
+    assert_eq!(world.store.on_hold().unwrap(), Default::default());
 }
 
 async fn a_full_disk_ends_the_oldest_holds_last_and_says_so(site: Site) {
@@ -255,6 +255,6 @@ async fn retention_spares_the_signature_of_an_image_that_may_return(site: Site) 
         signature["subject"] = descriptor(&image(layer).to_string());
         world.push(signature, "signature", false).await;
         world.delete_elsewhere(digest, actor).await;
-        assert_eq!(world.site.meta.untagged(&repository("p/b"), None, 9).await.unwrap().items.len(), untagged);
+        assert_eq!(world.site.meta.untagged(&repository("p/b"), None, 9).unwrap().items.len(), untagged);
     }
 }

@@ -32,29 +32,29 @@ async fn a_manifest_is_found_by_digest_and_tag(site: Site) {
     push.tags = vec![tag("t")];
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: true });
     for reference in [Reference::Digest(push.digest), Reference::Tag(tag("t"))] {
-        let found = site.meta.manifest(&repository("p/a"), &reference).await.unwrap().unwrap();
+        let found = site.meta.manifest(&repository("p/a"), &reference).unwrap().unwrap();
         assert_eq!((found.digest, &found.media_type, &found.bytes), (push.digest, &push.media_type, &push.bytes));
-        assert_eq!(site.meta.manifest(&repository("p/b"), &reference).await.unwrap(), None);
+        assert_eq!(site.meta.manifest(&repository("p/b"), &reference).unwrap(), None);
     }
     let missing = Reference::Tag(tag("u"));
-    assert_eq!(site.meta.manifest(&repository("p/a"), &missing).await.unwrap(), None);
-    let held = site.meta.held(&push.digest).await.unwrap().unwrap();
+    assert_eq!(site.meta.manifest(&repository("p/a"), &missing).unwrap(), None);
+    let held = site.meta.held(&push.digest).unwrap().unwrap();
     assert_eq!((held.size, held.root, held.committed), (1, push.root, at(10)), "its bytes are held like a blob's");
-    assert_eq!(site.meta.blob(&repository("p/a"), &push.digest).await.unwrap(), None, "but it is no blob");
+    assert_eq!(site.meta.blob(&repository("p/a"), &push.digest).unwrap(), None, "but it is no blob");
 }
 
 async fn a_refused_manifest_writes_nothing(site: Site) {
     let mut push = manifest("p/a", "m");
     push.tags = vec![tag("t")];
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::NoProject);
-    assert_eq!(site.meta.counts().await.unwrap(), Default::default());
+    assert_eq!(site.meta.counts().unwrap(), Default::default());
     site.project("p").await;
-    let before = site.meta.counts().await.unwrap();
+    let before = site.meta.counts().unwrap();
     push.blobs = vec![needed("x")];
     assert!(matches!(site.publish(push.clone()).await, PublishOutcome::Missing { .. }));
-    assert_eq!(site.meta.counts().await.unwrap(), before);
-    assert_eq!(site.meta.held(&push.digest).await.unwrap(), None);
-    assert_eq!(site.meta.tags(&repository("p/a"), all()).await.unwrap(), None);
+    assert_eq!(site.meta.counts().unwrap(), before);
+    assert_eq!(site.meta.held(&push.digest).unwrap(), None);
+    assert_eq!(site.meta.tags(&repository("p/a"), all()).unwrap(), None);
 }
 
 async fn missing_content_is_named_once_each(site: Site) {
@@ -81,7 +81,7 @@ async fn a_claimed_length_must_be_true(site: Site) {
     push.blobs = vec![Needed { digest: blob("four"), size: 5 }];
     let wrong = PublishOutcome::WrongSize { digest: blob("four"), claimed: 5, actual: 4 };
     assert_eq!(site.publish(push.clone()).await, wrong);
-    assert_eq!(site.meta.held(&push.digest).await.unwrap(), None);
+    assert_eq!(site.meta.held(&push.digest).unwrap(), None);
     push.blobs.push(needed("gone"));
     assert!(matches!(site.publish(push).await, PublishOutcome::Missing { .. }), "what is missing is told first");
 }
@@ -110,11 +110,11 @@ async fn a_tag_that_has_to_be_new_is_made_once(site: Site) {
     let mut push = manifest("p/a", "m");
     (push.tags, push.tags_are_new) = (vec![tag("t")], true);
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: true });
-    let before = site.events().await.len();
+    let before = site.events().len();
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::TagExists(tag("t")), "also when it names the same");
     push.tags = vec![tag("u"), tag("t")];
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::TagExists(tag("t")), "all or none");
-    assert_eq!(site.events().await.len(), before);
+    assert_eq!(site.events().len(), before);
     site.meta.delete_tag(&repository("p/a"), &tag("t"), at(90), act(20)).await.unwrap();
     assert_eq!(site.publish(push).await, PublishOutcome::Done { created: false });
 }
@@ -126,12 +126,12 @@ async fn a_repeated_push_writes_tags_and_event(site: Site) {
     site.published(push.clone()).await;
     (push.tags, push.act) = (vec![tag("u"), tag("t")], act(20));
     assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: false });
-    let tags = site.meta.tags(&repository("p/a"), all()).await.unwrap().unwrap();
+    let tags = site.meta.tags(&repository("p/a"), all()).unwrap().unwrap();
     assert_eq!(tags.items, [tag("t"), tag("u")]);
-    let pushed: Vec<_> = site.events().await.into_iter().skip(1).map(|event| (event.act.at, event.what)).collect();
+    let pushed: Vec<_> = site.events().into_iter().skip(1).map(|event| (event.act.at, event.what)).collect();
     let what = |tags| EventDetail::ManifestPushed { repository: repository("p/a"), digest: push.digest, tags };
     assert_eq!(pushed, [(at(10), what(vec![tag("t")])), (at(20), what(vec![tag("u"), tag("t")]))]);
-    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).await.unwrap();
+    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).unwrap();
     let told: Vec<_> = history.iter().map(|version| (version.at, version.digest, &*version.actor)).collect();
     let digest = Some(push.digest);
     assert_eq!(told, [(at(20), digest, "tester"), (at(10), digest, "tester")], "each push is a version");
@@ -145,12 +145,12 @@ async fn a_tag_moves_and_its_history_tells(site: Site) {
         site.published(push).await;
     }
     site.meta.delete_tag(&repository("p/a"), &tag("t"), at(90), act(40)).await.unwrap();
-    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).await.unwrap();
+    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).unwrap();
     let told: Vec<_> = history.iter().map(|version| (version.at, version.digest)).collect();
     let (m, n) = (Some(blob("m")), Some(blob("n")));
     assert_eq!(told, [(at(40), None), (at(30), m), (at(20), n), (at(10), m)], "newest first");
-    assert_eq!(site.meta.tag_history(&repository("p/a"), &tag("t"), 2).await.unwrap(), history[..2]);
-    assert!(site.meta.tag_history(&repository("p/a"), &tag("u"), 9).await.unwrap().is_empty());
+    assert_eq!(site.meta.tag_history(&repository("p/a"), &tag("t"), 2).unwrap(), history[..2]);
+    assert!(site.meta.tag_history(&repository("p/a"), &tag("u"), 9).unwrap().is_empty());
     let deleted = site.meta.delete_manifest(&repository("p/a"), &blob("n"), at(90), act(50)).await.unwrap();
     assert_eq!(deleted, DeletedManifest::Done { tags: vec![], kept_by: None }, "the tag had moved away from it");
 }
@@ -167,7 +167,7 @@ async fn tags_are_paged_in_the_order_of_bytes(site: Site) {
     let tags = |want: Page| {
         let meta = std::sync::Arc::clone(&site.meta);
         async move {
-            let listing = meta.tags(&repository("p/a"), want).await.unwrap().unwrap();
+            let listing = meta.tags(&repository("p/a"), want).unwrap().unwrap();
             (listing.items.iter().map(ToString::to_string).collect::<Vec<_>>(), listing.more)
         }
     };
@@ -188,10 +188,10 @@ async fn deleting_a_tag_leaves_the_manifest(site: Site) {
     assert_eq!(site.meta.delete_tag(&a, &tag("x"), at(90), act(20)).await.unwrap(), DeletedTag::Absent);
     assert_eq!(site.meta.delete_tag(&repository("p/b"), &tag("t"), at(90), act(20)).await.unwrap(), DeletedTag::Absent);
     assert_eq!(site.meta.delete_tag(&a, &tag("t"), at(90), act(20)).await.unwrap(), DeletedTag::Done(digest));
-    assert_eq!(site.meta.manifest(&a, &Reference::Tag(tag("t"))).await.unwrap(), None);
-    assert!(site.meta.manifest(&a, &Reference::Digest(digest)).await.unwrap().is_some());
-    assert_eq!(site.meta.tags(&a, all()).await.unwrap().unwrap().items, [tag("u")]);
-    let told = site.events().await.pop().unwrap().what;
+    assert_eq!(site.meta.manifest(&a, &Reference::Tag(tag("t"))).unwrap(), None);
+    assert!(site.meta.manifest(&a, &Reference::Digest(digest)).unwrap().is_some());
+    assert_eq!(site.meta.tags(&a, all()).unwrap().unwrap().items, [tag("u")]);
+    let told = site.events().pop().unwrap().what;
     assert_eq!(told, EventDetail::TagDeleted { repository: a, tag: tag("t"), digest });
 }
 
@@ -208,16 +208,16 @@ async fn deleting_a_manifest_takes_its_tags_along(site: Site) {
     assert_eq!(site.meta.delete_manifest(&a, &digest, at(90), act(20)).await.unwrap(), done, "by name");
     assert_eq!(site.meta.delete_manifest(&a, &digest, at(90), act(21)).await.unwrap(), DeletedManifest::Absent);
     for reference in [Reference::Digest(digest), Reference::Tag(tag("t"))] {
-        assert_eq!(site.meta.manifest(&a, &reference).await.unwrap(), None);
+        assert_eq!(site.meta.manifest(&a, &reference).unwrap(), None);
     }
-    assert_eq!(site.meta.tags(&a, all()).await.unwrap().unwrap().items, [tag("n")]);
-    assert!(site.meta.referrers(&a, &blob("subject"), None, all()).await.unwrap().items.is_empty());
-    let history = site.meta.tag_history(&a, &tag("t"), 9).await.unwrap();
+    assert_eq!(site.meta.tags(&a, all()).unwrap().unwrap().items, [tag("n")]);
+    assert!(site.meta.referrers(&a, &blob("subject"), None, all()).unwrap().items.is_empty());
+    let history = site.meta.tag_history(&a, &tag("t"), 9).unwrap();
     assert_eq!(history.iter().map(|version| version.digest).collect::<Vec<_>>(), [None, Some(digest)]);
-    let told = site.events().await.pop().unwrap().what;
+    let told = site.events().pop().unwrap().what;
     assert_eq!(told, EventDetail::ManifestDeleted { repository: a, digest, tags: vec![tag("t"), tag("u")] });
-    assert_eq!(site.due(89).await, [], "its bytes wait");
-    assert_eq!(site.due(90).await.iter().map(|c| (c.digest, &c.link)).collect::<Vec<_>>(), [(digest, &None)]);
+    assert_eq!(site.due(89), [], "its bytes wait");
+    assert_eq!(site.due(90).iter().map(|c| (c.digest, &c.link)).collect::<Vec<_>>(), [(digest, &None)]);
 }
 
 async fn a_manifest_deleted_here_stays_elsewhere(site: Site) {
@@ -225,12 +225,12 @@ async fn a_manifest_deleted_here_stays_elsewhere(site: Site) {
     let digest = site.published(manifest("p/a", "m")).await;
     site.published(manifest("p/b", "m")).await;
     site.meta.delete_manifest(&repository("p/a"), &digest, at(90), act(20)).await.unwrap();
-    let found = site.meta.manifest(&repository("p/b"), &Reference::Digest(digest)).await.unwrap();
+    let found = site.meta.manifest(&repository("p/b"), &Reference::Digest(digest)).unwrap();
     assert_eq!(&found.unwrap().bytes[..], b"m");
-    assert!(site.due(1000).await.is_empty(), "p/b holds it");
+    assert!(site.due(1000).is_empty(), "p/b holds it");
     site.meta.delete_manifest(&repository("p/b"), &digest, at(90), act(20)).await.unwrap();
     site.published(manifest("p/c", "m")).await;
-    let found = site.meta.manifest(&repository("p/c"), &Reference::Digest(digest)).await.unwrap();
+    let found = site.meta.manifest(&repository("p/c"), &Reference::Digest(digest)).unwrap();
     assert_eq!(&found.unwrap().bytes[..], b"m", "pushed again before GC came");
 }
 
@@ -294,18 +294,18 @@ async fn referrers_are_filtered_and_paged(site: Site) {
         (listing.items.iter().map(|entry| entry.digest).collect::<Vec<_>>(), listing.more)
     };
     let whole: Vec<_> = expected.iter().map(|(digest, _)| *digest).collect();
-    let found = site.meta.referrers(&a, &subject, None, all()).await.unwrap();
+    let found = site.meta.referrers(&a, &subject, None, all()).unwrap();
     assert!(found.items.iter().all(|entry| entry.size == 1 && entry.annotations.len() == 1));
     assert_eq!(digests(found), (whole.clone(), false));
     let next = page(&whole[0].to_string(), 2);
-    assert_eq!(digests(site.meta.referrers(&a, &subject, None, next).await.unwrap()), (whole[1..3].to_vec(), true));
+    assert_eq!(digests(site.meta.referrers(&a, &subject, None, next).unwrap()), (whole[1..3].to_vec(), true));
     let signatures: Vec<_> = expected.iter().filter(|(_, kind)| *kind == "a/sig").map(|(digest, _)| *digest).collect();
     let kind = "a/sig".parse().unwrap();
     let filtered = |want| site.meta.referrers(&a, &subject, Some(&kind), want);
-    assert_eq!(digests(filtered(Page { after: None, limit: 2 }).await.unwrap()), (signatures[..2].to_vec(), true));
+    assert_eq!(digests(filtered(Page { after: None, limit: 2 }).unwrap()), (signatures[..2].to_vec(), true));
     let next = page(&signatures[1].to_string(), 2);
-    assert_eq!(digests(filtered(next).await.unwrap()), (signatures[2..].to_vec(), false), "more counts what matches");
-    assert_eq!(digests(site.meta.referrers(&a, &blob("x"), None, all()).await.unwrap()), (vec![], false));
+    assert_eq!(digests(filtered(next).unwrap()), (signatures[2..].to_vec(), false), "more counts what matches");
+    assert_eq!(digests(site.meta.referrers(&a, &blob("x"), None, all()).unwrap()), (vec![], false));
 }
 
 async fn a_page_of_referrers_ends_before_its_annotations_are_too_long(site: Site) {
@@ -321,7 +321,7 @@ async fn a_page_of_referrers_ends_before_its_annotations_are_too_long(site: Site
     whole.sort_by_key(|(digest, _)| digest.to_string());
     let (mut shown, mut after) = (Vec::new(), None);
     loop {
-        let found = site.meta.referrers(&a, &long, None, Page { after, limit: 100 }).await.unwrap();
+        let found = site.meta.referrers(&a, &long, None, Page { after, limit: 100 }).unwrap();
         let text: usize = found.items.iter().map(|entry| entry.annotations["k"].len()).sum();
         assert!(text <= REFERRERS_TEXT || found.items.len() == 1, "{text}");
         after = found.items.last().map(|entry| entry.digest.to_string());

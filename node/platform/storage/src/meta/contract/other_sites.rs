@@ -107,14 +107,14 @@ fn emit(from: &Ledger, to: &mut Ledger) {
     to.wake(at(100_000));
 }
 
-async fn all_of(meta: &MetaStore) -> Vec<StoredRecord> {
-    meta.records(None, 100_000).await.unwrap().items
+fn all_of(meta: &MetaStore) -> Vec<StoredRecord> {
+    meta.records(None, 100_000).unwrap().items
 }
 
 /// Exchanges all records between the engine and a ledger.
 pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Ingested {
     let taken = hear(meta, ledger.set().iter().cloned().collect()).await;
-    for held in all_of(meta).await {
+    for held in all_of(meta) {
         ledger.take(held.record, held.value, at(100_000));
     }
     ledger.wake(at(100_000));
@@ -146,18 +146,18 @@ impl Site {
         (others, scope)
     }
 
-    async fn names(&self, name: &str) -> Option<Digest> {
-        let found = self.meta.manifest(&repository("p/a"), &Reference::Tag(tag(name))).await.unwrap();
+    fn names(&self, name: &str) -> Option<Digest> {
+        let found = self.meta.manifest(&repository("p/a"), &Reference::Tag(tag(name))).unwrap();
         found.map(|manifest| manifest.digest)
     }
 
-    async fn serves(&self, name: &str) -> bool {
-        self.meta.manifest(&repository("p/a"), &Reference::Digest(blob(name))).await.unwrap().is_some()
+    fn serves(&self, name: &str) -> bool {
+        self.meta.manifest(&repository("p/a"), &Reference::Digest(blob(name))).unwrap().is_some()
     }
 
     pub(super) async fn sound(&self) {
         assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
-        super::indexed_reads::agree_with_scans(&self.meta).await;
+        super::indexed_reads::agree_with_scans(&self.meta);
     }
 }
 
@@ -175,14 +175,14 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let record = author.write(&mut author_state, topic, Some(&value), &[], &act).unwrap();
     let received = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
     assert_eq!(hear(&site.meta, received.clone()).await.strangers, [record.id()]);
-    assert_eq!((site.names("t").await, all_of(&site.meta).await.len()), (Some(blob("m")), 6));
+    assert_eq!((site.names("t"), all_of(&site.meta).len()), (Some(blob("m")), 6));
     // With a grant in the same batch the record is stored. It was not written under that grant, so it is still void.
     let grant = grant_of(50, &[]);
     others.operator.grant(&grant, "operator", at(60)).unwrap();
     let received = received.into_iter().chain(others.operator.set().iter().cloned()).collect();
     let taken = hear(&site.meta, received).await;
     assert!(taken.taken.contains(&record.id()) && taken.strangers.is_empty());
-    assert_eq!(site.names("t").await, Some(blob("m")), "void");
+    assert_eq!(site.names("t"), Some(blob("m")), "void");
     site.sound().await;
 }
 
@@ -195,8 +195,8 @@ async fn sites_that_say_the_same_are_in_no_conflict(site: Site) {
     for n in [2, 1] {
         meet(&site.meta, others.ledger(n)).await;
     }
-    assert_eq!(site.meta.heads(&Topic::tag(scope, &a, &t)).await.unwrap().len(), 2);
-    assert!(site.meta.conflicts(9).await.unwrap().is_empty(), "there is nothing to choose");
+    assert_eq!(site.meta.heads(&Topic::tag(scope, &a, &t)).unwrap().len(), 2);
+    assert!(site.meta.conflicts(9).unwrap().is_empty(), "there is nothing to choose");
     site.sound().await;
 }
 
@@ -208,19 +208,15 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     for n in [2, 1] {
         meet(&site.meta, others.ledger(n)).await;
     }
-    let conflicts = site.meta.conflicts(9).await.unwrap();
+    let conflicts = site.meta.conflicts(9).unwrap();
     assert_eq!(conflicts.iter().map(|conflict| (conflict.count, conflict.heads.len())).collect::<Vec<_>>(), [(2, 2)]);
     assert_eq!(conflicts[0].topic, Topic::tag(scope, &a, &t));
-    assert_eq!(site.names("t").await, None, "the greater names what is not here");
-    assert_eq!(
-        site.meta.tags(&a, super::all()).await.unwrap().unwrap().items,
-        std::slice::from_ref(&t),
-        "the tag is known"
-    );
+    assert_eq!(site.names("t"), None, "the greater names what is not here");
+    assert_eq!(site.meta.tags(&a, super::all()).unwrap().unwrap().items, std::slice::from_ref(&t), "the tag is known");
     // The loser is pinned, though nothing else keeps it.
     let gone = site.meta.delete_manifest(&a, &blob("n"), at(90), act(70)).await.unwrap();
     assert_eq!(gone, DeletedManifest::Done { tags: vec![], kept_by: None });
-    assert!(site.serves("n").await);
+    assert!(site.serves("n"));
     let decide = |name| {
         let (repository, tag, choice) = (a.clone(), t.clone(), Choice::Head(blob(name)));
         site.meta.decide_tag(DecideTag { repository, tag, choice, due: at(90), act: act(80) })
@@ -228,10 +224,10 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     assert_eq!(decide("m").await.unwrap(), DecideTagOutcome::NoHead);
     assert_eq!(decide("absent").await.unwrap(), DecideTagOutcome::ManifestGone(blob("absent")));
     assert_eq!(decide("n").await.unwrap(), DecideTagOutcome::Done(blob("n")));
-    assert!(site.meta.conflicts(9).await.unwrap().is_empty());
-    assert_eq!(site.names("t").await, Some(blob("n")));
+    assert!(site.meta.conflicts(9).unwrap().is_empty());
+    assert_eq!(site.names("t"), Some(blob("n")));
     assert_eq!(site.meta.delete_tag(&a, &t, at(90), act(85)).await.unwrap(), DeletedTag::Done(blob("n")));
-    assert!(!site.serves("n").await, "nothing keeps it any more");
+    assert!(!site.serves("n"), "nothing keeps it any more");
     // Every site sees the same.
     for n in 0..3 {
         let ledger = others.ledger(n);
@@ -242,16 +238,16 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
 }
 
 /// Returns the position of the test author's last record.
-async fn last_place(site: &Site) -> Position {
-    let own = all_of(&site.meta).await.into_iter().filter(|held| held.record.author() == tests_author().key());
+fn last_place(site: &Site) -> Position {
+    let own = all_of(&site.meta).into_iter().filter(|held| held.record.author() == tests_author().key());
     own.max_by_key(|held| held.record.time()).unwrap().record.body().unwrap().position
 }
 
 async fn two_machines_under_one_key_part_ways(site: Site) {
     let (_others, scope) = site.among_others().await;
-    let place = last_place(&site).await;
+    let place = last_place(&site);
     site.published(manifest("p/a", "here")).await;
-    let said = last_place(&site).await;
+    let said = last_place(&site);
     assert_eq!(said.incarnation, place.incarnation);
     // A copy of its disk kept running elsewhere, and wrote as many records.
     let author = tests_author();
@@ -262,10 +258,10 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     let record = author.write(&mut author_state, topic, Some(&value), &[], &act(50)).unwrap();
     assert!(author_state.seq <= said.seq, "not ahead of what is here: it is told by the place alone");
     hear(&site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
-    assert_eq!(site.names("there").await, Some(blob("n")), "what it said counts as any other word");
+    assert_eq!(site.names("there"), Some(blob("n")), "what it said counts as any other word");
     site.published(manifest("p/a", "later")).await;
-    assert_ne!(last_place(&site).await.incarnation, place.incarnation);
-    assert!(site.serves("here").await && site.serves("later").await);
+    assert_ne!(last_place(&site).incarnation, place.incarnation);
+    assert!(site.serves("here") && site.serves("later"));
     site.sound().await;
 }
 
@@ -279,7 +275,7 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     assert_eq!(deleted, DeletedTag::Done(blob("m")));
     // The clock is correct again. Peers don't accept future-dated records.
     let emit = async |ledger: &mut Ledger| {
-        for held in all_of(&site.meta).await {
+        for held in all_of(&site.meta) {
             ledger.take(held.record, held.value, at(1000));
         }
     };
@@ -295,16 +291,16 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     sites[0].tag(scope, &a, &a_tag, Some(blob("n")), "one", at(900)).unwrap();
     meet(&site.meta, &mut sites[0]).await;
     let ahead = Topic::tag(scope, &a, &tag("ahead"));
-    let old = site.meta.heads(&ahead).await.unwrap().iter().map(|head| head.record.id()).collect();
+    let old = site.meta.heads(&ahead).unwrap().iter().map(|head| head.record.id()).collect();
     assert!(redate(&site.meta, at(1000), at(2000)).await.unwrap() > 2);
     let late = site.meta.rewrite_record(ahead, None, old, at(2000), act(1000)).await.unwrap();
     assert_eq!(late, None, "whoever pushed meanwhile has followed it");
     let topic = Topic::tag(scope, &a, &a_tag);
-    assert_eq!(site.meta.heads(&topic).await.unwrap().len(), 2, "nobody knew of the other: both stand");
+    assert_eq!(site.meta.heads(&topic).unwrap().len(), 2, "nobody knew of the other: both stand");
     assert_eq!(redate(&site.meta, at(1000), at(2000)).await.unwrap(), 0, "once is enough");
     emit(&mut sites[0]).await;
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (Some(blob("ahead")), None));
-    assert_eq!((site.names("ahead").await, site.names("t").await), (Some(blob("ahead")), None));
+    assert_eq!((site.names("ahead"), site.names("t")), (Some(blob("ahead")), None));
     // New records carry the current time.
     site.published(manifest("p/a", "later")).await;
     emit(&mut sites[1]).await;
@@ -322,7 +318,7 @@ async fn older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes(site: 
         site.published(PublishManifest { act: act(n * day), tags: vec![tag("t")], ..push }).await;
     }
     redate(&site.meta, at(1000), at(2000)).await.unwrap();
-    let written = all_of(&site.meta).await;
+    let written = all_of(&site.meta);
     for now in [1000, 2 * day, 30 * day, 70 * day].map(at) {
         for held in written.iter().cloned() {
             other.take(held.record, held.value, now);
@@ -347,19 +343,19 @@ async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
     site.published(index).await;
     meet(&site.meta, others.ledger(1)).await;
     let kept_by = Some(blob("index"));
-    assert_eq!(site.meta.named_by(&a, &blob("m")).await.unwrap(), kept_by);
-    assert_eq!(site.meta.named_by(&a, &blob("index")).await.unwrap(), None);
+    assert_eq!(site.meta.named_by(&a, &blob("m")).unwrap(), kept_by);
+    assert_eq!(site.meta.named_by(&a, &blob("index")).unwrap(), None);
     let gone = site.meta.delete_manifest(&a, &blob("m"), at(90), act(20)).await.unwrap();
     assert_eq!(gone, DeletedManifest::Done { tags: vec![tag("t")], kept_by });
     let again = site.meta.delete_manifest(&a, &blob("m"), at(90), act(21)).await.unwrap();
     assert_eq!(again, DeletedManifest::Done { tags: vec![], kept_by });
-    assert!(site.serves("m").await);
-    assert_eq!(site.meta.deleted_manifest(&a, &blob("m")).await.unwrap(), Some(manifest("p/a", "m").media_type));
+    assert!(site.serves("m"));
+    assert_eq!(site.meta.deleted_manifest(&a, &blob("m")).unwrap(), Some(manifest("p/a", "m").media_type));
     site.sound().await;
     // Another site deletes the index, which removes the children that nothing else keeps alive.
     others.sites[0].delete_manifest(scope, &a, &blob("index"), "one", at(50)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!((site.serves("index").await, site.serves("m").await, site.serves("n").await), (false, false, true));
+    assert_eq!((site.serves("index"), site.serves("m"), site.serves("n")), (false, false, true));
     site.sound().await;
 }
 
@@ -369,7 +365,7 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "thief", at(50)).unwrap();
     others.sites[0].delete_manifest(scope, &a, &blob("m"), "thief", at(51)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!((site.names("t").await, site.serves("m").await), (Some(blob("n")), false));
+    assert_eq!((site.names("t"), site.serves("m")), (Some(blob("n")), false));
     meet(&site.meta, others.ledger(0)).await;
     let thief: NodeKey = secret(8).key();
     let lists = EndorsementLists { by: tests_author().key(), list: 1, count: 0, digest: list_digest(&[]) };
@@ -377,13 +373,13 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     let revocation = Revocation::new(Target::Node(thief), RevocationVerdict::Compromised(verdict));
     others.operator.revoke(&revocation, "operator", at(60)).unwrap();
     meet(&site.meta, others.ledger(0)).await;
-    let kept = site.meta.tag_history(&a, &t, 9).await.unwrap();
+    let kept = site.meta.tag_history(&a, &t, 9).unwrap();
     assert_eq!(kept.len(), 2, "what it said is kept and shown");
     site.sound().await;
     // The name is back. The bytes were removed by the delete and must be pushed again.
-    assert_eq!(site.names("t").await, None);
+    assert_eq!(site.names("t"), None);
     site.published(manifest("p/a", "m")).await;
-    assert_eq!(site.names("t").await, Some(blob("m")));
+    assert_eq!(site.names("t"), Some(blob("m")));
     site.sound().await;
 }
 
@@ -405,14 +401,14 @@ async fn tags_of_a_project_with_a_home_are_written_there(site: Site) {
     meet(&site.meta, others.ledger(1)).await;
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "home", at(70)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!(site.names("t").await, Some(blob("n")));
+    assert_eq!(site.names("t"), Some(blob("n")));
     // All sites may write again, in a later epoch, so a push here is live.
     others.operator.set_mode(scope, TagMode::Converge, "operator", at(80)).unwrap();
     meet(&site.meta, others.ledger(0)).await;
     let mut push = manifest("p/a", "m");
     (push.tags, push.act) = (vec![t], act(90));
     site.published(push).await;
-    assert_eq!(site.names("t").await, Some(blob("m")));
+    assert_eq!(site.names("t"), Some(blob("m")));
     site.sound().await;
 }
 
@@ -424,21 +420,21 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
     unseen.tags = vec![tag("u")];
     site.published(unseen).await;
     meet(&site.meta, others.ledger(1)).await;
-    assert_eq!(site.meta.project(&name).await.unwrap(), None);
-    assert_eq!(site.names("u").await, None, "no tag of a project that is gone");
-    assert!(!site.serves("unseen").await, "nor what it named");
+    assert_eq!(site.meta.project(&name).unwrap(), None);
+    assert_eq!(site.names("u"), None, "no tag of a project that is gone");
+    assert!(!site.serves("unseen"), "nor what it named");
     let held = |name| {
         let at = LinkOf { repository: repository("p/a"), project: scope };
         let meta = Arc::clone(&site.meta);
-        async move { meta.holds_manifest(&at, &blob(name)).await.unwrap() }
+        async move { meta.holds_manifest(&at, &blob(name)).unwrap() }
     };
     assert!(held("unseen").await, "nothing goes while pushes were unseen");
     assert_eq!(site.publish(manifest("p/a", "m")).await, PublishOutcome::NoProject);
     site.sound().await;
     others.sites[0].reopen_project(scope, "one", at(60)).unwrap();
     meet(&site.meta, others.ledger(1)).await;
-    assert!(site.meta.project(&name).await.unwrap().is_some());
-    assert_eq!((site.names("u").await, site.names("t").await), (Some(blob("unseen")), Some(blob("m"))));
+    assert!(site.meta.project(&name).unwrap().is_some());
+    assert_eq!((site.names("u"), site.names("t")), (Some(blob("unseen")), Some(blob("m"))));
     site.sound().await;
     // Closed by a site that saw all pushes, so now the content is removed.
     others.sites[0].close_project(scope, "one", at(70)).unwrap();
@@ -447,7 +443,7 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
     site.sound().await;
     // A project recreated under the name inherits nothing from the old one.
     assert!(site.project("p").await);
-    assert_eq!(site.meta.tags(&repository("p/a"), super::all()).await.unwrap(), None);
+    assert_eq!(site.meta.tags(&repository("p/a"), super::all()).unwrap(), None);
     site.sound().await;
 }
 
@@ -460,11 +456,11 @@ async fn a_value_that_was_missing_comes_later(site: Site) {
     let wrong = StoredRecord { value: Some(b"another".as_slice().into()), ..said.clone() };
     for held in [bare.clone(), wrong, bare] {
         hear(&site.meta, vec![held]).await;
-        assert_eq!(site.names("t").await, Some(blob("m")));
+        assert_eq!(site.names("t"), Some(blob("m")));
         site.sound().await;
     }
     assert_eq!(hear(&site.meta, vec![said.clone()]).await.taken, [id]);
-    assert_eq!(site.names("t").await, Some(blob("n")));
+    assert_eq!(site.names("t"), Some(blob("n")));
     assert_eq!(hear(&site.meta, vec![said]).await, Ingested::default(), "again is no harm");
     site.sound().await;
 }
@@ -486,7 +482,7 @@ async fn a_record_counts_when_its_grant_arrives(site: Site) {
         let id = others.sites[0].tag(scope, &repository("p/a"), &tag(order), Some(blob("n")), "one", at(50)).unwrap();
         let tagged = others.sites[0].set().iter().find(|held| held.record.id() == id).unwrap();
         for batch in order.split('-') {
-            assert_eq!(site.names(order).await, None, "{order}");
+            assert_eq!(site.names(order), None, "{order}");
             if batch == "upgrade" {
                 site.meta.upgrade_without_awaited_grants().await;
                 continue;
@@ -499,7 +495,7 @@ async fn a_record_counts_when_its_grant_arrives(site: Site) {
             hear(&site.meta, records.collect()).await;
             site.sound().await;
         }
-        assert_eq!(site.names(order).await, Some(blob("n")), "{order}");
+        assert_eq!(site.names(order), Some(blob("n")), "{order}");
     }
 }
 
@@ -532,19 +528,19 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
         meet(&site.meta, others.ledger(n)).await;
     }
     let name = "p".parse().unwrap();
-    let is_public = async || site.meta.project(&name).await.unwrap().unwrap().public;
+    let is_public = async || site.meta.project(&name).unwrap().unwrap().public;
     assert!(!is_public().await, "the stricter is in force");
     let choose = |record| site.meta.choose_head(ChooseHead { record, due: at(90), act: act(60) });
-    let listed = site.meta.conflicts(9).await.unwrap();
+    let listed = site.meta.conflicts(9).unwrap();
     assert_eq!(listed.iter().map(|one| (&one.topic, one.count)).collect::<Vec<_>>(), [(&Topic::project(scope), 2)]);
     assert_eq!(choose(RecordId([1; 32])).await.unwrap(), ChooseHeadOutcome::Unknown);
     let t = Topic::tag(scope, &repository("p/a"), &tag("t"));
-    let tagged = site.meta.heads(&t).await.unwrap()[0].record.id();
+    let tagged = site.meta.heads(&t).unwrap()[0].record.id();
     assert_eq!(choose(tagged).await.unwrap(), ChooseHeadOutcome::Tag(repository("p/a"), tag("t")));
     assert_eq!(choose(said[1]).await.unwrap(), ChooseHeadOutcome::Done);
-    assert!(is_public().await && site.meta.conflicts(9).await.unwrap().is_empty());
+    assert!(is_public().await && site.meta.conflicts(9).unwrap().is_empty());
     assert_eq!(choose(said[1]).await.unwrap(), ChooseHeadOutcome::Settled);
-    assert!(matches!(site.events().await.pop().unwrap().what, EventDetail::ConflictSettled { .. }));
+    assert!(matches!(site.events().pop().unwrap().what, EventDetail::ConflictSettled { .. }));
     site.sound().await;
 }
 
@@ -571,6 +567,6 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
         }
     }
     assert_eq!(hear(&site.meta, received).await.taken.len(), 100);
-    assert_eq!((redb.held_scopes("p"), site.names("t").await), (1, Some(blob("m"))));
+    assert_eq!((redb.held_scopes("p"), site.names("t")), (1, Some(blob("m"))));
     site.sound().await;
 }

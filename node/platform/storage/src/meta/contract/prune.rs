@@ -20,10 +20,10 @@ async fn only_blobs_that_released_manifests_alone_need_are_pruned(site: Site) {
     site.publish(old.clone()).await;
     site.publish(PublishManifest { blobs: vec![needed("shared")], ..manifest("p/a", "new") }).await;
     assert!(site.link("p/a", "uploaded again", 1000).await && site.link("p/b", "also in b", 1000).await);
-    assert_eq!(site.meta.holders_in(&project, &blob("also in b")).await.unwrap().len(), 2);
-    assert_eq!(site.meta.holders_in(&project, &old.digest).await.unwrap(), [a.clone()].into());
+    assert_eq!(site.meta.holders_in(&project, &blob("also in b")).unwrap().len(), 2);
+    assert_eq!(site.meta.holders_in(&project, &old.digest).unwrap(), [a.clone()].into());
 
-    let used = async || site.meta.project_totals(&a.project()).await.unwrap().bytes;
+    let used = async || site.meta.project_totals(&a.project()).unwrap().bytes;
     let before = used().await;
     site.meta.take_image_changes();
     let prune = PruneBlobs {
@@ -40,17 +40,17 @@ async fn only_blobs_that_released_manifests_alone_need_are_pruned(site: Site) {
     assert_eq!(site.meta.prune_blobs(of_namesake).await.unwrap(), []);
     assert_eq!(site.meta.prune_blobs(prune.clone()).await.unwrap(), [(blob("own"), 3), (blob("also in b"), 9)]);
     assert_eq!(site.meta.prune_blobs(prune).await.unwrap(), []);
-    let events = site.events().await;
+    let events = site.events();
     assert_eq!(events.iter().filter(|it| matches!(it.what, EventDetail::BlobsPruned { bytes: 12, .. })).count(), 1);
     assert_eq!(used().await, before);
     assert_eq!(site.meta.take_image_changes().images, [(a.clone(), old.digest)].into());
     site.sound().await;
 
-    for candidate in site.meta.candidates(at(100), None, 99).await.unwrap() {
+    for candidate in site.meta.candidates(at(100), None, 99).unwrap() {
         site.meta.collect(&candidate, at(100)).await.unwrap();
     }
-    assert!(site.meta.held(&blob("own")).await.unwrap().is_none());
-    assert!(site.has_blob("p/b", "also in b").await && site.has_blob("p/a", "shared").await);
+    assert!(site.meta.held(&blob("own")).unwrap().is_none());
+    assert!(site.has_blob("p/b", "also in b") && site.has_blob("p/a", "shared"));
 
     // Fetched again, it counts once; deleted, it leaves no charge behind.
     assert!(site.link("p/a", "own", 200).await);

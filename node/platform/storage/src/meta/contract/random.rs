@@ -8,8 +8,8 @@ use protocol::Reference;
 use super::{act, at, blob, manifest, needed, repository, tag};
 use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
-    ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaFuture, MetaStore,
-    MountBlob, Page, PublishManifest, RepositoryOrder, StoredProject, check, delete_in_steps,
+    ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaStore, MountBlob,
+    Page, PublishManifest, RepositoryOrder, StoredProject, check, delete_in_steps,
 };
 
 const PROJECTS: [&str; 2] = ["p", "q"];
@@ -161,8 +161,7 @@ fn publish(repo: usize, which: usize, tags: &[usize], sparse: bool, lie: bool, n
 }
 
 /// Formats a result as text for comparison.
-async fn told<T: Debug>(answer: MetaFuture<'_, T>) -> String {
-    let answer: Result<T, MetaError> = answer.await;
+fn told<T: Debug>(answer: Result<T, MetaError>) -> String {
     match answer {
         Err(refusal @ MetaError::OverQuota { .. }) => refusal.to_string(),
         answer => format!("{:?}", answer.unwrap()),
@@ -172,79 +171,83 @@ async fn told<T: Debug>(answer: MetaFuture<'_, T>) -> String {
 async fn apply(meta: &MetaStore, step: &Step, now: u64) -> String {
     let repo = |n: usize| repository(REPOSITORIES[n]);
     match step {
-        Step::Setting(name, value) => told(meta.put_setting(SETTINGS[*name], vec![*value])).await,
+        Step::Setting(name, value) => told(meta.put_setting(SETTINGS[*name], vec![*value]).await),
         Step::Project(n) => {
             let name = PROJECTS[*n].parse().unwrap();
             let project = StoredProject { name, public: now.is_multiple_of(2), sparse: false, created: at(now) };
-            told(meta.create_project(project, act(now))).await
+            told(meta.create_project(project, act(now)).await)
         }
         Step::Link { repo: r, blob: b, lease, quota } => {
             let (size, root) = (BLOBS[*b].len() as u64, super::root(BLOBS[*b].as_bytes()));
             let (repository, digest, lease) = (repo(*r), blob(BLOBS[*b]), at(*lease));
-            told(meta.link_blob(LinkBlob {
-                repository,
-                project: None,
-                digest,
-                size,
-                root,
-                lease,
-                act: act(now),
-                quota: *quota,
-            }))
-            .await
+            told(
+                meta.link_blob(LinkBlob {
+                    repository,
+                    project: None,
+                    digest,
+                    size,
+                    root,
+                    lease,
+                    act: act(now),
+                    quota: *quota,
+                })
+                .await,
+            )
         }
         Step::Mount { from, to, blob: b, lease, quota } => {
             let (from, to, digest) = (repo(*from), repo(*to), blob(BLOBS[*b]));
-            told(meta.mount_blob(MountBlob {
-                from,
-                from_project: None,
-                to,
-                to_project: None,
-                digest,
-                lease: at(*lease),
-                act: act(now),
-                quota: *quota,
-            }))
-            .await
+            told(
+                meta.mount_blob(MountBlob {
+                    from,
+                    from_project: None,
+                    to,
+                    to_project: None,
+                    digest,
+                    lease: at(*lease),
+                    act: act(now),
+                    quota: *quota,
+                })
+                .await,
+            )
         }
         Step::Publish { repo: r, manifest, tags, sparse, lie, quota } => {
             let intent = PublishManifest { quota: *quota, ..publish(*r, *manifest, tags, *sparse, *lie, now) };
-            told(meta.publish_manifest(intent)).await
+            told(meta.publish_manifest(intent).await)
         }
-        Step::DeleteTag { repo: r, tag: t } => told(meta.delete_tag(&repo(*r), &tag(TAGS[*t]), at(90), act(now))).await,
+        Step::DeleteTag { repo: r, tag: t } => told(meta.delete_tag(&repo(*r), &tag(TAGS[*t]), at(90), act(now)).await),
         Step::DeleteManifest { repo: r, manifest, due } => {
-            told(meta.delete_manifest(&repo(*r), &blob(MANIFESTS[*manifest]), at(*due), act(now))).await
+            told(meta.delete_manifest(&repo(*r), &blob(MANIFESTS[*manifest]), at(*due), act(now)).await)
         }
         Step::Unlink { repo: r, blob: b, due } => {
-            told(meta.unlink_blob(&repo(*r), &blob(BLOBS[*b]), at(*due), act(now))).await
+            told(meta.unlink_blob(&repo(*r), &blob(BLOBS[*b]), at(*due), act(now)).await)
         }
         Step::Hold { repo: r, blob: b, until, more } => {
-            told(meta.hold_blob(&repo(*r), &blob(BLOBS[*b]), at(*until), at(*until + *more))).await
+            told(meta.hold_blob(&repo(*r), &blob(BLOBS[*b]), at(*until), at(*until + *more)).await)
         }
-        Step::Collect { now, nth } => match meta.candidates(at(*now), None, 9).await.unwrap().get(*nth) {
+        Step::Collect { now, nth } => match meta.candidates(at(*now), None, 9).unwrap().get(*nth) {
             Some(candidate) => collect(meta, candidate, *now).await,
             None => String::new(),
         },
         Step::CollectAny { now, repo: r, blob: b, due } => {
             let (due, digest, mut link) = (at(*due), blob(BLOBS[*b]), None);
             if let Some(repository) = r.map(repo) {
-                let project = meta.scope(&repository.project()).await.unwrap();
+                let project = meta.scope(&repository.project()).unwrap();
                 let Some(project) = project else { return String::new() };
                 link = Some(LinkOf { repository, project });
             }
             collect(meta, &super::Candidate { due, digest, link }, *now).await
         }
-        Step::EndKeep { blob: b, until } => told(meta.end_keep(&blob(BLOBS[*b]), at(*until))).await,
+        Step::EndKeep { blob: b, until } => told(meta.end_keep(&blob(BLOBS[*b]), at(*until)).await),
         Step::DeleteUntagged { repo: r, manifest, pushed, due } => {
             let digest = blob(MANIFESTS[*manifest]);
-            told(meta.delete_untagged(&repo(*r), &digest, at(*pushed), at(*due), act(now))).await
+            told(meta.delete_untagged(&repo(*r), &digest, at(*pushed), at(*due), act(now)).await)
         }
         Step::Quarantine(n) => {
             let name = BLOBS.iter().chain(&MANIFESTS).nth(*n).unwrap();
-            told(meta.quarantine(&blob(name), act(now))).await
+            told(meta.quarantine(&blob(name), act(now)).await)
         }
-        Step::Acknowledge(seq) => told(meta.acknowledge(*seq)).await,
-        Step::Describe(r) => told(meta.describe_repository(&repo(*r), format!("by {now}"), act(now))).await,
+        Step::Acknowledge(seq) => told(meta.acknowledge(*seq).await),
+        Step::Describe(r) => told(meta.describe_repository(&repo(*r), format!("by {now}"), act(now)).await),
         Step::DeleteRepository { repo: r, due } => {
             format!("{:?}", delete_in_steps(meta, &repo(*r), 2, at(*due), &act(now)).await.unwrap())
         }
@@ -252,56 +255,56 @@ async fn apply(meta: &MetaStore, step: &Step, now: u64) -> String {
             let (repository, digest) = (repo(*r), blob(MANIFESTS[*manifest]));
             let pulled =
                 ManifestPulls { repository, digest, tag: t.map(|n| tag(TAGS[n])), count: *last, last: at(*last) };
-            told(meta.record_pulls(vec![pulled])).await
+            told(meta.record_pulls(vec![pulled]).await)
         }
     }
 }
 
 async fn collect(meta: &MetaStore, candidate: &super::Candidate, now: u64) -> String {
-    let evaluated = told(meta.evaluate(candidate, at(now))).await;
-    let done = told(meta.collect(candidate, at(now))).await;
+    let evaluated = told(meta.evaluate(candidate, at(now)));
+    let done = told(meta.collect(candidate, at(now)).await);
     assert_eq!(evaluated, done);
     format!("{candidate:?} {done}")
 }
 
 /// Returns the engine's observable state.
-async fn state(meta: &MetaStore) -> Vec<String> {
+fn state(meta: &MetaStore) -> Vec<String> {
     let (whole, small) = (|| Page { after: None, limit: 99 }, || Page { after: Some("p/a".into()), limit: 1 });
     let mut told_all = vec![
-        told(meta.counts()).await,
-        told(meta.outbox(999)).await,
-        told(meta.candidates(at(20), None, 99)).await,
-        told(meta.candidates(at(99), None, 2)).await,
-        told(meta.waiting(at(20), 99)).await,
-        told(meta.waiting(at(20), 2)).await,
-        told(meta.projects(whole())).await,
-        told(meta.projects(small())).await,
-        told(meta.repositories(whole())).await,
-        told(meta.repositories(small())).await,
-        told(meta.all_held(None, 99)).await,
-        told(meta.all_held(Some(blob("x")), 2)).await,
+        told(meta.counts()),
+        told(meta.outbox(999)),
+        told(meta.candidates(at(20), None, 99)),
+        told(meta.candidates(at(99), None, 2)),
+        told(meta.waiting(at(20), 99)),
+        told(meta.waiting(at(20), 2)),
+        told(meta.projects(whole())),
+        told(meta.projects(small())),
+        told(meta.repositories(whole())),
+        told(meta.repositories(small())),
+        told(meta.all_held(None, 99)),
+        told(meta.all_held(Some(blob("x")), 2)),
     ];
     for slice in [WHOLE, PART] {
-        told_all.push(told(meta.shown_repositories(None, RepositoryOrder::Newest, slice)).await);
+        told_all.push(told(meta.shown_repositories(None, RepositoryOrder::Newest, slice)));
         let find = FindRepositories::containing("/a".into(), slice);
-        told_all.push(told(meta.find_repositories(find)).await);
+        told_all.push(told(meta.find_repositories(find)));
     }
     for name in SETTINGS {
-        told_all.push(told(meta.setting(name)).await);
+        told_all.push(told(meta.setting(name)));
     }
     for name in PROJECTS {
         let name = name.parse().unwrap();
-        told_all.push(told(meta.project(&name)).await);
-        told_all.push(told(meta.project_totals(&name)).await);
-        told_all.push(told(meta.shown_repositories(Some(&name), RepositoryOrder::Newest, WHOLE)).await);
-        told_all.push(told(meta.shown_repositories(Some(&name), RepositoryOrder::Name, PART)).await);
+        told_all.push(told(meta.project(&name)));
+        told_all.push(told(meta.project_totals(&name)));
+        told_all.push(told(meta.shown_repositories(Some(&name), RepositoryOrder::Newest, WHOLE)));
+        told_all.push(told(meta.shown_repositories(Some(&name), RepositoryOrder::Name, PART)));
     }
     for name in BLOBS.iter().chain(&MANIFESTS) {
-        told_all.push(told(meta.held(&blob(name))).await);
-        told_all.push(told(meta.blob_repositories(&blob(name), 2)).await);
+        told_all.push(told(meta.held(&blob(name))));
+        told_all.push(told(meta.blob_repositories(&blob(name), 2)));
     }
     for name in REPOSITORIES {
-        repository_state(meta, name, &mut told_all).await;
+        repository_state(meta, name, &mut told_all);
     }
     told_all
 }
@@ -309,34 +312,34 @@ async fn state(meta: &MetaStore) -> Vec<String> {
 const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
 const PART: ListingRange = ListingRange { offset: 1, limit: 1 };
 
-async fn repository_state(meta: &MetaStore, name: &str, told_all: &mut Vec<String>) {
+fn repository_state(meta: &MetaStore, name: &str, told_all: &mut Vec<String>) {
     let name = repository(name);
-    told_all.push(told(meta.tags(&name, Page { after: None, limit: 99 })).await);
-    told_all.push(told(meta.tags(&name, Page { after: Some("a".into()), limit: 1 })).await);
+    told_all.push(told(meta.tags(&name, Page { after: None, limit: 99 })));
+    told_all.push(told(meta.tags(&name, Page { after: Some("a".into()), limit: 1 })));
     for t in TAGS {
-        let history = meta.tag_history(&name, &tag(t), 3).await.unwrap();
+        let history = meta.tag_history(&name, &tag(t), 3).unwrap();
         let history: Vec<_> = history.iter().map(|version| (version.digest, &*version.actor, version.at)).collect();
         told_all.push(format!("{history:?}"));
-        told_all.push(told(meta.manifest(&name, &Reference::Tag(tag(t)))).await);
+        told_all.push(told(meta.manifest(&name, &Reference::Tag(tag(t)))));
     }
     for content in BLOBS.iter().chain(&MANIFESTS) {
-        told_all.push(told(meta.blob(&name, &blob(content))).await);
-        told_all.push(told(meta.manifest(&name, &Reference::Digest(blob(content)))).await);
+        told_all.push(told(meta.blob(&name, &blob(content))));
+        told_all.push(told(meta.manifest(&name, &Reference::Digest(blob(content)))));
     }
-    told_all.push(told(meta.untagged(&name, None, 99)).await);
-    told_all.push(told(meta.untagged(&name, Some(blob("ma")), 1)).await);
-    told_all.push(told(meta.repository(&name)).await);
+    told_all.push(told(meta.untagged(&name, None, 99)));
+    told_all.push(told(meta.untagged(&name, Some(blob("ma")), 1)));
+    told_all.push(told(meta.repository(&name)));
     for slice in [WHOLE, PART] {
-        told_all.push(told(meta.artifacts(&name, ArtifactOrder::Newest, slice)).await);
-        told_all.push(told(meta.artifacts(&name, ArtifactOrder::Digest, slice)).await);
-        told_all.push(told(meta.shown_tags(&name, slice)).await);
+        told_all.push(told(meta.artifacts(&name, ArtifactOrder::Newest, slice)));
+        told_all.push(told(meta.artifacts(&name, ArtifactOrder::Digest, slice)));
+        told_all.push(told(meta.shown_tags(&name, slice)));
     }
     for content in MANIFESTS {
-        told_all.push(told(meta.tags_of(&name, &blob(content), 2)).await);
+        told_all.push(told(meta.tags_of(&name, &blob(content), 2)));
     }
     let kind = "a/sig".parse().unwrap();
     for (kind, limit) in [(None, 99), (Some(&kind), 99), (None, 1)] {
-        told_all.push(told(meta.referrers(&name, &blob("ma"), kind, Page { after: None, limit })).await);
+        told_all.push(told(meta.referrers(&name, &blob("ma"), kind, Page { after: None, limit })));
     }
 }
 
@@ -355,7 +358,7 @@ proptest! {
                 if now % 4 == 0 {
                     log.catch_up(&follower);
                     assert!(rows(&leader) == rows(&follower), "after {step:?}");
-                    assert_eq!(state(&leader).await, state(&follower).await);
+                    assert_eq!(state(&leader), state(&follower));
                 }
                 if now % 10 == 0 {
                     leader.demote(String::new());
@@ -383,7 +386,7 @@ proptest! {
                 let report = check::rows_follow_records(&meta).await.unwrap();
                 assert_eq!(report.differences, [""; 0], "after {step:?}");
             }
-            assert_eq!(state(&meta).await, state(&MetaStore::copy_of(&disk)).await);
+            assert_eq!(state(&meta), state(&MetaStore::copy_of(&disk)));
         });
     }
 }

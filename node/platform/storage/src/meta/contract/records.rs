@@ -22,15 +22,15 @@ checks! {
 }
 
 impl Site {
-    async fn records(&self) -> Vec<StoredRecord> {
-        let all = self.meta.records(None, 10_000).await.unwrap();
+    fn records(&self) -> Vec<StoredRecord> {
+        let all = self.meta.records(None, 10_000).unwrap();
         assert!(!all.more);
         all.items
     }
 
     /// Returns the kinds of the records after the first `before`, in write order.
-    async fn written_since(&self, before: usize) -> Vec<String> {
-        let mut records = self.records().await;
+    fn written_since(&self, before: usize) -> Vec<String> {
+        let mut records = self.records();
         records.sort_by_key(|held| held.record.body().unwrap().position.seq);
         let told = |held: &StoredRecord| {
             let body = held.record.body().unwrap();
@@ -45,14 +45,14 @@ impl Site {
         records[before..].iter().map(told).collect()
     }
 
-    async fn scope(&self, project: &str) -> ScopeId {
+    fn scope(&self, project: &str) -> ScopeId {
         let name: ProjectName = project.parse().unwrap();
         let of_it = |held: &&StoredRecord| {
             let value = held.value.as_deref().map(|value| Value::read(RecordKind::PROJECT, value));
             held.record.body().unwrap().kind == RecordKind::PROJECT
                 && matches!(value, Some(Ok(Value::Project(project))) if project.name == name)
         };
-        self.records().await.iter().find(of_it).unwrap().record.scope()
+        self.records().iter().find(of_it).unwrap().record.scope()
     }
 
     async fn check(&self) {
@@ -67,11 +67,11 @@ async fn topics_of_a_kind_are_those_of_its_records(site: Site) {
         push.tags = tags;
         site.published(push).await;
     }
-    let all = Vec::from_iter(site.records().await.iter().filter_map(|held| Topic::of(&held.record)));
+    let all = Vec::from_iter(site.records().iter().filter_map(|held| Topic::of(&held.record)));
     for (kind, count) in [(RecordKind::TAG, 4), (RecordKind::MANIFEST, 3), (RecordKind::VERDICT, 0)] {
         let mut found = Vec::new();
         for _ in 0..3 {
-            let page = site.meta.topics_of_kind(kind, found.last(), 2).await.unwrap();
+            let page = site.meta.topics_of_kind(kind, found.last(), 2).unwrap();
             found.extend(page);
         }
         assert_eq!(found.len(), count, "{kind}");
@@ -81,7 +81,7 @@ async fn topics_of_a_kind_are_those_of_its_records(site: Site) {
 
 async fn records_are_told_in_the_order_in_which_they_came(site: Site) {
     let mut commits = site.meta.commits();
-    let (first, start) = site.meta.kept(0, 1000).await.unwrap();
+    let (first, start) = site.meta.kept(0, 1000).unwrap();
     site.project("p").await;
     assert!(commits.has_changed().unwrap());
     commits.mark_unchanged();
@@ -90,48 +90,47 @@ async fn records_are_told_in_the_order_in_which_they_came(site: Site) {
     site.published(push.clone()).await;
     site.published(push).await;
     assert!(commits.has_changed().unwrap());
-    let (told, last) = site.meta.kept(start, 1000).await.unwrap();
+    let (told, last) = site.meta.kept(start, 1000).unwrap();
     let ids: Vec<RecordId> = told.iter().map(|held| held.record.id()).collect();
     let seqs: Vec<u64> = told.iter().map(|held| held.record.body().unwrap().position.seq).collect();
     assert!(seqs.len() == 5 && seqs.is_sorted(), "{seqs:?}");
-    assert_eq!(site.records().await.len(), first.len() + told.len());
-    let (more, end) = site.meta.kept(last, 1000).await.unwrap();
+    assert_eq!(site.records().len(), first.len() + told.len());
+    let (more, end) = site.meta.kept(last, 1000).unwrap();
     assert!(more.is_empty() && end == last);
     // Again one by one.
     let (mut place, mut singly) = (start, Vec::new());
     loop {
-        let (one, next) = site.meta.kept(place, 1).await.unwrap();
+        let (one, next) = site.meta.kept(place, 1).unwrap();
         let Some(held) = one.first() else { break };
         singly.push(held.record.id());
         place = next;
     }
     assert_eq!(singly, ids);
     let asked = vec![ids[3], RecordId([9; 32]), ids[0]];
-    let found: Vec<RecordId> =
-        site.meta.held_records(asked).await.unwrap().iter().map(|held| held.record.id()).collect();
+    let found: Vec<RecordId> = site.meta.held_records(asked).unwrap().iter().map(|held| held.record.id()).collect();
     assert_eq!(found, [ids[3], ids[0]]);
-    let scopes = site.meta.scopes().await.unwrap();
-    assert!(scopes.contains(&("p".parse().unwrap(), site.scope("p").await)), "{scopes:?}");
+    let scopes = site.meta.scopes().unwrap();
+    assert!(scopes.contains(&("p".parse().unwrap(), site.scope("p"))), "{scopes:?}");
 }
 
 async fn each_intent_writes_the_records_that_justify_its_rows(site: Site) {
     site.project("p").await;
-    assert_eq!(site.written_since(0).await, ["+project"]);
+    assert_eq!(site.written_since(0), ["+project"]);
     site.link("p/a", "x", 50).await;
-    assert_eq!(site.records().await.len(), 1, "what a site holds is no record");
+    assert_eq!(site.records().len(), 1, "what a site holds is no record");
     let mut push = manifest("p/a", "m");
     (push.tags, push.blobs) = (vec![tag("t"), tag("u")], vec![needed("x")]);
     site.published(push.clone()).await;
-    assert_eq!(site.written_since(1).await, ["+manifest", "+tag", "+tag"]);
+    assert_eq!(site.written_since(1), ["+manifest", "+tag", "+tag"]);
     site.check().await;
     push.tags.truncate(1);
     site.published(push.clone()).await;
-    assert_eq!(site.written_since(4).await, ["+manifest", "+tag"], "also when nothing changes");
+    assert_eq!(site.written_since(4), ["+manifest", "+tag"], "also when nothing changes");
     site.meta.delete_tag(&repository("p/a"), &tag("u"), at(90), act(20)).await.unwrap();
-    assert_eq!(site.written_since(6).await, ["-tag"]);
+    assert_eq!(site.written_since(6), ["-tag"]);
     site.check().await;
     site.meta.delete_manifest(&repository("p/a"), &push.digest, at(90), act(30)).await.unwrap();
-    assert_eq!(site.written_since(7).await, ["-tag", "-manifest"]);
+    assert_eq!(site.written_since(7), ["-tag", "-manifest"]);
     site.check().await;
     site.published(push).await;
     site.check().await;
@@ -147,7 +146,7 @@ async fn an_intent_without_effect_writes_no_record(site: Site) {
     let a = repository("p/a");
     assert_eq!(site.meta.delete_tag(&a, &tag("t"), at(90), act(20)).await.unwrap(), DeletedTag::Absent);
     site.meta.delete_manifest(&a, &blob("m"), at(90), act(20)).await.unwrap();
-    assert_eq!(site.records().await.len(), 1);
+    assert_eq!(site.records().len(), 1);
     site.check().await;
 }
 
@@ -159,18 +158,18 @@ async fn a_version_follows_all_heads_of_its_topic(site: Site) {
         site.published(push).await;
     }
     site.meta.delete_tag(&repository("p/a"), &tag("t"), at(90), act(30)).await.unwrap();
-    let topic = Topic::tag(site.scope("p").await, &repository("p/a"), &tag("t"));
-    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).await.unwrap();
+    let topic = Topic::tag(site.scope("p"), &repository("p/a"), &tag("t"));
+    let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).unwrap();
     let ids: Vec<RecordId> = history.iter().map(|version| version.record).collect();
-    let heads = site.meta.heads(&topic).await.unwrap();
+    let heads = site.meta.heads(&topic).unwrap();
     assert_eq!(heads.iter().map(|head| head.record.id()).collect::<Vec<_>>(), ids[..1]);
-    let records = site.records().await;
+    let records = site.records();
     let prev = |id: &RecordId| {
         records.iter().find(|held| held.record.id() == *id).unwrap().record.body().unwrap().prev.clone()
     };
     assert_eq!((prev(&ids[0]), prev(&ids[1]), prev(&ids[2])), (vec![ids[1]], vec![ids[2]], vec![]));
     let elsewhere = Topic::tag(ScopeId([1; 32]), &repository("p/a"), &tag("t"));
-    assert!(site.meta.heads(&elsewhere).await.unwrap().is_empty());
+    assert!(site.meta.heads(&elsewhere).unwrap().is_empty());
 }
 
 async fn records_are_signed_by_the_node_and_paged_by_time(site: Site) {
@@ -180,7 +179,7 @@ async fn records_are_signed_by_the_node_and_paged_by_time(site: Site) {
         push.tags = vec![tag("t"), tag("u")];
         site.published(push).await;
     }
-    let records = site.records().await;
+    let records = site.records();
     assert!(records.is_sorted_by_key(RecordAt::of) && records.len() == 8);
     let author = tests_author();
     for held in &records {
@@ -195,7 +194,7 @@ async fn records_are_signed_by_the_node_and_paged_by_time(site: Site) {
     }
     let (mut paged, mut after) = (Vec::new(), None);
     loop {
-        let page = site.meta.records(after, 3).await.unwrap();
+        let page = site.meta.records(after, 3).unwrap();
         after = page.items.last().map(RecordAt::of);
         paged.extend(page.items.iter().map(|held| held.record.id()));
         if !page.more {
@@ -211,7 +210,7 @@ async fn an_index_with_too_many_children_is_refused_by_name(site: Site) {
     (index.sparse, index.tags) = (true, vec![tag("t")]);
     index.children = (0..1025_u64).map(|n| Digest::sha256(&n.to_be_bytes())).collect();
     assert_eq!(site.publish(index.clone()).await, PublishOutcome::TooManyChildren);
-    assert_eq!(site.meta.tags(&repository("p/a"), super::all()).await.unwrap(), None, "nothing was written");
+    assert_eq!(site.meta.tags(&repository("p/a"), super::all()).unwrap(), None, "nothing was written");
     index.children.pop();
     site.published(index).await;
     site.check().await;
@@ -232,19 +231,19 @@ async fn a_deleted_tag_comes_back_when_someone_says_so(site: Site) {
     }
     assert_eq!(decide(Choice::Last, 20).await.unwrap(), DecideTagOutcome::Settled, "it is there");
     assert_eq!(decide(Choice::Head(blob("m")), 20).await.unwrap(), DecideTagOutcome::Settled, "there is no conflict");
-    assert!(site.meta.conflicts(9).await.unwrap().is_empty());
+    assert!(site.meta.conflicts(9).unwrap().is_empty());
     site.meta.delete_tag(&a, &t, at(90), act(30)).await.unwrap();
     assert_eq!(decide(Choice::Last, 40).await.unwrap(), DecideTagOutcome::Done(blob("n")));
-    let found = site.meta.manifest(&a, &Reference::Tag(t.clone())).await.unwrap();
+    let found = site.meta.manifest(&a, &Reference::Tag(t.clone())).unwrap();
     assert_eq!(found.map(|manifest| manifest.digest), Some(blob("n")));
-    let history = site.meta.tag_history(&a, &t, 2).await.unwrap();
+    let history = site.meta.tag_history(&a, &t, 2).unwrap();
     assert_eq!(history.iter().map(|version| version.digest).collect::<Vec<_>>(), [Some(blob("n")), None]);
-    let told = site.events().await.pop().unwrap().what;
+    let told = site.events().pop().unwrap().what;
     assert_eq!(told, EventDetail::TagDecided { repository: a.clone(), tag: t.clone(), digest: blob("n") });
     let deleted = |name| {
         let (a, digest) = (a.clone(), blob(name));
         let meta = std::sync::Arc::clone(&site.meta);
-        async move { meta.deleted_manifest(&a, &digest).await.unwrap() }
+        async move { meta.deleted_manifest(&a, &digest).unwrap() }
     };
     assert_eq!((deleted("n").await, deleted("never").await), (None, None));
     site.meta.delete_manifest(&a, &blob("n"), at(90), act(50)).await.unwrap();

@@ -25,11 +25,11 @@ fn ids<'a>(records: impl IntoIterator<Item = &'a StoredRecord>) -> BTreeSet<Reco
 
 async fn compare(meta: &MetaStore, ledger: &Ledger, context: &str) {
     while meta.step_history(HistoryStep { in_touch: true, due: at(END), act: act(END) }).await.unwrap().is_some() {}
-    let stored = meta.records(None, usize::MAX).await.unwrap().items;
+    let stored = meta.records(None, usize::MAX).unwrap().items;
     assert_eq!(&ids(&stored) ^ &ids(ledger.set().iter()), [].into(), "{context}");
-    assert_eq!(meta.history_counts().await.unwrap().aside, ledger.set().aside().count() as u64, "{context}");
+    assert_eq!(meta.history_counts().unwrap().aside, ledger.set().aside().count() as u64, "{context}");
     for topic in stored.iter().filter_map(|held| Topic::of(&held.record)).collect::<BTreeSet<_>>() {
-        let heads: Vec<_> = meta.heads(&topic).await.unwrap().iter().map(|head| head.record.id()).collect();
+        let heads: Vec<_> = meta.heads(&topic).unwrap().iter().map(|head| head.record.id()).collect();
         let ranks = [false, true].map(|deletes| ledger.view().kept().heads(&topic, deletes, usize::MAX));
         assert_eq!(heads, Vec::from_iter(ranks.iter().flatten().map(|rank| rank.id)), "{context}: {topic:?}");
     }
@@ -51,13 +51,13 @@ async fn replay(seed: u64) -> u64 {
         }
         compare(&meta, &ledger, &context).await;
         if number % 4 == 0 {
-            meta.age_history(Vec::new(), meta.history_counts().await.unwrap().stamp).await.unwrap();
+            meta.age_history(Vec::new(), meta.history_counts().unwrap().stamp).await.unwrap();
             ledger.run_until(WINDOW * number);
             compare(&meta, &ledger, &context).await;
         }
     }
     Site { meta: Arc::clone(&meta) }.sound().await;
-    meta.history_counts().await.unwrap().erased
+    meta.history_counts().unwrap().erased
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use protocol::record::{Incarnation, Position, Record};
 
 use super::records::{Library, read_number};
 use super::{MetaStore, tables};
-use crate::meta::MetaFuture;
+use crate::meta::MetaError;
 
 /// Reads a key of the index without its author: the position and the record's number.
 fn read_key(key: &[u8]) -> Option<(Position, u64)> {
@@ -17,7 +17,7 @@ const UNREADABLE: &str = "the position can't be read";
 
 impl MetaStore {
     /// The last position of each of an author's incarnations among its stored records.
-    pub fn last_stored(&self, author: NodeKey) -> MetaFuture<'_, Vec<Position>> {
+    pub fn last_stored(&self, author: NodeKey) -> Result<Vec<Position>, MetaError> {
         self.read(|view| {
             let (index, mut found, mut end) = (view.places()?, Vec::new(), vec![u8::MAX; 24]);
             let Some(author) = view.authors()?.number(&author.0)? else { return Ok(found) };
@@ -31,7 +31,7 @@ impl MetaStore {
     }
 
     /// Lists an author's readable records by position. A page exceeds `limit` if records share its last position.
-    pub fn records_by(&self, author: NodeKey, after: Option<Position>, limit: usize) -> MetaFuture<'_, Vec<Record>> {
+    pub fn records_by(&self, author: NodeKey, after: Option<Position>, limit: usize) -> Result<Vec<Record>, MetaError> {
         self.read(|view| {
             let (index, numbers, records) = (view.places()?, view.numbers()?, view.records()?);
             let (library, mut found, mut last) = (Library { numbers: &numbers, records: &records }, Vec::new(), None);

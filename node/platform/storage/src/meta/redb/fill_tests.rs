@@ -38,17 +38,17 @@ async fn what_was_filled_in_bulk_is_listed() {
     let meta = filled(&dir, Fill { projects: 60, repositories: 3, artifacts: 4 }).await;
     let (project, repository) = (Fill::project(59).unwrap(), Fill::repository(59, 2).unwrap());
     let slice = ListingRange { offset: 1, limit: 2 };
-    let shown = meta.shown_repositories(Some(&project), RepositoryOrder::Name, slice).await.unwrap();
+    let shown = meta.shown_repositories(Some(&project), RepositoryOrder::Name, slice).unwrap();
     assert_eq!((shown.items.last().unwrap().name.clone(), shown.total), (repository.clone(), 3));
-    let artifacts = meta.artifacts(&repository, ArtifactOrder::Newest, slice).await.unwrap().unwrap();
+    let artifacts = meta.artifacts(&repository, ArtifactOrder::Newest, slice).unwrap().unwrap();
     assert_eq!(artifacts.total, 4);
-    let second = meta.artifact(&repository, &Reference::Tag("v2".parse().unwrap())).await.unwrap().unwrap();
+    let second = meta.artifact(&repository, &Reference::Tag("v2".parse().unwrap())).unwrap().unwrap();
     assert_eq!(artifacts.items[0], second, "newest first");
-    let bytes = meta.manifest(&repository, &Reference::Digest(second.digest)).await.unwrap().unwrap().bytes;
+    let bytes = meta.manifest(&repository, &Reference::Digest(second.digest)).unwrap().unwrap().bytes;
     assert_eq!(bytes.len() as u64, second.size);
-    let counts = meta.counts().await.unwrap();
+    let counts = meta.counts().unwrap();
     assert_eq!((counts.projects, counts.repositories, counts.manifests, counts.tags), (60, 180, 720, 720));
-    assert_eq!(meta.project_bytes(&project).await.unwrap() * 60, counts.bytes);
+    assert_eq!(meta.project_bytes(&project).unwrap() * 60, counts.bytes);
 }
 
 /// Times a read repeatedly and prints the 99th percentile.
@@ -82,13 +82,13 @@ async fn listings_of_a_large_store() {
     for order in [Name, Newest] {
         time(&format!("repositories of a project, 10, {order:?}"), 2000, |n| async move {
             let project = Fill::project(n * 7 % projects).unwrap();
-            let shown = meta.shown_repositories(Some(&project), order, page(0, 10)).await.unwrap();
+            let shown = meta.shown_repositories(Some(&project), order, page(0, 10)).unwrap();
             assert_eq!((shown.items.len(), shown.total), (10, 10));
         })
         .await;
         for at in [0, u64::from(projects) / 20 - 1] {
             time(&format!("all repositories, page {} of 100, {order:?}", at + 1), 200, |_| async move {
-                let shown = meta.shown_repositories(None, order, page(at, 100)).await.unwrap();
+                let shown = meta.shown_repositories(None, order, page(at, 100)).unwrap();
                 assert_eq!((shown.items.len(), shown.total), (100, u64::from(projects) * 10));
             })
             .await;
@@ -96,28 +96,28 @@ async fn listings_of_a_large_store() {
     }
     time("artifacts of a repository, newest 10", 2000, |n| async move {
         let repository = Fill::repository(n * 7 % projects, n % 10).unwrap();
-        let shown = meta.artifacts(&repository, ArtifactOrder::Newest, page(0, 10)).await.unwrap().unwrap();
+        let shown = meta.artifacts(&repository, ArtifactOrder::Newest, page(0, 10)).unwrap().unwrap();
         assert_eq!((shown.items.len(), shown.total), (10, 10));
     })
     .await;
     time("the same, with tags and manifest bytes", 2000, |n| async move {
         let repository = Fill::repository(n * 7 % projects, n % 10).unwrap();
-        let shown = meta.artifacts(&repository, ArtifactOrder::Newest, page(0, 10)).await.unwrap().unwrap();
+        let shown = meta.artifacts(&repository, ArtifactOrder::Newest, page(0, 10)).unwrap().unwrap();
         for artifact in shown.items {
-            assert_eq!(meta.tags_of(&repository, &artifact.digest, 100).await.unwrap().len(), 1);
-            meta.manifest(&repository, &Reference::Digest(artifact.digest)).await.unwrap().unwrap();
+            assert_eq!(meta.tags_of(&repository, &artifact.digest, 100).unwrap().len(), 1);
+            meta.manifest(&repository, &Reference::Digest(artifact.digest)).unwrap().unwrap();
         }
     })
     .await;
     for (contains, found) in [("p00099/team", 10), ("nothing", 0), ("app-07", u64::from(projects))] {
         time(&format!("repositories containing {contains}, page of 10"), 100, |_| async move {
             let find = FindRepositories::containing(contains.into(), page(0, 10));
-            assert_eq!(meta.find_repositories(find).await.unwrap().total, found);
+            assert_eq!(meta.find_repositories(find).unwrap().total, found);
         })
         .await;
     }
     time("counts", 200, |_| async move {
-        assert_eq!(meta.counts().await.unwrap().manifests, u64::from(projects) * 100);
+        assert_eq!(meta.counts().unwrap().manifests, u64::from(projects) * 100);
     })
     .await;
 }

@@ -16,7 +16,7 @@ use super::{MetaStore, tables};
 use crate::meta::closed::ClosedProject;
 use crate::meta::holds::{HoldParts, ManifestHold, by_retention, hold_key};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
-use crate::meta::{AuditContext, EventDetail, LinkOf, MetaFuture, rows};
+use crate::meta::{AuditContext, EventDetail, LinkOf, MetaError, MetaFuture, rows};
 
 impl Writing<'_> {
     /// Records that a stored manifest lost a tag. If a retention rule deletes it, its hold counts from this time.
@@ -219,17 +219,17 @@ impl View {
 
 impl MetaStore {
     /// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
-    pub fn holds(&self, after: Option<ManifestHold>, limit: usize) -> MetaFuture<'_, Vec<(ManifestHold, bool)>> {
+    pub fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Result<Vec<(ManifestHold, bool)>, MetaError> {
         self.read(|view| view.hold_page(after.as_ref(), limit))
     }
 
     /// The hold of a manifest.
-    pub fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> MetaFuture<'a, Option<ManifestHold>> {
+    pub fn hold_of(&self, place: &LinkOf, digest: &Digest) -> Result<Option<ManifestHold>, MetaError> {
         self.read(|view| view.delete_holds()?.get(&hold_key(&place.project, &place.repository, digest)))
     }
 
     /// The blobs that a hold retains; none if it has ended.
-    pub fn blobs_on_hold<'a>(&'a self, hold: &'a ManifestHold) -> MetaFuture<'a, Vec<Digest>> {
+    pub fn blobs_on_hold(&self, hold: &ManifestHold) -> Result<Vec<Digest>, MetaError> {
         self.read(|view| {
             Ok(view.delete_hold_parts()?.get(&hold.key())?.map_or_else(Vec::new, |it: HoldParts| it.blobs))
         })
@@ -242,12 +242,12 @@ impl MetaStore {
     }
 
     /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
-    pub fn hold_totals(&self, limit: usize) -> MetaFuture<'_, HoldTotals> {
+    pub fn hold_totals(&self, limit: usize) -> Result<HoldTotals, MetaError> {
         self.read(|view| view.count_holds(limit))
     }
 
     /// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
-    pub fn closed_projects(&self, tags: usize) -> MetaFuture<'_, Vec<ClosedProject>> {
+    pub fn closed_projects(&self, tags: usize) -> Result<Vec<ClosedProject>, MetaError> {
         self.read(|view| view.closed(tags))
     }
 }

@@ -12,7 +12,7 @@ use super::records::Library;
 use super::tables::{Kind, StoredRepository, View};
 use super::{MetaStore, records, tables};
 use crate::meta::rows::HeldRow;
-use crate::meta::{ManifestLocation, MetaFuture, Page};
+use crate::meta::{ManifestLocation, MetaError, Page};
 
 impl MetaStore {
     /// For each manifest, the heads of its topic that are no deletes, and whether an index names it.
@@ -20,7 +20,7 @@ impl MetaStore {
         &self,
         (scope, name): (ScopeId, &RepositoryName),
         digests: &[Digest],
-    ) -> MetaFuture<'static, Vec<(Vec<StoredRecord>, bool)>> {
+    ) -> Result<Vec<(Vec<StoredRecord>, bool)>, MetaError> {
         self.read(|view| {
             let (numbers, records, kept, topics) = (view.numbers()?, view.records()?, view.kept()?, view.topics()?);
             let (library, parents) = (Library { numbers: &numbers, records: &records }, view.parents()?);
@@ -41,7 +41,7 @@ impl MetaStore {
         name: &RepositoryName,
         after: Option<&Digest>,
         limit: usize,
-    ) -> MetaFuture<'static, Vec<(Digest, Option<Timestamp>)>> {
+    ) -> Result<Vec<(Digest, Option<Timestamp>)>, MetaError> {
         self.read(|view| {
             let Some(at) = view.named(name)? else { return Ok(Vec::new()) };
             let page = view.listed_page(&at, &ManifestLocation::BOTH, (after, limit), |_, _| Ok(true))?;
@@ -56,7 +56,7 @@ impl MetaStore {
         (scope, name): (ScopeId, &ProjectName),
         after: Option<&(RepositoryName, Digest)>,
         limit: usize,
-    ) -> MetaFuture<'static, Vec<(RepositoryName, Digest)>> {
+    ) -> Result<Vec<(RepositoryName, Digest)>, MetaError> {
         self.read(|view| {
             let (own, mut found) = (view.project_number(&scope)?, Vec::new());
             let Some(project) = view.project_named(name)?.filter(|it| Some(*it) == own) else { return Ok(found) };
@@ -84,7 +84,7 @@ impl MetaStore {
         name: &RepositoryName,
         subject: &Digest,
         limit: usize,
-    ) -> MetaFuture<'static, Vec<Digest>> {
+    ) -> Result<Vec<Digest>, MetaError> {
         self.read(|view| {
             let (stem, mut found) = (subject.to_string().replace(':', "-"), Vec::new());
             let Some(at) = view.named(name)? else { return Ok(found) };
@@ -101,7 +101,7 @@ impl MetaStore {
 
     /// Whether this site serves all live manifests of a repository, and all their blobs. It reads three rows for each
     /// distinct blob, and none for a manifest.
-    pub fn is_fully_stored(&self, name: &RepositoryName) -> MetaFuture<'static, bool> {
+    pub fn is_fully_stored(&self, name: &RepositoryName) -> Result<bool, MetaError> {
         self.read(|view| {
             let Some(at) = view.named(name)? else { return Ok(false) };
             if view.absent()?.any(&tables::join(&[name.as_str().as_bytes(), b"\0"]))? {
@@ -123,7 +123,7 @@ impl MetaStore {
     }
 
     /// For each digest, whether a repository of the project holds it, and it is not in quarantine.
-    pub fn are_served(&self, project: &ScopeId, digests: &[Digest]) -> MetaFuture<'static, Vec<bool>> {
+    pub fn are_served(&self, project: &ScopeId, digests: &[Digest]) -> Result<Vec<bool>, MetaError> {
         self.read(|view| {
             let (held, mut found) = (view.held()?, view.are_in_project(digests, project)?);
             for (digest, is_served) in digests.iter().zip(&mut found).filter(|(_, is_held)| **is_held) {

@@ -18,17 +18,17 @@ const WHOLE: ListingRange = ListingRange { offset: 0, limit: 1000 };
 impl MetaStore {
     /// Checks one repository. Returns its listed artifacts, and the number of its attaching tags.
     async fn scanned_artifacts(&self, name: &RepositoryName) -> (Vec<ArtifactView>, u64) {
-        let list = async |order| self.artifacts(name, order, WHOLE).await.unwrap().unwrap();
-        let mut tags = self.shown_tags(name, WHOLE).await.unwrap().unwrap().items;
+        let list = async |order| self.artifacts(name, order, WHOLE).unwrap().unwrap();
+        let mut tags = self.shown_tags(name, WHOLE).unwrap().unwrap().items;
         tags.sort_by_key(|tag| (tag.pushed, tag.id));
-        assert_eq!(self.ordered_tags(name, (TagKey::Pushed, false), WHOLE).await.unwrap().unwrap().items, tags);
+        assert_eq!(self.ordered_tags(name, (TagKey::Pushed, false), WHOLE).unwrap().unwrap().items, tags);
         let (all, mut listed) = (list(ArtifactOrder::Digest).await.items, list(ArtifactOrder::Newest).await.items);
         listed.retain(|view| match Vec::from_iter(tags.iter().filter(|tag| tag.digest == view.digest))[..] {
             [only] => !all.iter().any(|other| other != view && Some(other.digest) == subject_of(&only.name)),
             _ => true,
         });
         for view in &all {
-            let found = self.listed_artifact(name, &Reference::Digest(view.digest)).await.unwrap();
+            let found = self.listed_artifact(name, &Reference::Digest(view.digest)).unwrap();
             assert_eq!(found.is_some(), listed.contains(view));
         }
         listed.reverse();
@@ -39,7 +39,7 @@ impl MetaStore {
 
     /// Panics unless the orders and totals are those that a scan finds.
     pub(crate) async fn assert_list_index(&self) {
-        let mut all = self.shown_repositories(None, RepositoryOrder::Name, WHOLE).await.unwrap().items;
+        let mut all = self.shown_repositories(None, RepositoryOrder::Name, WHOLE).unwrap().items;
         let mut site = ListTotals::default();
         for views in all.chunk_by(|a, b| a.name.project() == b.name.project()) {
             let (project, mut totals, mut newest) = (views[0].name.project(), ListTotals::default(), Vec::new());
@@ -53,17 +53,17 @@ impl MetaStore {
                 }
                 newest.extend(listed.into_iter().map(|artifact| (view.name.clone(), artifact)));
             }
-            assert_eq!(self.list_totals(Some(&project)).await.unwrap(), totals);
+            assert_eq!(self.list_totals(Some(&project)).unwrap(), totals);
             newest.sort_by_key(|(_, view)| Reverse((view.pushed, view.id)));
-            let page = self.project_artifacts(&project, ListingRange { offset: 1, limit: 2 }).await.unwrap();
+            let page = self.project_artifacts(&project, ListingRange { offset: 1, limit: 2 }).unwrap();
             assert_eq!(page.total, newest.len() as u64);
             assert_eq!(page.items, Vec::from_iter(newest.into_iter().skip(1).take(2)));
         }
-        assert_eq!(self.list_totals(None).await.unwrap(), site);
+        assert_eq!(self.list_totals(None).unwrap(), site);
         all.sort_by_key(|view| (view.updated, view.id));
         let find =
             FindRepositories { by: RepositoryKey::Updated, ..FindRepositories::containing(String::new(), WHOLE) };
-        assert_eq!(self.find_repositories(find).await.unwrap().items, all);
+        assert_eq!(self.find_repositories(find).unwrap().items, all);
     }
 }
 

@@ -66,7 +66,6 @@ mod upgrade;
 mod writer;
 mod writing;
 
-use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -202,9 +201,8 @@ impl MetaStore {
     }
 
     /// Runs a read immediately on this thread.
-    fn read<T: Send + 'static>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> MetaFuture<'static, T> {
-        let answer = self.shared.guarded(|| read(&self.shared.view()?)).map_err(MetaError::from);
-        Box::pin(ready(answer))
+    fn read<T>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> Result<T, MetaError> {
+        self.shared.guarded(|| read(&self.shared.view()?)).map_err(MetaError::from)
     }
 
     /// Makes the row of a blob unreadable, for tests of higher layers.

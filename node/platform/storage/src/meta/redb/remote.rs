@@ -23,7 +23,7 @@ use super::{MetaStore, tables};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::remote::{attached_to, recorded_size};
 use crate::meta::rows::{ManifestRow, TagRow};
-use crate::meta::{ImageChanges, Listing, ManifestLocation, MetaFuture, RecordedBlob, Referrer, rows};
+use crate::meta::{ImageChanges, Listing, ManifestLocation, MetaError, MetaFuture, RecordedBlob, Referrer, rows};
 
 /// The key of the number of remote manifests, in the table of totals.
 const REMOTE_COUNT: &[u8] = b"remote manifests";
@@ -414,13 +414,13 @@ impl Writing<'_> {
 
 impl MetaStore {
     /// A repository's manifests in one location, by digest.
-    pub fn manifests_in<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn manifests_in(
+        &self,
+        repository: &RepositoryName,
         location: ManifestLocation,
         after: Option<Digest>,
         limit: usize,
-    ) -> MetaFuture<'a, Listing<Digest>> {
+    ) -> Result<Listing<Digest>, MetaError> {
         self.read(|view| {
             let Some(at) = view.named(repository)? else { return Ok(Listing { items: Vec::new(), more: false }) };
             let Listing { items, more } =
@@ -430,7 +430,7 @@ impl MetaStore {
     }
 
     /// The number of remote manifests in all projects. Costs no scan.
-    pub fn remote_count(&self) -> MetaFuture<'_, u64> {
+    pub fn remote_count(&self) -> Result<u64, MetaError> {
         self.read(View::remote_count)
     }
 
@@ -441,16 +441,12 @@ impl MetaStore {
         &self,
         after: Option<(RepositoryName, Digest)>,
         limit: usize,
-    ) -> MetaFuture<'_, Listing<(RepositoryName, Digest)>> {
+    ) -> Result<Listing<(RepositoryName, Digest)>, MetaError> {
         self.read(|view| view.page_by_name(&view.wanted()?, after.as_ref(), limit))
     }
 
     /// A blob that the record of a remote manifest of this repository names.
-    pub fn recorded_blob<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        blob: &'a Digest,
-    ) -> MetaFuture<'a, Option<RecordedBlob>> {
+    pub fn recorded_blob(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<RecordedBlob>, MetaError> {
         self.read(|view| {
             let Some(at) = view.named(repository)? else { return Ok(None) };
             view.claims()?.claimed_blob(&at, blob, |number| {
@@ -461,11 +457,7 @@ impl MetaStore {
 
     /// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
     /// name.
-    pub fn holders_in<'a>(
-        &'a self,
-        project: &'a ScopeId,
-        digest: &'a Digest,
-    ) -> MetaFuture<'a, BTreeSet<RepositoryName>> {
+    pub fn holders_in(&self, project: &ScopeId, digest: &Digest) -> Result<BTreeSet<RepositoryName>, MetaError> {
         self.read(|view| view.holders_in(project, digest))
     }
 

@@ -289,7 +289,7 @@ impl MetaStore {
     }
 
     /// Whether the rows are known to include the entry at this position.
-    pub fn includes(&self, position: LogPosition) -> MetaFuture<'_, bool> {
+    pub fn includes(&self, position: LogPosition) -> Result<bool, MetaError> {
         self.read(|view| {
             let mut ends: Vec<LogPosition> = view.settings()?.get(TERM_ENDS)?.unwrap_or_default();
             ends.extend(view.author()?.get::<LogPosition>(LOG)?);

@@ -118,10 +118,10 @@ async fn the_log_brings_back_what_a_lost_answer_or_a_kill_left_out() {
     *log.loses_answer.lock() = true;
     leader.put_setting("in doubt", vec![2]).await.unwrap_err();
     for meta in [replica(&after_kill(&disk)), leader] {
-        assert_eq!(meta.setting("in doubt").await.unwrap(), None);
+        assert_eq!(meta.setting("in doubt").unwrap(), None);
         log.catch_up(&meta);
-        assert_eq!(meta.setting("acknowledged").await.unwrap(), Some(vec![1]));
-        assert_eq!(meta.setting("in doubt").await.unwrap(), Some(vec![2]));
+        assert_eq!(meta.setting("acknowledged").unwrap(), Some(vec![1]));
+        assert_eq!(meta.setting("in doubt").unwrap(), Some(vec![2]));
     }
 }
 
@@ -135,7 +135,7 @@ async fn a_leader_whose_disk_was_full_follows_again_from_its_last_sync() {
     leader.sync_replica().unwrap_err();
     assert!(leader.is_follower() && resets.has_changed().unwrap());
     log.promote(&leader);
-    assert_eq!(leader.setting("acknowledged").await.unwrap(), Some(vec![1]));
+    assert_eq!(leader.setting("acknowledged").unwrap(), Some(vec![1]));
 }
 
 #[tokio::test]
@@ -226,7 +226,7 @@ async fn the_audit_log_goes_on_at_the_next_leader_and_at_a_lone_node() {
     let alone = MetaStore::open(options(&disk)).unwrap();
     open("alone").drain(&alone).await.unwrap();
     assert!(files("alone") == files("new") && !alone.has_audit_files().unwrap());
-    let report = verify_now(&fs, &dir.path("alone"), anchor(&alone).await.unwrap()).unwrap();
+    let report = verify_now(&fs, &dir.path("alone"), anchor(&alone).unwrap()).unwrap();
     assert!(report.broken.is_none(), "{report:?}");
 }
 

@@ -71,8 +71,8 @@ impl Node {
         assert_eq!(scope.stop(Duration::from_secs(10)).await, 0, "the writer ended");
     }
 
-    async fn has(&self, n: usize) -> bool {
-        self.meta.blob(&repository(), &blob(n)).await.unwrap().is_some()
+    fn has(&self, n: usize) -> bool {
+        self.meta.blob(&repository(), &blob(n)).unwrap().is_some()
     }
 
     /// Links many blobs concurrently, each in its own task, and returns the results in order.
@@ -129,15 +129,15 @@ async fn what_was_answered_survives_a_reopen() {
     let disk = MemoryDisk::default();
     let node = Node::with_project(&disk).await;
     assert!(node.meta.link_blob(link(1)).await.unwrap());
-    let counts = node.meta.counts().await.unwrap();
+    let counts = node.meta.counts().unwrap();
     // Copy the file as a crash leaves it, without closing.
     let crashed = disk.bytes(Path::new(PATH));
     node.close().await;
     for bytes in [disk.bytes(Path::new(PATH)), crashed] {
         disk.put(Path::new(PATH), bytes);
         let node = Node::open(&disk);
-        assert!(node.has(1).await);
-        assert_eq!(node.meta.counts().await.unwrap(), counts);
+        assert!(node.has(1));
+        assert_eq!(node.meta.counts().unwrap(), counts);
         node.close().await;
     }
 }
@@ -166,7 +166,7 @@ async fn many_waiting_intents_share_a_commit() {
     // Two syncs make one commit.
     let commits = (disk.dials.syncs.load(Ordering::SeqCst) - before) / 2;
     assert!((1..50).contains(&commits), "{commits} commits for 200 intents");
-    assert_eq!(node.meta.counts().await.unwrap().blobs, 200);
+    assert_eq!(node.meta.counts().unwrap().blobs, 200);
     node.close().await;
 }
 
@@ -190,19 +190,19 @@ async fn a_refused_intent_leaves_its_group_whole() {
     // Damage the row of one blob, in a transaction of its own.
     node.meta.link_blob(link(7)).await.unwrap();
     node.meta.queue.write(0, |writing| writing.tables.held.put_raw(&blob(7).to_key(), b"\x09")).await.unwrap();
-    let before = node.meta.counts().await.unwrap();
+    let before = node.meta.counts().unwrap();
     disk.dials.sync_takes.store(20, Ordering::SeqCst);
     let syncs = disk.dials.syncs.load(Ordering::SeqCst);
     let answers = node.link_many(0..20).await;
     for (n, answer) in answers.iter().enumerate() {
         match answer {
-            Ok(true) => assert!(n != 7 && node.has(n).await),
+            Ok(true) => assert!(n != 7 && node.has(n)),
             Err(MetaError::Damaged(what)) => assert!(n == 7 && what.contains("held_1"), "{n}: {what}"),
             other => panic!("{n}: {other:?}"),
         }
     }
     assert!((disk.dials.syncs.load(Ordering::SeqCst) - syncs) / 2 < 19, "they shared commits");
-    let after = node.meta.counts().await.unwrap();
+    let after = node.meta.counts().unwrap();
     assert_eq!((after.blobs, after.bytes), (before.blobs + 19, before.bytes + 19 * 8));
     assert_eq!(after.candidates, before.candidates + 19);
     assert!(node.health.read_only().is_none(), "one row is damaged, not the disk");
@@ -220,8 +220,8 @@ async fn an_intent_that_meets_damage_after_its_first_write_leaves_no_trace() {
     let whole = node.meta.link_blob(link(2));
     let both = async { (half.await, whole.await) };
     assert!(matches!(both.await, (Err(MetaError::Damaged(_)), Ok(true))));
-    assert!(!node.has(1).await && node.has(2).await);
-    assert_eq!(node.meta.counts().await.unwrap().bytes, 8);
+    assert!(!node.has(1) && node.has(2));
+    assert_eq!(node.meta.counts().unwrap().bytes, 8);
     node.close().await;
 }
 
@@ -236,13 +236,13 @@ async fn a_failed_sync_turns_read_only_and_is_never_retried() {
         assert!(node.health.read_only().is_some());
         let (syncs, writes) = (disk.dials.syncs.load(Ordering::SeqCst), disk.dials.writes.load(Ordering::SeqCst));
         assert!(matches!(node.meta.link_blob(link(3)).await, Err(MetaError::ReadOnly(_))));
-        assert!(node.has(1).await, "reads go on");
-        assert_eq!(node.meta.counts().await.unwrap().projects, 1);
+        assert!(node.has(1), "reads go on");
+        assert_eq!(node.meta.counts().unwrap().projects, 1);
         node.close().await;
         assert_eq!(disk.dials.syncs.load(Ordering::SeqCst), syncs, "no sync after the failed one");
         assert_eq!(disk.dials.writes.load(Ordering::SeqCst), writes, "and nothing written");
         let node = Node::open(&disk);
-        assert!(node.has(1).await && !node.has(3).await, "a restart recovers");
+        assert!(node.has(1) && !node.has(3), "a restart recovers");
         assert!(node.meta.link_blob(link(3)).await.unwrap());
         node.close().await;
     }
@@ -257,7 +257,7 @@ async fn writes_are_refused_once_anything_failed() {
         Err(MetaError::ReadOnly(why)) => assert!(why.contains("a blob")),
         other => panic!("{other:?}"),
     }
-    assert!(!node.has(1).await);
+    assert!(!node.has(1));
     node.close().await;
 }
 
@@ -273,7 +273,7 @@ async fn a_full_disk_is_told_before_the_engine_meets_it() {
     disk.dials.full.store(true, Ordering::SeqCst);
     assert!(matches!(node.meta.link_blob(link(2)).await, Err(MetaError::Full)), "met all the same");
     assert!(node.health.read_only().is_some(), "not even opened again: then the engine is done for");
-    assert!(node.has(1).await && !node.has(2).await);
+    assert!(node.has(1) && !node.has(2));
     node.close().await;
 }
 
@@ -297,13 +297,13 @@ async fn a_write_without_room_fails_its_group_and_nothing_after_it() {
         }
         drop(old);
         assert_eq!(node.health.read_only(), None, "{nth}");
-        assert!(node.has(1).await, "{nth}: reads go on");
+        assert!(node.has(1), "{nth}: reads go on");
         assert!(node.meta.link_blob(link(3)).await.unwrap(), "{nth}: and so do writes");
-        let counts = node.meta.counts().await.unwrap();
+        let counts = node.meta.counts().unwrap();
         node.close().await;
         let node = Node::open(&disk);
-        assert!(node.has(1).await && node.has(3).await, "{nth}");
-        assert_eq!(node.meta.counts().await.unwrap(), counts, "{nth}");
+        assert!(node.has(1) && node.has(3), "{nth}");
+        assert_eq!(node.meta.counts().unwrap(), counts, "{nth}");
         node.close().await;
     }
     assert!(nth > 2, "{nth}: some writes were met");
@@ -367,11 +367,11 @@ async fn what_an_older_version_carried_unread_counts_after_the_upgrade() {
         node.meta.write(carry).await.unwrap();
         node.close().await;
         let node = Node::open(&disk);
-        assert_eq!(node.meta.project(&name).await.unwrap(), None, "it is no news to the same version");
+        assert_eq!(node.meta.project(&name).unwrap(), None, "it is no news to the same version");
         node.meta.put_setting(super::PROGRAM_SETTING, b"0.0.1".into()).await.unwrap();
         node.close().await;
         let node = Node::open(&disk);
-        assert!(node.meta.project(&name).await.unwrap().is_some(), "{has_place}");
+        assert!(node.meta.project(&name).unwrap().is_some(), "{has_place}");
         let report = crate::meta::check::rows_follow_records(&node.meta).await.unwrap();
         assert_eq!(report.differences, [""; 0]);
         node.close().await;
@@ -406,12 +406,12 @@ async fn after_stop_the_queue_is_emptied_and_closed() {
     assert_eq!(stop.stop(Duration::from_secs(10)).await, 0);
     assert!(late.await.unwrap(), "what was queued is done");
     assert!(matches!(node.meta.link_blob(link(2)).await, Err(MetaError::Engine(_))));
-    assert!(node.has(1).await);
+    assert!(node.has(1));
 }
 
 /// Returns the positions and times of the records, oldest first.
-async fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
-    let all = node.meta.records(None, 1000).await.unwrap().items;
+fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
+    let all = node.meta.records(None, 1000).unwrap().items;
     let place = |held: &StoredRecord| held.record.body().unwrap().position;
     let mut told: Vec<_> =
         all.iter().map(|held| (held.record.time(), place(held))).map(|(t, p)| (p.incarnation, p.seq, t)).collect();
@@ -437,14 +437,14 @@ async fn places_and_times_go_on_over_a_restart_and_anew_from_a_copy() {
     disk.put(Path::new(PATH), crashed);
     let node = Node::open(&disk);
     make(&node, "b").await;
-    let told = positions(&node).await;
+    let told = positions(&node);
     assert_eq!(told.iter().map(|(_, seq, _)| *seq).collect::<Vec<_>>(), [1, 2, 3]);
     assert!(told.windows(2).all(|pair| pair[0].0 == pair[1].0 && pair[0].2 < pair[1].2), "{told:?}");
     node.close().await;
     // The copy does not know of b, and must not reuse its position.
     let node = Node::try_open(&disk, "/data/copy").unwrap();
     make(&node, "c").await;
-    let after = positions(&node).await;
+    let after = positions(&node);
     assert_eq!(after[..2], told[..2]);
     assert!(after[2].0 != told[2].0 && after[2].1 == 1 && after[2].2 > told[1].2, "{after:?}");
     node.close().await;
@@ -468,7 +468,7 @@ async fn a_file_put_back_from_before_the_audit_log_begins_a_new_incarnation() {
         };
         let node = Node { meta: MetaStore::open_after(options, last_event).unwrap(), health, scope };
         make(&node, &format!("p{last_event}{same}")).await;
-        let told = positions(&node).await;
+        let told = positions(&node);
         let [.., before, last] = &told[..] else { panic!("{told:?}") };
         assert_eq!(before.0 == last.0, same, "{last_event}: {told:?}");
         // As if its events had been delivered.
@@ -502,7 +502,7 @@ async fn records_of_another_node_are_not_gone_on_with() {
 async fn a_damaged_record_is_told_with_its_table() {
     let disk = MemoryDisk::default();
     let node = Node::with_project(&disk).await;
-    let held = node.meta.records(None, 1).await.unwrap().items.remove(0);
+    let held = node.meta.records(None, 1).unwrap().items.remove(0);
     // The first thing that got a number.
     let number = 1_u64.to_be_bytes();
     let whole = node.meta.shared.view().unwrap().records().unwrap().raw(&number).unwrap().unwrap();
@@ -512,7 +512,7 @@ async fn a_damaged_record_is_told_with_its_table() {
             row[at] ^= 1;
             row.truncate(if cut { at } else { row.len() });
             node.meta.queue.write(0, move |writing| writing.tables.records.put_raw(&number, &row)).await.unwrap();
-            let told = node.meta.records(None, 1).await;
+            let told = node.meta.records(None, 1);
             // The signature is not checked again.
             let signature = (4 + held.record.as_bytes().len() - 64..4 + held.record.as_bytes().len()).contains(&at);
             match told {
@@ -544,7 +544,7 @@ async fn as_many_publications_at_once_succeed_as_the_quota_has_room_for() {
     let done = outcomes.iter().filter(|outcome| matches!(outcome, PublishOutcome::Done { created: true })).count();
     let over = PublishOutcome::OverQuota { used: 210, adds: 10, limit: 215 };
     assert_eq!((done, outcomes.iter().filter(|outcome| **outcome == over).count()), (20, 44));
-    assert_eq!(node.meta.project_bytes(&ProjectName::library()).await.unwrap(), 210);
+    assert_eq!(node.meta.project_bytes(&ProjectName::library()).unwrap(), 210);
     let report = crate::meta::check::rows_follow_records(&node.meta).await.unwrap();
     assert_eq!(report.differences, [""; 0]);
     node.close().await;

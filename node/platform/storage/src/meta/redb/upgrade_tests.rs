@@ -79,18 +79,18 @@ fn age(meta: &MetaStore) {
     transaction.commit().unwrap();
 }
 
-async fn told(meta: &MetaStore, name: &str) -> Vec<String> {
+fn told(meta: &MetaStore, name: &str) -> Vec<String> {
     let (name, whole) = (repository(name), crate::meta::ListingRange { offset: 0, limit: 99 });
     vec![
-        format!("{:?}", meta.repository(&name).await.unwrap()),
-        format!("{:?}", meta.shown_tags(&name, whole).await.unwrap()),
-        format!("{:?}", meta.artifacts(&name, crate::meta::ArtifactOrder::Newest, whole).await.unwrap()),
-        format!("{:?}", meta.manifest(&name, &Reference::Tag(tag("t"))).await.unwrap()),
-        format!("{:?}", meta.referrers(&name, &blob("image"), None, crate::meta::contract::all()).await.unwrap()),
-        format!("{:?}", meta.blob(&name, &blob("layer")).await.unwrap()),
-        format!("{:?}", meta.project_totals(&name.project()).await.unwrap()),
-        format!("{:?}", meta.counts().await.unwrap()),
-        format!("{:?}", meta.candidates(at(u64::MAX), None, 99).await.unwrap()),
+        format!("{:?}", meta.repository(&name).unwrap()),
+        format!("{:?}", meta.shown_tags(&name, whole).unwrap()),
+        format!("{:?}", meta.artifacts(&name, crate::meta::ArtifactOrder::Newest, whole).unwrap()),
+        format!("{:?}", meta.manifest(&name, &Reference::Tag(tag("t"))).unwrap()),
+        format!("{:?}", meta.referrers(&name, &blob("image"), None, crate::meta::contract::all()).unwrap()),
+        format!("{:?}", meta.blob(&name, &blob("layer")).unwrap()),
+        format!("{:?}", meta.project_totals(&name.project()).unwrap()),
+        format!("{:?}", meta.counts().unwrap()),
+        format!("{:?}", meta.candidates(at(u64::MAX), None, 99).unwrap()),
     ]
 }
 
@@ -114,7 +114,7 @@ async fn what_the_first_released_program_wrote_opens_whole() {
         push(&site, &format!("{project}/till")).await;
     }
     site.link("shop/till", "loose", 700).await;
-    let before = [told(&meta, "shop/till").await, told(&meta, "shop-2/till").await];
+    let before = [told(&meta, "shop/till"), told(&meta, "shop-2/till")];
     age(&meta);
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
@@ -123,9 +123,9 @@ async fn what_the_first_released_program_wrote_opens_whole() {
     for _ in 0..2 {
         disk.put(Path::new(PATH), old.clone());
         let (site, meta, scope) = open(&disk);
-        assert_eq!([told(&meta, "shop/till").await, told(&meta, "shop-2/till").await], before);
+        assert_eq!([told(&meta, "shop/till"), told(&meta, "shop-2/till")], before);
         assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
-        crate::meta::contract::indexed_reads::agree_with_scans(&meta).await;
+        crate::meta::contract::indexed_reads::agree_with_scans(&meta);
         push(&site, "shop/new").await;
         drop((site, meta));
         assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
@@ -138,7 +138,7 @@ async fn a_store_of_this_format_without_rows_for_remote_manifests_gets_them() {
     let (site, meta, scope) = open(&disk);
     site.project("shop").await;
     let (name, image) = (repository("shop/till"), manifest("shop/till", "elsewhere"));
-    let project = meta.scope(&name.project()).await.unwrap().unwrap();
+    let project = meta.scope(&name.project()).unwrap().unwrap();
     let topic = protocol::view::Topic::manifest(project, &name, &image.digest);
     meta.write_trust_record(topic, crate::meta::author::pushed(&image, Vec::new()), at(400), act(20), None)
         .await
@@ -157,7 +157,7 @@ async fn a_store_of_this_format_without_rows_for_remote_manifests_gets_them() {
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
     let (site, meta, scope) = open(&disk);
     View(meta.shared.begin_read().unwrap()).claims().unwrap();
-    assert!(meta.artifact(&name, &Reference::Digest(image.digest)).await.unwrap().is_some());
+    assert!(meta.artifact(&name, &Reference::Digest(image.digest)).unwrap().is_some());
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
 }
@@ -169,7 +169,7 @@ async fn conflicts_in_an_earlier_format_are_listed() {
     site.project("shop").await;
     push(&site, "shop/till").await;
     let name = repository("shop/till");
-    let topic = protocol::view::Topic::tag(meta.scope(&name.project()).await.unwrap().unwrap(), &name, &tag("t"));
+    let topic = protocol::view::Topic::tag(meta.scope(&name.project()).unwrap().unwrap(), &name, &tag("t"));
     let disputed = topic.clone();
     let written = meta.write(move |writing| {
         // Another incarnation, which has not seen the first version.
@@ -183,7 +183,7 @@ async fn conflicts_in_an_earlier_format_are_listed() {
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
     let (site, meta, scope) = open(&disk);
-    assert_eq!(Vec::from_iter(meta.conflicts(9).await.unwrap().into_iter().map(|conflict| conflict.topic)), [topic]);
+    assert_eq!(Vec::from_iter(meta.conflicts(9).unwrap().into_iter().map(|conflict| conflict.topic)), [topic]);
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
 }
@@ -194,7 +194,7 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     let (site, meta, scope) = open(&disk);
     site.project("app").await;
     push(&site, "app/plans").await;
-    let last = meta.entries(0, 99).await.unwrap().last().unwrap().at;
+    let last = meta.entries(0, 99).unwrap().last().unwrap().at;
     let writes = vec![Write::Close { project: "app".parse().unwrap(), full: true }];
     let close = Amendment { at: last, writes, local: vec![], emit: vec![], due: at(400), act: act(20) };
     assert_eq!(meta.amend(close).await.unwrap(), AmendOutcome::Done);
@@ -212,21 +212,21 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
     let (site, meta, scope) = open(&disk);
     let plans: RepositoryName = repository("app/plans");
-    assert_eq!(meta.repository(&plans).await.unwrap(), None);
-    assert_eq!(meta.blob(&plans, &blob("layer")).await.unwrap(), None);
+    assert_eq!(meta.repository(&plans).unwrap(), None);
+    assert_eq!(meta.blob(&plans, &blob("layer")).unwrap(), None);
     let web = repository("app/web");
-    assert!(meta.manifest(&web, &Reference::Digest(image)).await.unwrap().is_some());
+    assert!(meta.manifest(&web, &Reference::Digest(image)).unwrap().is_some());
     for part in ["config", "layer", "pushed"] {
-        assert!(meta.blob(&web, &blob(part)).await.unwrap().is_some(), "{part}");
+        assert!(meta.blob(&web, &blob(part)).unwrap().is_some(), "{part}");
     }
     assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
-    crate::meta::contract::indexed_reads::agree_with_scans(&meta).await;
+    crate::meta::contract::indexed_reads::agree_with_scans(&meta);
     // Unreferenced content can be collected, and nothing waits forever.
-    for candidate in meta.candidates(at(u64::MAX), None, 99).await.unwrap() {
+    for candidate in meta.candidates(at(u64::MAX), None, 99).unwrap() {
         meta.collect(&candidate, at(u64::MAX)).await.unwrap();
     }
-    assert_eq!(meta.candidates(at(u64::MAX), None, 99).await.unwrap(), []);
-    assert!(meta.held(&blob("signature")).await.unwrap().is_none());
+    assert_eq!(meta.candidates(at(u64::MAX), None, 99).unwrap(), []);
+    assert!(meta.held(&blob("signature")).unwrap().is_none());
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
 }

@@ -150,7 +150,7 @@ impl BucketBlobs {
             return Ok(Some(blob));
         }
         let mut room = self.reserve(object.size).await?;
-        let root = self.engines.meta.held(digest).await?.map(|row| row.root);
+        let root = self.engines.meta.held(digest)?.map(|row| row.root);
         let mut writer = self.engines.uploads.begin_unlisted(digest.algorithm())?.copy_of(*digest, object.size, root);
         let (reader, file) = tokio::join!(Box::pin(self.read(digest, object)), writer.share());
         let Some(mut reader) = reader? else { return Ok(None) };
@@ -215,7 +215,7 @@ impl BucketBlobs {
     /// Lists a damaged blob in the quarantine, from which the next start learns of it.
     pub(crate) async fn note_lost(&self, digest: &Digest) {
         let _lock = self.locks.lock(digest).await;
-        let row = self.engines.meta.held(digest).await.ok().flatten();
+        let row = self.engines.meta.held(digest).ok().flatten();
         if row.is_some_and(|row| row.quarantined.is_some())
             && let Err(error) = self.engines.blobs.quarantine(digest).await
         {
@@ -226,8 +226,8 @@ impl BucketBlobs {
 
 impl Store {
     /// Joins or starts the download of a blob from the bucket; `None` if it has no object.
-    pub async fn download(&self, digest: &Digest) -> Result<Option<ObjectDownload>, StoreError> {
-        self.object(digest).await?.map(|(objects, object)| objects.join(*digest, object)).transpose()
+    pub fn download(&self, digest: &Digest) -> Result<Option<ObjectDownload>, StoreError> {
+        self.object(digest)?.map(|(objects, object)| objects.join(*digest, object)).transpose()
     }
 
     /// Opens a blob, after downloading it from the bucket if the disk lacks it; `None` if neither has it.
@@ -235,7 +235,7 @@ impl Store {
         if let Some(blob) = self.open(digest)? {
             return Ok(Some(blob));
         }
-        let Some(mut download) = self.download(digest).await? else { return Ok(None) };
+        let Some(mut download) = self.download(digest)? else { return Ok(None) };
         Box::pin(download.wait(|_| false)).await
     }
 

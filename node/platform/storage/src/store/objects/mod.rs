@@ -162,7 +162,7 @@ impl BucketBlobs {
             return Ok(());
         }
         if !replace
-            && let Some(object) = meta.object(&digest).await?
+            && let Some(object) = meta.object(&digest)?
             && self.has(&digest, &object).await?
         {
             return Ok(());
@@ -191,7 +191,7 @@ impl BucketBlobs {
 
     /// Checks that the site's earlier objects went to this bucket, and puts the outcome into its status.
     async fn check_place(&self) -> Result<(), StoreError> {
-        let earlier = self.engines.meta.objects(None, 1).await?.items.pop();
+        let earlier = self.engines.meta.objects(None, 1)?.items.pop();
         let outcome = match earlier {
             Some((_, object)) => self.check_marker(&object).await,
             None => Ok(()),
@@ -258,7 +258,7 @@ impl Store {
         let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy()) else {
             return Ok(());
         };
-        if matches!(self.object(&digest).await, Ok(None)) && objects.options.bucket.status().failure.is_none() {
+        if matches!(self.object(&digest), Ok(None)) && objects.options.bucket.status().failure.is_none() {
             let object = objects.new_object(writer.info().offset.saturating_add(rest));
             let parts =
                 objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
@@ -283,7 +283,7 @@ impl Store {
         if self.objects.is_some() {
             return Ok(());
         }
-        if self.meta().object_count().await? > 0 {
+        if self.meta().object_count()? > 0 {
             return Err(failure(
                 "this node has blobs in a bucket, but storage.bucket is not set. Set it again. To stop using the \
                  bucket, first run `portolan job run move-to-disk --wait`",
@@ -296,10 +296,10 @@ impl Store {
     }
 
     /// Returns where the blobs are; `None` without a bucket.
-    pub async fn bucket_usage(&self) -> Result<Option<BucketUsage>, StoreError> {
+    pub fn bucket_usage(&self) -> Result<Option<BucketUsage>, StoreError> {
         let Some(blobs) = &self.objects else { return Ok(None) };
-        let (objects, is_leaving) = (self.meta().object_count().await?, self.meta().is_leaving_bucket()?);
-        let estimate = self.meta().counts().await?.blobs.saturating_sub(objects);
+        let (objects, is_leaving) = (self.meta().object_count()?, self.meta().is_leaving_bucket()?);
+        let estimate = self.meta().counts()?.blobs.saturating_sub(objects);
         let only_on_disk = blobs.only_on_disk.lock().filter(|_| !is_leaving).unwrap_or(estimate);
         let (working_copy_bytes, evictions) = blobs.working_copy.totals();
         let (working_copy_limit, downloads) = (blobs.limit(), blobs.downloads.total());
@@ -315,17 +315,14 @@ impl Store {
     }
 
     /// Returns the object of a blob, and the means to reach it.
-    pub(crate) async fn object(
-        &self,
-        digest: &Digest,
-    ) -> Result<Option<(&Arc<BucketBlobs>, StoredObject)>, StoreError> {
+    pub(crate) fn object(&self, digest: &Digest) -> Result<Option<(&Arc<BucketBlobs>, StoredObject)>, StoreError> {
         let Some(objects) = &self.objects else { return Ok(None) };
-        Ok(self.meta().object(digest).await?.map(|object| (objects, object)))
+        Ok(self.meta().object(digest)?.map(|object| (objects, object)))
     }
 
     /// The length of a blob's object by its row, or else of its file.
-    pub async fn stored_size(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
-        Ok(match self.object(digest).await? {
+    pub fn stored_size(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
+        Ok(match self.object(digest)? {
             Some((_, object)) => Some(object.size),
             None => self.engines.blobs.open(digest)?.map(|file| file.size),
         })
@@ -333,9 +330,9 @@ impl Store {
 
     /// Like [`Store::stored_size`], but asks the bucket whether the object is there.
     pub async fn confirmed_size(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
-        match self.object(digest).await? {
+        match self.object(digest)? {
             Some((objects, object)) => Ok(Box::pin(objects.has(digest, &object)).await?.then_some(object.size)),
-            None => self.stored_size(digest).await,
+            None => self.stored_size(digest),
         }
     }
 
@@ -359,7 +356,7 @@ impl Store {
 
     /// Returns a URL from which anyone can download a blob for a short time; `None` if there is none.
     pub async fn signed_url(&self, digest: &Digest) -> Result<Option<String>, StoreError> {
-        let Some((objects, object)) = self.object(digest).await? else { return Ok(None) };
+        let Some((objects, object)) = self.object(digest)? else { return Ok(None) };
         let signed = objects.options.bucket.signed_url(&object.key(digest), SIGNED_FOR).await;
         Ok(signed.inspect_err(|error| tracing::warn!(%error, "no signed URL: the node serves the blob itself")).ok())
     }

@@ -6,9 +6,9 @@ use futures::stream::FuturesUnordered;
 use protocol::Digest;
 use serde::Serialize;
 
-use super::{BucketBlobs, PAGE, failure};
+use super::{BucketBlobs, failure};
 use crate::blobs::object::UnusedState;
-use crate::meta::AuditContext;
+use crate::meta::{AuditContext, Listing, Pager};
 use crate::store::{Damage, Store, StoreError};
 
 /// Blobs moved at once.
@@ -74,11 +74,9 @@ impl Store {
     }
 
     async fn bytes_in_bucket(&self) -> Result<u64, StoreError> {
-        let (mut page, mut bytes) = (self.meta().objects(None, PAGE).await?.items, 0);
-        while let Some(&(last, _)) = page.last() {
-            bytes += page.iter().map(|(_, object)| object.size).sum::<u64>();
-            base::workers::yield_now().await;
-            page = self.meta().objects(Some(last), PAGE).await?.items;
+        let (mut objects, mut bytes) = (self.meta().walk_objects(), 0);
+        while let Some((_, object)) = objects.next().await? {
+            bytes += object.size;
         }
         Ok(bytes)
     }
@@ -92,9 +90,10 @@ impl Store {
     ) -> Result<MoveReport, StoreError> {
         let (objects, meta, is_leaving) = (self.mover(to)?, self.meta(), to == BlobLocation::Disk);
         self.make_room();
-        let total = if is_leaving { meta.object_count().await? } else { objects.count_only_on_disk().await? };
+        let total = if is_leaving { meta.object_count()? } else { objects.count_only_on_disk().await? };
         let (mut report, mut running, mut outcome) = (MoveReport::default(), FuturesUnordered::new(), Ok(()));
-        let (mut page, mut after, mut goes_on) = (Vec::new().into_iter(), None, true);
+        let mut blobs = Pager::new(|last, limit| self.page_to_move(to, last.copied(), limit));
+        let mut goes_on = true;
         // Moves that have begun run to their end, since they hold locks for writes that are under way.
         loop {
             goes_on &= progress(report.blobs + report.damaged, total);
@@ -102,11 +101,7 @@ impl Store {
                 outcome = Err(failure("a move in the other direction has begun"));
             }
             while goes_on && outcome.is_ok() && running.len() < AT_ONCE {
-                if page.len() == 0 {
-                    page = self.page_to_move(to, after).await?.into_iter();
-                }
-                let Some(digest) = page.next() else { break };
-                after = Some(digest);
+                let Some(digest) = blobs.next().await? else { break };
                 running.push(Box::pin(self.move_blob(objects, digest, to)));
             }
             match running.next().await {
@@ -121,18 +116,24 @@ impl Store {
         outcome?;
         if is_leaving && goes_on {
             objects.empty_trash(None, &|| false).await?;
-            if meta.object_count().await? > 0 {
+            if meta.object_count()? > 0 {
                 return Err(failure("blobs were restored from the bucket's trash during the move: run it again"));
             }
         }
         Ok(report)
     }
 
-    async fn page_to_move(&self, to: BlobLocation, after: Option<Digest>) -> Result<Vec<Digest>, StoreError> {
-        Ok(match to {
-            BlobLocation::Bucket => self.meta().all_held(after, PAGE).await?.items.iter().map(|it| it.0).collect(),
-            BlobLocation::Disk => self.meta().objects(after, PAGE).await?.items.iter().map(|it| it.0).collect(),
-        })
+    fn page_to_move(
+        &self,
+        to: BlobLocation,
+        after: Option<Digest>,
+        limit: usize,
+    ) -> Result<Listing<Digest>, crate::meta::MetaError> {
+        let digests = match to {
+            BlobLocation::Bucket => self.meta().all_held(after, limit)?.items.iter().map(|it| it.0).collect(),
+            BlobLocation::Disk => self.meta().objects(after, limit)?.items.iter().map(|it| it.0).collect(),
+        };
+        Ok(Listing::up_to(limit, digests))
     }
 
     async fn move_blob(&self, objects: &BucketBlobs, digest: Digest, to: BlobLocation) -> Result<Moved, StoreError> {
@@ -144,7 +145,7 @@ impl Store {
 
     async fn move_to_bucket(&self, objects: &BucketBlobs, digest: &Digest) -> Result<Moved, StoreError> {
         let lock = self.locks.lock(digest).await;
-        let (row, object) = (self.meta().held(digest).await?, self.meta().object(digest).await?);
+        let (row, object) = (self.meta().held(digest)?, self.meta().object(digest)?);
         let Some(row) = row.filter(|row| row.quarantined.is_none() && object.is_none()) else {
             return Ok(Moved::Nothing);
         };
@@ -163,7 +164,7 @@ impl Store {
 
     async fn move_to_disk(&self, objects: &BucketBlobs, digest: &Digest) -> Result<Moved, StoreError> {
         let _lock = self.locks.lock(digest).await;
-        let Some(object) = self.meta().object(digest).await? else { return Ok(Moved::Nothing) };
+        let Some(object) = self.meta().object(digest)? else { return Ok(Moved::Nothing) };
         if objects.sound_file(digest).await?.is_none() {
             objects.discard(digest).await?;
             if self.load(digest).await?.is_none() {
@@ -176,7 +177,7 @@ impl Store {
             }
         }
         // A reader's download may have renamed the file, and not yet synced its directory.
-        if let Some(mut download) = self.download(digest).await? {
+        if let Some(mut download) = self.download(digest)? {
             download.wait(|_| false).await?;
         }
         objects.working_copy.forget(digest);

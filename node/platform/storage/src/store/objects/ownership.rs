@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::succession::Standing;
-use super::{BucketBlobs, PAGE, failure};
+use super::{BucketBlobs, failure};
 use crate::blobs::object::{FOLDER, OWNER_SETTING, StoredObject};
 use crate::meta::local_table::Unreadable;
 use crate::recovery_requests::RecoveryRequest;
@@ -168,7 +168,7 @@ impl BucketBlobs {
             return Ok(());
         }
         let (meta, tenure) = (&self.engines.meta, self.tenure());
-        let (found, row) = (self.read_owner().await?, self.read_owner_row().await?);
+        let (found, row) = (self.read_owner().await?, self.read_owner_row()?);
         let log = meta.replica_state().borrow().position.map(|position| position.log);
         let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
         let id = log.or(kept).unwrap_or_else(|| self.random_id());
@@ -215,15 +215,16 @@ impl BucketBlobs {
         Ok(Some(postcard::from_bytes(&bytes).unwrap_or_else(|_| Owner { id: self.random_id(), batch: Id::default() })))
     }
 
-    async fn read_owner_row(&self) -> Result<Option<OwnerRow>, StoreError> {
-        Ok(self.engines.meta.setting_as(OWNER_SETTING, Unreadable::Fail).await?)
+    fn read_owner_row(&self) -> Result<Option<OwnerRow>, StoreError> {
+        Ok(self.engines.meta.setting_as(OWNER_SETTING, Unreadable::Fail)?)
     }
 
     /// Compares the rows with a listing of the bucket, in eight bytes of memory for each object.
     async fn find_deleted_objects(&self) -> Result<(), StoreError> {
         let meta = &self.engines.meta;
-        let mut page = meta.objects(None, PAGE).await?.items;
-        if page.is_empty() {
+        let mut objects = meta.walk_objects();
+        let mut page = objects.next_page().await?;
+        if page.is_none() {
             return Ok(());
         }
         self.check_place().await?;
@@ -233,14 +234,13 @@ impl BucketBlobs {
             present.extend(StoredObject::parse(&listed.name, listed.size).map(|(_, object)| object.random));
         }
         present.sort_unstable();
-        while let Some(&(last, _)) = page.last() {
-            for (digest, object) in page {
+        while let Some(items) = page {
+            for (digest, object) in items {
                 if present.binary_search(&object.random).is_err() && !self.has(&digest, &object).await? {
                     self.replace_or_quarantine(digest, object).await?;
                 }
             }
-            base::workers::yield_now().await;
-            page = meta.objects(Some(last), PAGE).await?.items;
+            page = objects.next_page().await?;
         }
         Ok(())
     }
@@ -256,7 +256,7 @@ impl BucketBlobs {
             if lock.is_some() {
                 self.engines.blobs.quarantine(&digest).await?;
             }
-        } else if self.engines.meta.object(&digest).await? == Some(object) {
+        } else if self.engines.meta.object(&digest)? == Some(object) {
             return Err(failure("a blob that the bucket lacks could not be marked as damaged"));
         }
         Ok(())
@@ -285,7 +285,7 @@ impl Store {
         if let Some(objects) = self.objects.as_ref().filter(|_| !is_in_log)
             && let Ok(Ok(found)) = timeout(START_WAIT, objects.read_owner()).await
         {
-            let row = objects.read_owner_row().await?;
+            let row = objects.read_owner_row()?;
             // A node that was replaced still serves its pulls.
             let objection =
                 objection(found, row, objects.random_id()).filter(|it| row.is_none() || *it == Verdict::Older);

@@ -16,7 +16,7 @@ impl Store {
     /// Lists up to `limit` blobs that have a file or an object, in digest order, and whether more follow.
     pub async fn list_stored(&self, after: Option<Digest>, limit: usize) -> Result<(Vec<Listed>, bool), StoreError> {
         let (mut page, more_files) = self.engines.blobs.list(after, limit).await?;
-        let objects = self.meta().objects(after, limit).await?;
+        let objects = self.meta().objects(after, limit)?;
         page.extend(objects.items.iter().map(|(digest, object)| Listed { digest: *digest, size: object.size }));
         page.sort_unstable();
         page.dedup_by_key(|listed| listed.digest);
@@ -35,17 +35,16 @@ impl Store {
         let (mut confirmed, mut unknown) = (HashSet::new(), Vec::new());
         while let Some(listed) = listing.next().await? {
             let Some((digest, object)) = StoredObject::parse(&listed.name, listed.size) else { continue };
-            if meta.object(&digest).await? == Some(object) {
+            if meta.object(&digest)? == Some(object) {
                 confirmed.insert(object.random);
             } else if object.site == site {
                 unknown.push((digest, object));
             }
         }
-        let mut page = meta.objects(None, PAGE).await?.items;
-        while let Some(&(last, _)) = page.last() {
+        let mut stored = meta.walk_objects();
+        while let Some(mut page) = stored.next_page().await? {
             page.retain(|(_, object)| !confirmed.contains(&object.random));
             meta.remove_objects(page).await?;
-            page = meta.objects(Some(last), PAGE).await?.items;
         }
         let mut adopted = 0;
         for batch in unknown.chunks(PAGE) {
@@ -67,15 +66,12 @@ impl Store {
 
     /// Takes over the objects of the metadata that this node had before it joined a mesh.
     pub async fn inherit_objects(&self, earlier: &MetaStore) -> Result<(), StoreError> {
-        let mut used = earlier.objects(None, PAGE).await?.items;
-        while let Some(&(last, _)) = used.last() {
-            self.meta().adopt_objects(used).await?;
-            used = earlier.objects(Some(last), PAGE).await?.items;
+        let (mut used, mut unused) = (earlier.walk_objects(), earlier.walk_unused_objects());
+        while let Some(page) = used.next_page().await? {
+            self.meta().adopt_objects(page).await?;
         }
-        let mut unused = earlier.unused_objects(None).await?;
-        while let Some(&last) = unused.last() {
-            self.meta().add_unused(unused).await?;
-            unused = earlier.unused_objects(Some(last)).await?;
+        while let Some(page) = unused.next_page().await? {
+            self.meta().add_unused(page).await?;
         }
         self.check_bucket().await
     }

@@ -89,8 +89,8 @@ impl Node {
         (0..20).filter(|seed| self.path(*seed).exists()).collect()
     }
 
-    async fn key(&self, seed: u8) -> String {
-        self.store.meta().object(&digest(seed)).await.unwrap().unwrap().key(&digest(seed))
+    fn key(&self, seed: u8) -> String {
+        self.store.meta().object(&digest(seed)).unwrap().unwrap().key(&digest(seed))
     }
 
     async fn keys(&self) -> Vec<String> {
@@ -101,16 +101,16 @@ impl Node {
         keys
     }
 
-    async fn owner_row(&self) -> Vec<u8> {
-        self.store.meta().setting(OWNER_SETTING).await.unwrap().unwrap()
+    fn owner_row(&self) -> Vec<u8> {
+        self.store.meta().setting(OWNER_SETTING).unwrap().unwrap()
     }
 
     async fn set_owner_row(&self, row: Vec<u8>) {
         self.store.meta().put_setting(OWNER_SETTING, row).await.unwrap();
     }
 
-    async fn usage(&self) -> BucketUsage {
-        self.store.bucket_usage().await.unwrap().unwrap()
+    fn usage(&self) -> BucketUsage {
+        self.store.bucket_usage().unwrap().unwrap()
     }
 }
 
@@ -131,7 +131,7 @@ async fn eviction_takes_the_least_recently_used_and_readers_share_one_download()
         assert_eq!(read.unwrap(), Some(content(2)));
     }
     assert!(node.store.open_tree(&digest(2)).unwrap().is_some());
-    let usage = node.usage().await;
+    let usage = node.usage();
     assert_eq!((usage.downloads, usage.evictions, usage.only_on_disk), (1, 2, 1));
 }
 
@@ -154,7 +154,7 @@ async fn an_absent_or_wrong_bucket_acknowledges_nothing_and_loses_nothing() {
             node.evict().await.is_err() && node.read(1).await.is_err() && node.store.find_objects(true).await.is_err()
         );
         assert_eq!(node.read(2).await.unwrap(), Some(content(2)));
-        assert!(node.store.meta().held(&digest(3)).await.unwrap().is_none());
+        assert!(node.store.meta().held(&digest(3)).unwrap().is_none());
         assert!(node.store.damaged_blobs().await.unwrap().is_empty());
         assert_eq!(node.bucket.probe().await.is_ok(), is_wrong);
         assert_eq!(node.bucket.status().failure.unwrap().1.contains("marker"), is_wrong);
@@ -176,8 +176,8 @@ async fn a_lost_object_is_reported_by_a_read_or_a_scrub_and_replaced_by_a_push()
         node.push(1).await.unwrap();
         node.evict().await.unwrap();
         match found {
-            Some(bytes) => node.bucket.put(&node.key(1).await, bytes).await.unwrap(),
-            None => node.bucket.delete(&[node.key(1).await]).await.unwrap(),
+            Some(bytes) => node.bucket.put(&node.key(1), bytes).await.unwrap(),
+            None => node.bucket.delete(&[node.key(1)]).await.unwrap(),
         }
         if by_scrub {
             assert_eq!(node.scrub().await.quarantined, 1);
@@ -199,7 +199,7 @@ async fn a_file_and_its_object_repair_each_other() {
         node.push(1).await.unwrap();
         match case {
             "damaged file" => std::fs::write(node.path(1), content(9)).unwrap(),
-            _ => node.bucket.delete(&[node.key(1).await]).await.unwrap(),
+            _ => node.bucket.delete(&[node.key(1)]).await.unwrap(),
         }
         match case {
             "push" => assert!(node.push(1).await.unwrap()),
@@ -207,7 +207,7 @@ async fn a_file_and_its_object_repair_each_other() {
             _ => assert_eq!(node.scrub().await.quarantined, 0),
         }
         assert_eq!(node.read(1).await.unwrap(), Some(content(1)), "{case}");
-        assert_eq!(node.keys().await, [node.key(1).await], "{case}");
+        assert_eq!(node.keys().await, [node.key(1)], "{case}");
     }
 }
 
@@ -218,16 +218,16 @@ async fn a_late_delete_never_hits_an_object_that_is_in_use() {
     node.push(1).await.unwrap();
     node.collect(HOUR).await;
     assert_eq!((node.store.coming().await.unwrap().trash.blobs, node.files().len()), (1, 0));
-    let due = meta.unused_objects(None).await.unwrap();
+    let due = meta.walk_unused_objects().collect(99).await.unwrap();
     assert!(meta.revive_object(digest(1)).await.unwrap());
     assert!(meta.begin_deleting(due).await.unwrap().is_empty(), "restored since it was listed");
 
     node.store.remove_orphan(&digest(1)).await.unwrap();
-    assert_eq!(meta.begin_deleting(meta.unused_objects(None).await.unwrap()).await.unwrap().len(), 1);
+    assert_eq!(meta.begin_deleting(meta.walk_unused_objects().collect(99).await.unwrap()).await.unwrap().len(), 1);
     assert!(!meta.revive_object(digest(1)).await.unwrap());
     node.push(1).await.unwrap();
     node.collect(Duration::ZERO).await;
-    assert_eq!(node.keys().await, [node.key(1).await]);
+    assert_eq!(node.keys().await, [node.key(1)]);
 }
 
 #[tokio::test]
@@ -235,7 +235,7 @@ async fn collection_deletes_abandoned_uploads_and_no_object_that_it_has_no_row_f
     let (node, newer) = (Node::new().await, Node::on_disk().await);
     let newer = Node { bucket: node.bucket.clone(), ..newer }.restart(0);
     newer.push(1).await.unwrap();
-    node.set_owner_row(newer.owner_row().await).await;
+    node.set_owner_row(newer.owner_row()).await;
     node.push(1).await.unwrap();
     let [foreign, object] = [1, 2].map(|random| StoredObject { site: 7, random, size: SIZE as u64 });
     for planted in [foreign, object] {
@@ -250,7 +250,7 @@ async fn collection_deletes_abandoned_uploads_and_no_object_that_it_has_no_row_f
     }
     assert!(!node.store.meta().commit_object(upload).await.unwrap(), "its object is gone");
     assert_eq!(node.store.find_objects(true).await.unwrap(), 1, "a rebuild takes only those of its own site");
-    assert_eq!(node.key(1).await, newer.key(1).await);
+    assert_eq!(node.key(1), newer.key(1));
 }
 
 #[tokio::test]
@@ -301,9 +301,9 @@ async fn a_scrub_ends_the_quarantine_when_an_object_returns() {
     let node = Node::new().await;
     node.push(1).await.unwrap();
     node.evict().await.unwrap();
-    node.bucket.delete(&[node.key(1).await]).await.unwrap();
+    node.bucket.delete(&[node.key(1)]).await.unwrap();
     assert_eq!((node.scrub().await.quarantined, node.scrub().await.still_damaged), (1, 1));
-    node.bucket.put(&node.key(1).await, content(1)).await.unwrap();
+    node.bucket.put(&node.key(1), content(1)).await.unwrap();
     assert_eq!(node.scrub().await.still_damaged, 0);
     assert!(node.store.damaged_blobs().await.unwrap().is_empty());
 }
@@ -328,14 +328,14 @@ async fn only_the_owner_writes_and_a_rebuild_replaces_it() {
 async fn metadata_from_before_a_delete_is_refused_and_on_request_compared_with_the_bucket() {
     let node = Node::new().await;
     node.push(0).await.unwrap();
-    let before = node.owner_row().await;
+    let before = node.owner_row();
     node.collect(HOUR).await;
     node.collect(HOUR).await;
     for seed in 1..=3 {
         node.evict().await.unwrap();
         node.push(seed).await.unwrap();
     }
-    node.bucket.delete(&[node.key(2).await, node.key(3).await]).await.unwrap();
+    node.bucket.delete(&[node.key(2), node.key(3)]).await.unwrap();
     let node = node.restart(0);
     node.push(4).await.unwrap();
     assert!(node.store.damaged_blobs().await.unwrap().is_empty(), "a usual start lists nothing");
@@ -347,7 +347,7 @@ async fn metadata_from_before_a_delete_is_refused_and_on_request_compared_with_t
     node.bucket.delete(&[node.store.objects.as_ref().unwrap().owner_key()]).await.unwrap();
     node.push(4).await.unwrap();
     assert_eq!(Vec::from_iter(node.store.damaged_blobs().await.unwrap()), [digest(2)]);
-    assert!(node.keys().await.contains(&node.key(3).await), "the disk had its file");
+    assert!(node.keys().await.contains(&node.key(3)), "the disk had its file");
 }
 
 #[tokio::test]
@@ -359,7 +359,7 @@ async fn second_instance_deletes_only_if_the_first_stays_silent() {
         first.store.set_instance("first");
         first.push(1).await.unwrap();
         let second = Node { bucket: first.bucket.clone(), ..Node::on_disk().await }.restart(0);
-        second.set_owner_row(first.owner_row().await).await;
+        second.set_owner_row(first.owner_row()).await;
         second.store.set_instance("second");
         assert!(second.push(2).await.is_ok() && check(&second, Batch).await.is_err());
         if is_alive {

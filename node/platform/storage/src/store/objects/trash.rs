@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use base::workers::yield_now;
 use protocol::Digest;
 
 use super::BucketBlobs;
@@ -26,14 +25,11 @@ impl BucketBlobs {
 
     /// Adds the objects in the trash to `trash`.
     pub(in crate::store) async fn count_trash(&self, trash: &mut Trash) -> Result<(), StoreError> {
-        let mut page = self.engines.meta.unused_objects(None).await?;
-        while let Some(last) = page.last().copied() {
-            for unused in page {
-                unused.trashed().into_iter().for_each(|at| trash.add(at, unused.object.size));
-            }
-            yield_now().await;
-            page = self.engines.meta.unused_objects(Some(last)).await?;
+        let mut objects = self.engines.meta.walk_unused_objects();
+        while let Some(unused) = objects.next().await? {
+            unused.trashed().into_iter().for_each(|at| trash.add(at, unused.object.size));
         }
+
         Ok(())
     }
 
@@ -50,12 +46,13 @@ impl BucketBlobs {
             UnusedState::Trashed(at) => ttl.is_none_or(|ttl| at.plus(ttl) <= now),
             UnusedState::Deleting => true,
         };
-        let (mut after, mut due, mut deleted) = (None, Vec::new(), (0, 0));
-        while !stop() {
-            let page = meta.unused_objects(after).await?;
-            after = page.last().copied();
-            due.extend(page.into_iter().filter(is_due));
-            while due.len() >= BATCH || (after.is_none() && !due.is_empty()) {
+        let (mut objects, mut due, mut deleted) = (meta.walk_unused_objects(), Vec::new(), (0, 0));
+        let mut is_at_end = false;
+        while !is_at_end && !stop() {
+            let page = objects.next_page().await?;
+            is_at_end = page.is_none();
+            due.extend(page.into_iter().flatten().filter(is_due));
+            while due.len() >= BATCH || (is_at_end && !due.is_empty()) {
                 if !self.await_succession(stop).await? {
                     return Ok(deleted);
                 }
@@ -65,10 +62,6 @@ impl BucketBlobs {
                 deleted.0 += batch.len() as u64;
                 deleted.1 += batch.iter().map(|unused| unused.object.size).sum::<u64>();
             }
-            if after.is_none() {
-                break;
-            }
-            yield_now().await;
         }
         Ok(deleted)
     }

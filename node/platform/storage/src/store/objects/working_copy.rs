@@ -180,7 +180,7 @@ impl BucketBlobs {
         // The lock's holder may be waiting for a download that waits for this eviction.
         let Some(_lock) = self.locks.try_lock(&digest) else { return Ok(()) };
         let meta = &self.engines.meta;
-        let is_needed = match meta.object(&digest).await? {
+        let is_needed = match meta.object(&digest)? {
             Some(object) if self.has(&digest, &object).await? => false,
             Some(_) => {
                 tracing::error!(%digest, "a blob's object is missing or damaged: its file stays");
@@ -191,7 +191,7 @@ impl BucketBlobs {
                 }
                 true
             }
-            None => meta.held(&digest).await?.is_some(),
+            None => meta.held(&digest)?.is_some(),
         };
         if is_needed {
             self.working_copy.forget(&digest);
@@ -242,9 +242,9 @@ impl Store {
             for Listed { digest, size } in page {
                 after = Some(digest);
                 let Some(_lock) = self.locks.try_lock(&digest) else { continue };
-                if meta.object(&digest).await?.is_some() {
+                if meta.object(&digest)?.is_some() {
                     objects.working_copy.add(digest, size, Duration::ZERO);
-                } else if meta.is_follower() && meta.held(&digest).await?.is_none() {
+                } else if meta.is_follower() && meta.held(&digest)?.is_none() {
                     objects.working_copy.forget(&digest);
                     self.remove(&digest).await?;
                 }

@@ -207,7 +207,7 @@ fn member(role: u32) -> Member {
 
 /// Amends the current entries.
 async fn amend(meta: &MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -> Option<Write>) -> String {
-    let entries = meta.entries(0, 9999).await.unwrap();
+    let entries = meta.entries(0, 9999).unwrap();
     let means_p =
         |entry: &&TopicEntry| matches!(&entry.value, Some(Value::Project(project)) if project.name.as_str() == "p");
     let scope = entries.iter().find(means_p).map(|entry| entry.topic.scope);
@@ -263,13 +263,13 @@ async fn ask(meta: &MetaStore, step: Here, now: u64) -> String {
 
 /// Returns a repository's listings, without the ids and times that depend on the order in which an engine reads the
 /// records of one batch.
-async fn shelf(meta: &MetaStore, name: &RepositoryName) -> Vec<String> {
+fn shelf(meta: &MetaStore, name: &RepositoryName) -> Vec<String> {
     let whole = ListingRange { offset: 0, limit: 99 };
-    let view = meta.repository(name).await.unwrap();
+    let view = meta.repository(name).unwrap();
     let mut told =
         vec![format!("{:?}", view.map(|view| RepositoryView { id: 0, created: at(0), updated: at(0), ..view }))];
     for order in [ArtifactOrder::Newest, ArtifactOrder::Digest] {
-        let shown = meta.artifacts(name, order, whole).await.unwrap();
+        let shown = meta.artifacts(name, order, whole).unwrap();
         let shown = shown.map(|shown| {
             assert_eq!(shown.items.len() as u64, shown.total);
             shown.items.into_iter().map(|artifact| (artifact.digest, artifact.total)).collect()
@@ -278,35 +278,35 @@ async fn shelf(meta: &MetaStore, name: &RepositoryName) -> Vec<String> {
         shown.sort_unstable();
         told.push(format!("{shown:?}"));
     }
-    let tags = meta.shown_tags(name, whole).await.unwrap();
+    let tags = meta.shown_tags(name, whole).unwrap();
     let tag = |tag: TagView| (tag.name, tag.digest, tag.pushed);
     told.push(format!("{:?}", tags.map(|tags| (tags.items.into_iter().map(tag).collect::<Vec<_>>(), tags.total))));
-    told.push(format!("{:?}", meta.project_totals(&name.project()).await));
+    told.push(format!("{:?}", meta.project_totals(&name.project())));
     told
 }
 
 /// Returns the engine's observable state.
-async fn state(meta: &MetaStore) -> Vec<String> {
+fn state(meta: &MetaStore) -> Vec<String> {
     let mut told = Vec::new();
     for name in REPOSITORIES.map(repository) {
-        told.push(format!("{:?}", meta.project(&name.project()).await));
-        told.push(format!("{:?}", meta.tags(&name, all()).await));
-        told.extend(shelf(meta, &name).await);
+        told.push(format!("{:?}", meta.project(&name.project())));
+        told.push(format!("{:?}", meta.tags(&name, all())));
+        told.extend(shelf(meta, &name));
         for digest in NAMES.map(blob) {
-            told.push(format!("{:?}", meta.manifest(&name, &Reference::Digest(digest)).await));
-            told.push(format!("{:?}", meta.deleted_manifest(&name, &digest).await));
+            told.push(format!("{:?}", meta.manifest(&name, &Reference::Digest(digest))));
+            told.push(format!("{:?}", meta.deleted_manifest(&name, &digest)));
         }
     }
-    let conflicts = meta.conflicts(99).await.unwrap();
+    let conflicts = meta.conflicts(99).unwrap();
     let ids = |heads: &[StoredRecord]| heads.iter().map(|held| held.record.id()).collect::<Vec<_>>();
     told.extend(conflicts.iter().map(|one| format!("{:?} {} {:?}", one.topic, one.count, ids(&one.heads))));
-    let entries = meta.entries(0, 9999).await.unwrap();
+    let entries = meta.entries(0, 9999).unwrap();
     let mut entries: Vec<String> =
         entries.iter().filter_map(|entry| Some(format!("{:?} {:?}", entry.topic, entry.value.as_ref()?))).collect();
     entries.sort_unstable();
     told.extend(entries);
     // Candidates with the same repository name, digest and time come in an engine-specific order.
-    let mut candidates = meta.candidates(at(10_000), None, 999).await.unwrap();
+    let mut candidates = meta.candidates(at(10_000), None, 999).unwrap();
     candidates.sort_unstable();
     told.push(format!("{candidates:?}"));
     told
@@ -329,12 +329,12 @@ async fn check_history(steps: &[Step]) {
             Step::Part(who, seed) => drop(hear(meta, part(others.ledger(who), seed)).await),
         }
         let report = rows_follow_records(meta).await.unwrap();
-        crate::meta::contract::indexed_reads::agree_with_scans(meta).await;
+        crate::meta::contract::indexed_reads::agree_with_scans(meta);
         assert_eq!(report.differences, [""; 0], "after {step:?}");
         meta.kept_is_from_scratch();
     }
     meta.assert_list_index().await;
-    assert_eq!(state(meta).await, state(&MetaStore::copy_of(&disk)).await);
+    assert_eq!(state(meta), state(&MetaStore::copy_of(&disk)));
 }
 
 proptest! {

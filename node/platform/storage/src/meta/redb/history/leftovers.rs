@@ -13,7 +13,7 @@ use crate::meta::redb::tables::StoredRepository;
 use crate::meta::redb::writing::Writing;
 use crate::meta::redb::{records, tables};
 use crate::meta::rows::{EntryRow, ProjectRow};
-use crate::meta::{MetaFuture, MetaStore, TagVersion, entry};
+use crate::meta::{MetaError, MetaStore, TagVersion, entry};
 
 /// Most former targets that are kept of one tag.
 const MAX_FORMER: usize = 16;
@@ -28,11 +28,7 @@ fn former(tag: &Topic) -> Vec<u8> {
 impl MetaStore {
     /// The last manifests stored here that a tag named in versions which cuts removed, newest first. Those that a stolen
     /// site set are left out.
-    pub fn former_targets<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        tag: &'a Tag,
-    ) -> MetaFuture<'a, Vec<(Digest, Timestamp)>> {
+    pub fn former_targets(&self, name: &RepositoryName, tag: &Tag) -> Result<Vec<(Digest, Timestamp)>, MetaError> {
         self.read(|view| {
             let project = view.projects()?.get::<ProjectRow>(name.project_str().as_bytes())?;
             let Some(ProjectRow { scope, .. }) = project else { return Ok(Vec::new()) };

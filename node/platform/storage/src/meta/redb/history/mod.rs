@@ -34,7 +34,7 @@ use super::tables::{Rows, TOTALS, Tables};
 use super::writing::Writing;
 use super::{MetaStore, records, tables};
 use crate::meta::rows::Totals;
-use crate::meta::{MetaFuture, rows};
+use crate::meta::{MetaError, MetaFuture, rows};
 
 /// Keys of the table `history`: the [`State`].
 const STATE: &[u8] = b"s";
@@ -195,7 +195,7 @@ impl Writing<'_> {
 
 impl MetaStore {
     /// The size and state of the history. Costs no scan.
-    pub fn history_counts(&self) -> MetaFuture<'_, HistoryCounts> {
+    pub fn history_counts(&self) -> Result<HistoryCounts, MetaError> {
         self.read(|view| {
             let State { erased, last_cut, suspect, final_through, .. } = view.history()?.state()?;
             Ok(HistoryCounts {
@@ -211,7 +211,7 @@ impl MetaStore {
     }
 
     /// The clock that [`MetaStore::age_history`] saved.
-    pub fn history_clock(&self) -> MetaFuture<'_, Option<bytes::Bytes>> {
+    pub fn history_clock(&self) -> Result<Option<bytes::Bytes>, MetaError> {
         self.read(|view| view.history()?.raw(CLOCK))
     }
 
@@ -225,7 +225,7 @@ impl MetaStore {
     }
 
     /// Whether a cut has counted here for a window.
-    pub fn is_final_cut(&self, scope: ScopeId, id: RecordId) -> MetaFuture<'_, bool> {
+    pub fn is_final_cut(&self, scope: ScopeId, id: RecordId) -> Result<bool, MetaError> {
         self.read(|view| {
             let through = view.history()?.state()?.final_through;
             Ok(view.cuts()?.counts_since(&scope, &id)?.is_some_and(|since| since <= through))
@@ -234,7 +234,7 @@ impl MetaStore {
 
     /// Lists set-aside records after the cursor `after`, each with the cursor at which [`MetaStore::kept`] listed it.
     /// Also returns the cursor of the last one.
-    pub fn set_aside(&self, after: u64, limit: usize) -> MetaFuture<'_, (Vec<(StoredRecord, u64)>, u64)> {
+    pub fn set_aside(&self, after: u64, limit: usize) -> Result<(Vec<(StoredRecord, u64)>, u64), MetaError> {
         self.read(|view| {
             let page = view.aside()?.aside_after(after, limit)?;
             let last = page.last().map_or(after, |(stamp, _)| *stamp);
@@ -243,7 +243,7 @@ impl MetaStore {
     }
 
     /// Like [`MetaStore::held_records`], without those that a cut drops and that only wait for their removal.
-    pub fn records_to_send(&self, ids: Vec<RecordId>) -> MetaFuture<'_, Vec<StoredRecord>> {
+    pub fn records_to_send(&self, ids: Vec<RecordId>) -> Result<Vec<StoredRecord>, MetaError> {
         self.read(|view| {
             let found = view.held_records(&ids)?;
             if !view.history()?.any(QUEUE)? {
@@ -260,7 +260,7 @@ impl MetaStore {
     }
 
     /// The last position of each of an author's incarnations among its records that cuts removed here.
-    pub fn last_removed(&self, author: NodeKey) -> MetaFuture<'_, Vec<Position>> {
+    pub fn last_removed(&self, author: NodeKey) -> Result<Vec<Position>, MetaError> {
         self.read(|view| {
             let page = view.history()?.page(&tables::join(&[LAST, &author.0]), None, usize::MAX, |life, seq| {
                 let incarnation = Incarnation(records::read_number(life).ok_or("the incarnation can't be read")?);
@@ -271,7 +271,7 @@ impl MetaStore {
     }
 
     /// Whether a cut removed a predecessor of this record.
-    pub fn follows_removed<'a>(&'a self, held: &'a StoredRecord) -> MetaFuture<'a, bool> {
+    pub fn follows_removed(&self, held: &StoredRecord) -> Result<bool, MetaError> {
         self.read(|view| {
             let marks = view.cut_marks()?;
             for prev in held.record.body().into_iter().flat_map(|body| &body.prev) {
@@ -284,7 +284,7 @@ impl MetaStore {
     }
 
     /// Whether a cut has made this record an anchor.
-    pub fn is_anchor(&self, id: RecordId) -> MetaFuture<'_, bool> {
+    pub fn is_anchor(&self, id: RecordId) -> Result<bool, MetaError> {
         self.read(|view| Ok(view.cut_marks()?.get::<Mark>(&id.0)?.is_some_and(|mark| mark.is_anchor)))
     }
 }

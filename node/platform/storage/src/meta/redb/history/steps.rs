@@ -99,7 +99,7 @@ impl MetaStore {
             let through = history.state()?.final_through;
             Ok(history.lags_behind_cuts()? || oldest.is_some_and(|(_, row)| row.since <= through))
         });
-        if !has_work.await? {
+        if !has_work? {
             return Ok(None);
         }
         self.queue.write(WEIGHT, move |writing| writing.step_history(&step)).await.map(Some)

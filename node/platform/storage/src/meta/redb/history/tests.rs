@@ -55,20 +55,20 @@ impl Node {
         Self { site: Site { meta: Arc::new(meta.unwrap()) }, disk, author: author.clone() }
     }
 
-    async fn scope_id(&self) -> ScopeId {
-        self.scopes().await.unwrap()[0].1
+    fn scope_id(&self) -> ScopeId {
+        self.scopes().unwrap()[0].1
     }
 
-    async fn everything(&self) -> Vec<StoredRecord> {
-        self.records(None, usize::MAX).await.unwrap().items
+    fn everything(&self) -> Vec<StoredRecord> {
+        self.records(None, usize::MAX).unwrap().items
     }
 
-    async fn ids(&self) -> BTreeSet<RecordId> {
-        self.everything().await.iter().map(|held| held.record.id()).collect()
+    fn ids(&self) -> BTreeSet<RecordId> {
+        self.everything().iter().map(|held| held.record.id()).collect()
     }
 
     async fn hear(&self, other: &Self) {
-        self.ingest(other.everything().await.into_iter().rev().collect(), at(90)).await.unwrap();
+        self.ingest(other.everything().into_iter().rev().collect(), at(90)).await.unwrap();
     }
 
     async fn push(&self, name: &str, tags: &[&str], time: u64) {
@@ -96,23 +96,23 @@ impl Node {
         work.await.unwrap();
     }
 
-    async fn counted(&self) -> HistoryCounts {
-        self.history_counts().await.unwrap()
+    fn counted(&self) -> HistoryCounts {
+        self.history_counts().unwrap()
     }
 
-    async fn plan(&self, through: u64) -> CutPlan {
+    fn plan(&self, through: u64) -> CutPlan {
         let old = OldRecords { through, ..OldRecords::default() };
-        self.plan_cuts((self.scope_id().await, self.trust()), &old, at(6000), &|| false).unwrap().unwrap()
+        self.plan_cuts((self.scope_id(), self.trust()), &old, at(6000), &|| false).unwrap().unwrap()
     }
 
     async fn cut(&self) -> usize {
-        self.write_cuts(self.plan(u64::MAX).await, at(90), &act(6000)).await.unwrap().unwrap()
+        self.write_cuts(self.plan(u64::MAX), at(90), &act(6000)).await.unwrap().unwrap()
     }
 
     async fn forge(&self, drop: &[StoredRecord], anchors: &[StoredRecord]) {
         let names = |list: &[StoredRecord]| list.iter().map(|held| RecordName::of(&held.record)).collect();
         let value = Cut { written: at(6000), drop: names(drop), anchors: names(anchors) }.to_bytes();
-        let scope = self.scope_id().await;
+        let scope = self.scope_id();
         self.write(move |writing| writing.write_cut(scope, &value, &[], at(90), &act(6000))).await.unwrap();
     }
 
@@ -123,23 +123,23 @@ impl Node {
     async fn settle(&self) {
         while self.step().await {}
         assert_eq!(rows_follow_records(self).await.unwrap().differences, [""; 0]);
-        crate::meta::contract::indexed_reads::agree_with_scans(self).await;
+        crate::meta::contract::indexed_reads::agree_with_scans(self);
     }
 
     async fn pass_window(&self) {
         self.settle().await;
-        self.age_history(Vec::new(), self.counted().await.stamp).await.unwrap();
+        self.age_history(Vec::new(), self.counted().stamp).await.unwrap();
         self.settle().await;
     }
 
     /// The tags with their targets, the number of manifests, and that of conflicts.
-    async fn shown(&self) -> (Vec<(String, Option<Digest>)>, u64, usize) {
+    fn shown(&self) -> (Vec<(String, Option<Digest>)>, u64, usize) {
         let (name, mut tags) = (repository("p/a"), Vec::new());
-        for tag in self.tags(&name, all()).await.unwrap().into_iter().flat_map(|page| page.items) {
-            let target = self.artifact(&name, &Reference::Tag(tag.clone())).await.unwrap();
+        for tag in self.tags(&name, all()).unwrap().into_iter().flat_map(|page| page.items) {
+            let target = self.artifact(&name, &Reference::Tag(tag.clone())).unwrap();
             tags.push((tag.to_string(), target.map(|found| found.digest)));
         }
-        (tags, self.counts().await.unwrap().manifests, self.conflicts(1000).await.unwrap().len())
+        (tags, self.counts().unwrap().manifests, self.conflicts(1000).unwrap().len())
     }
 
     /// The number of rows in the tables that grow with records.
@@ -151,7 +151,7 @@ impl Node {
     }
 
     async fn change(&self, write: Write) {
-        let last = self.entries(0, 1000).await.unwrap().pop().unwrap().at;
+        let last = self.entries(0, 1000).unwrap().pop().unwrap().at;
         let amend = Amendment { at: last, writes: vec![write], local: vec![], emit: vec![], due: at(90), act: act(50) };
         assert_eq!(self.amend(amend).await.unwrap(), AmendOutcome::Done);
     }
@@ -201,7 +201,7 @@ async fn mesh<const N: usize>() -> (Ledger, [Node; N]) {
 /// Voids all that a thief wrote in the project, and tells one site.
 async fn revoke(root: &mut Ledger, thief: &Node, told: &Node) {
     let lists = EndorsementLists { by: root.key(), list: 1, count: 0, digest: list_digest(&[]) };
-    let verdict = Compromise { since: at(40), scopes: [(told.scope_id().await, lists)].into(), endorsers: vec![] };
+    let verdict = Compromise { since: at(40), scopes: [(told.scope_id(), lists)].into(), endorsers: vec![] };
     let revocation = Revocation::new(Target::Node(thief.author.key()), RevocationVerdict::Compromised(verdict));
     let id = root.revoke(&revocation, "root", at(8000)).unwrap();
     told.ingest(vec![root.set().get(&id).unwrap()], at(90)).await.unwrap();
@@ -212,23 +212,23 @@ async fn no_step_of_a_cut_shows_and_only_the_cut_is_left() {
     let (_, [hub, edge]) = mesh().await;
     let mut rows = Vec::new();
     for (round, name) in ["one", "two"].into_iter().enumerate() {
-        let young = hub.counted().await.stamp;
+        let young = hub.counted().stamp;
         hub.churn(name, 60).await;
         hub.delete("one", 5500).await;
         hub.push("kept", &["latest"], 5600).await;
-        assert_eq!(hub.write_cuts(hub.plan(young).await, at(90), &act(6000)).await.unwrap(), Some(0));
+        assert_eq!(hub.write_cuts(hub.plan(young), at(90), &act(6000)).await.unwrap(), Some(0));
         edge.hear(&hub).await;
-        let (before, old, names) = (hub.shown().await, hub.everything().await, hub.cut().await);
-        let sent = hub.records_to_send(old.iter().map(|held| held.record.id()).collect()).await.unwrap();
+        let (before, old, names) = (hub.shown(), hub.everything(), hub.cut().await);
+        let sent = hub.records_to_send(old.iter().map(|held| held.record.id()).collect()).unwrap();
         assert!(names > 2 * steps::STEP && sent.len() + names == old.len(), "{names}");
         edge.hear(&hub).await;
         for node in [&hub, &edge] {
             while node.step().await {
-                assert_eq!(node.shown().await, before);
+                assert_eq!(node.shown(), before);
             }
-            assert_eq!(node.counted().await.aside, names as u64);
+            assert_eq!(node.counted().aside, names as u64);
             node.pass_window().await;
-            let (again, counts) = (node.ingest(old.clone(), at(90)).await.unwrap(), node.counted().await);
+            let (again, counts) = (node.ingest(old.clone(), at(90)).await.unwrap(), node.counted());
             assert_eq!((again.taken.len(), again.dropped.len()), (0, names));
             assert_eq!((counts.aside, counts.cuts, counts.suspect), (0, round as u64 + 1, None));
             rows.push(node.rows());
@@ -244,23 +244,23 @@ async fn a_revocation_undoes_a_forged_cut_with_the_bytes_and_the_order_of_arriva
     hub.site.link("p/a", "config", 50).await;
     hub.site.link("p/a", "layer", 50).await;
     let stored = Reference::Digest(hub.site.published(image("p/a")).await);
-    let arrivals = async || hub.kept(0, 1000).await.unwrap().0.iter().map(|held| held.record.id()).collect::<Vec<_>>();
-    let (before, order) = (hub.shown().await, arrivals().await);
-    thief.forge(&hub.everything().await, &[]).await;
+    let arrivals = async || hub.kept(0, 1000).unwrap().0.iter().map(|held| held.record.id()).collect::<Vec<_>>();
+    let (before, order) = (hub.shown(), arrivals().await);
+    thief.forge(&hub.everything(), &[]).await;
     hub.hear(&thief).await;
     hub.settle().await;
-    assert_eq!(hub.shown().await, (vec![], 0, 0));
-    assert_eq!(hub.counted().await.suspect, Some(SuspectCuts { author: thief.author.key(), removed: 3 }));
+    assert_eq!(hub.shown(), (vec![], 0, 0));
+    assert_eq!(hub.counted().suspect, Some(SuspectCuts { author: thief.author.key(), removed: 3 }));
     revoke(&mut root, &thief, &hub).await;
-    hub.age_history(Vec::new(), hub.counted().await.stamp).await.unwrap();
+    hub.age_history(Vec::new(), hub.counted().stamp).await.unwrap();
     while hub.step().await {
-        let (tags, manifests, conflicts) = hub.shown().await;
+        let (tags, manifests, conflicts) = hub.shown();
         assert!(tags.len() <= 1 && manifests <= 2 && conflicts == 0, "a deleted image is back: {tags:?}");
     }
     hub.settle().await;
-    assert_eq!((hub.shown().await, hub.counted().await.suspect), (before, None));
+    assert_eq!((hub.shown(), hub.counted().suspect), (before, None));
     assert!(arrivals().await.starts_with(&order));
-    assert!(hub.manifest(&repository("p/a"), &stored).await.unwrap().is_some());
+    assert!(hub.manifest(&repository("p/a"), &stored).unwrap().is_some());
 }
 
 #[tokio::test]
@@ -276,20 +276,20 @@ async fn any_cut_leaves_the_set_that_a_ledger_has_and_can_be_undone() {
             }
         }
         hub.hear(&edge).await;
-        let (before, records) = (hub.shown().await, hub.everything().await);
+        let (before, records) = (hub.shown(), hub.everything());
         for _ in 0..2 {
             let mut some = |share| records.iter().filter(|_| rng.chance(share)).cloned().collect::<Vec<_>>();
             thief.forge(&some(0.3), &some(0.1)).await;
         }
         hub.hear(&thief).await;
         hub.settle().await;
-        for held in records.iter().cloned().chain(hub.everything().await).cycle().take(4 * records.len()) {
+        for held in records.iter().cloned().chain(hub.everything()).cycle().take(4 * records.len()) {
             root.take(held.record, held.value, at(100_000));
         }
-        assert_eq!(hub.ids().await, root.set().iter().map(|held| held.record.id()).collect(), "seed {seed}");
+        assert_eq!(hub.ids(), root.set().iter().map(|held| held.record.id()).collect(), "seed {seed}");
         revoke(&mut root, &thief, &hub).await;
         hub.settle().await;
-        assert_eq!((hub.shown().await, hub.counted().await.aside), (before, 0), "seed {seed}");
+        assert_eq!((hub.shown(), hub.counted().aside), (before, 0), "seed {seed}");
     }
 }
 
@@ -297,7 +297,7 @@ async fn any_cut_leaves_the_set_that_a_ledger_has_and_can_be_undone() {
 async fn an_image_that_a_revoked_cut_took_outlives_its_tag() {
     let (mut root, [hub, thief]) = mesh().await;
     hub.push("old", &["latest"], 20).await;
-    let mut pushes = hub.everything().await;
+    let mut pushes = hub.everything();
     pushes.retain(|held| held.record.body().is_some_and(|body| body.kind == RecordKind::MANIFEST));
     thief.forge(&pushes, &[]).await;
     hub.hear(&thief).await;
@@ -305,21 +305,21 @@ async fn an_image_that_a_revoked_cut_took_outlives_its_tag() {
     revoke(&mut root, &thief, &hub).await;
     hub.settle().await;
     hub.push("new", &["latest"], 9000).await;
-    assert!(hub.artifact(&repository("p/a"), &Reference::Digest(blob("old"))).await.unwrap().is_some());
+    assert!(hub.artifact(&repository("p/a"), &Reference::Digest(blob("old"))).unwrap().is_some());
 }
 
 #[tokio::test]
 async fn no_power_cut_in_a_cut_or_a_compaction_changes_what_is_shown() {
     let (_, [hub]) = mesh().await;
     hub.churn("one", 400).await;
-    let (before, mut rng, mut halfway) = (hub.shown().await, Rng::from_seed(1), 0);
+    let (before, mut rng, mut halfway) = (hub.shown(), Rng::from_seed(1), 0);
     hub.acknowledge(u64::MAX).await.unwrap();
     let run = async |stop: Option<usize>| {
         let node = Node::open(hub.disk.kill(), &hub.author);
         let first = node.disk.op_count();
         stop.inspect(|after| node.disk.stop_after(first + after));
         let step = HistoryStep { in_touch: false, due: at(90), act: act(7000) };
-        let _ = node.write_cuts(node.plan(u64::MAX).await, at(90), &act(6000)).await;
+        let _ = node.write_cuts(node.plan(u64::MAX), at(90), &act(6000)).await;
         let _ = node.age_history(Vec::new(), u64::MAX).await;
         while let Ok(Some(_)) = node.step_history(step.clone()).await {}
         (node.disk.op_count() - first, node)
@@ -327,10 +327,10 @@ async fn no_power_cut_in_a_cut_or_a_compaction_changes_what_is_shown() {
     let (operations, whole) = run(None).await;
     for part in 1..5 {
         let node = Node::open(run(Some(operations * part / 5)).await.1.disk.crash(&mut rng), &hub.author);
-        halfway += u32::from(node.counted().await.aside > 0);
-        assert_eq!(node.shown().await, before);
+        halfway += u32::from(node.counted().aside > 0);
+        assert_eq!(node.shown(), before);
         node.settle().await;
-        assert_eq!((node.shown().await, node.counted().await.erased), (before.clone(), 2000));
+        assert_eq!((node.shown(), node.counted().erased), (before.clone(), 2000));
     }
     assert!(halfway >= 3);
 
@@ -345,7 +345,7 @@ async fn no_power_cut_in_a_cut_or_a_compaction_changes_what_is_shown() {
         let (fs, health, author, scope) = (disk.file_system(), Health::new(), hub.author.clone(), TaskScope::new());
         MetaStore::open(OpenMetaStore { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope })
             .unwrap_err();
-        assert_eq!(Node::open(disk.crash(&mut rng), &hub.author).shown().await, before);
+        assert_eq!(Node::open(disk.crash(&mut rng), &hub.author).shown(), before);
     }
 }
 
@@ -363,13 +363,13 @@ async fn a_late_index_keeps_its_child_and_a_late_tag_leaves_no_anchor() {
     for (one, other) in [(&ship, &hub), (&hub, &ship)] {
         one.hear(other).await;
         one.settle().await;
-        assert!(one.artifact(&repository("p/a"), &Reference::Digest(blob("child"))).await.unwrap().is_some());
+        assert!(one.artifact(&repository("p/a"), &Reference::Digest(blob("child"))).unwrap().is_some());
     }
-    assert_eq!(hub.ids().await, ship.ids().await);
+    assert_eq!(hub.ids(), ship.ids());
     hub.churn("two", 60).await;
     hub.cut().await;
     hub.settle().await;
-    assert_eq!(hub.tag_history(&repository("p/a"), &tag("latest"), 9).await.unwrap().len(), 1);
+    assert_eq!(hub.tag_history(&repository("p/a"), &tag("latest"), 9).unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -378,7 +378,7 @@ async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
     for (name, time) in [("untagged", 20), ("deleted", 40)] {
         hub.push(name, &["moved"], time).await;
     }
-    let scope = hub.scope_id().await;
+    let scope = hub.scope_id();
     for (name, label) in [("deleted", 1), ("deleted", 2), ("untagged", 1)] {
         let key = LabelAssignmentKey { repository: repository("p/a"), digest: blob(name), label }.to_key();
         hub.change(Write::Put(
@@ -393,10 +393,10 @@ async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
         hub.churn(name, 60).await;
         hub.cut().await;
         hub.pass_window().await;
-        let labels = hub.entries(1, 1000).await.unwrap();
+        let labels = hub.entries(1, 1000).unwrap();
         assert_eq!((labels.len(), labels.iter().filter(|entry| entry.value.is_some()).count()), (1 + deleted, 1));
     }
-    assert!(hub.untagged(&repository("p/a"), None, 9).await.unwrap().items.contains(&(blob("untagged"), at(40))));
+    assert!(hub.untagged(&repository("p/a"), None, 9).unwrap().items.contains(&(blob("untagged"), at(40))));
 }
 
 #[tokio::test]
@@ -406,13 +406,13 @@ async fn a_deleted_project_goes_whole_unless_it_is_restored_first() {
     hub.churn("one", 60).await;
     let close = Write::Close { project: "p".parse().unwrap(), full: true };
     hub.change(close.clone()).await;
-    let plan = hub.plan(u64::MAX).await;
+    let plan = hub.plan(u64::MAX);
     hub.change(Write::Reopen("p".parse().unwrap())).await;
     assert_eq!(hub.write_cuts(plan, at(90), &act(6000)).await.unwrap(), None);
     hub.change(close).await;
     assert_eq!(hub.cut().await, 304);
     while hub.step().await {
-        assert!(!hub.closed_projects(1).await.unwrap()[0].unseen);
+        assert!(!hub.closed_projects(1).unwrap()[0].unseen);
     }
     hub.settle().await;
 }
@@ -427,7 +427,7 @@ async fn records_that_format_8_received_newest_first_can_be_cut() {
     let edge = Node::open(edge.disk.kill(), &edge.author);
     assert_eq!(edge.cut().await, 300);
     edge.settle().await;
-    assert_eq!(edge.shown().await, hub.shown().await);
+    assert_eq!(edge.shown(), hub.shown());
 }
 
 #[tokio::test]
@@ -435,7 +435,7 @@ async fn delete_that_is_cut_before_a_follower_reads_it_stays_in_the_listing_chan
     let (_, [hub, edge]) = mesh().await;
     hub.push("gone", &["old"], 50).await;
     edge.hear(&hub).await;
-    let cursor = edge.last_cursor().await.unwrap();
+    let cursor = edge.last_cursor().unwrap();
     edge.take_listing_changes();
     hub.delete("gone", 60).await;
     hub.churn("stays", 60).await;
@@ -453,9 +453,9 @@ async fn delete_that_is_cut_before_a_follower_reads_it_stays_in_the_listing_chan
 #[tokio::test]
 async fn deferred_records_are_synced_before_anything_relies_on_them() {
     let (root, [hub, edge]) = mesh().await;
-    let survives = async || Node::open(edge.disk.kill(), &edge.author).ids().await == edge.ids().await;
+    let survives = async || Node::open(edge.disk.kill(), &edge.author).ids() == edge.ids();
     let receive = async || {
-        let (known, mut records) = (edge.ids().await, hub.everything().await);
+        let (known, mut records) = (edge.ids(), hub.everything());
         records.retain(|held| !known.contains(&held.record.id()));
         assert!(!edge.ingest_deferred(records, at(90)).await.unwrap().taken.is_empty());
     };

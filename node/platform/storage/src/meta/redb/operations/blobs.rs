@@ -13,37 +13,37 @@ use crate::meta::{
 
 impl MetaStore {
     /// Returns a blob of a repository, or `None` if this repository does not link it, even if others do.
-    pub fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> MetaFuture<'a, Option<BlobRow>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.blob(repository, digest)).map_err(MetaError::from)))
+    pub fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, MetaError> {
+        Ok(self.shared.read_for_pull(|rows| rows.blob(repository, digest))?)
     }
 
     /// Returns the row of bytes stored at this site, in any repository.
-    pub fn held<'a>(&'a self, digest: &'a Digest) -> MetaFuture<'a, Option<BlobRow>> {
+    pub fn held(&self, digest: &Digest) -> Result<Option<BlobRow>, MetaError> {
         self.read(|view| view.held_row(digest))
     }
 
     /// Lists the rows of all stored bytes after `after`, in digest order. Used to scrub and to find orphans.
-    pub fn all_held(&self, after: Option<Digest>, limit: usize) -> MetaFuture<'_, Listing<(Digest, BlobRow)>> {
+    pub fn all_held(&self, after: Option<Digest>, limit: usize) -> Result<Listing<(Digest, BlobRow)>, MetaError> {
         self.read(|view| view.all_held(after.as_ref(), limit))
     }
 
     /// About `limit` blobs at most: those that a repository links, and then those of the rest of its project.
-    pub fn blobs_around<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn blobs_around(
+        &self,
+        repository: &RepositoryName,
         limit: usize,
-    ) -> MetaFuture<'a, Vec<(RepositoryName, Digest, BlobRow)>> {
+    ) -> Result<Vec<(RepositoryName, Digest, BlobRow)>, MetaError> {
         self.read(|view| view.blobs_around(repository, limit))
     }
 
     /// Repositories that link a blob, at most `limit`, by name.
-    pub fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> MetaFuture<'a, Vec<RepositoryName>> {
+    pub fn blob_repositories(&self, digest: &Digest, limit: usize) -> Result<Vec<RepositoryName>, MetaError> {
         self.read(|view| view.blob_repositories(digest, limit))
     }
 
     /// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
     /// lost its name.
-    pub fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> MetaFuture<'a, bool> {
+    pub fn is_in_project(&self, digest: &Digest, project: &ScopeId) -> Result<bool, MetaError> {
         self.read(|view| Ok(view.are_in_project(std::slice::from_ref(digest), project)? == [true]))
     }
 
@@ -66,17 +66,12 @@ impl MetaStore {
     }
 
     /// A manifest of a repository that needs a blob, whether the blob is here or not.
-    pub fn pinned_by<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest) -> MetaFuture<'a, Option<Digest>> {
+    pub fn pinned_by(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<Digest>, MetaError> {
         self.read(|view| view.pinned_by(repository, blob))
     }
 
     /// The manifests of a repository that need a blob, by digest, at most `limit`.
-    pub fn pins_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        blob: &'a Digest,
-        limit: usize,
-    ) -> MetaFuture<'a, Vec<Digest>> {
+    pub fn pins_of(&self, repository: &RepositoryName, blob: &Digest, limit: usize) -> Result<Vec<Digest>, MetaError> {
         self.read(move |view| view.pins_of(repository, blob, limit))
     }
 
@@ -116,12 +111,17 @@ impl MetaStore {
 
     /// Lists up to `limit` GC candidates due at `now`, after `after`, ordered by due time, digest and repository.
     /// Changes nothing.
-    pub fn candidates(&self, now: Timestamp, after: Option<Candidate>, limit: usize) -> MetaFuture<'_, Vec<Candidate>> {
+    pub fn candidates(
+        &self,
+        now: Timestamp,
+        after: Option<Candidate>,
+        limit: usize,
+    ) -> Result<Vec<Candidate>, MetaError> {
         self.read(|view| view.due(now, after.as_ref(), limit))
     }
 
     /// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
-    pub fn evaluate<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> MetaFuture<'a, GcDecision> {
+    pub fn evaluate(&self, candidate: &Candidate, now: Timestamp) -> Result<GcDecision, MetaError> {
         self.read(|view| view.verdict(candidate, now))
     }
 
@@ -142,7 +142,7 @@ impl MetaStore {
     }
 
     /// Sums up the unreferenced content that is still leased, over the first `limit` candidates.
-    pub fn waiting(&self, now: Timestamp, limit: usize) -> MetaFuture<'_, Waiting> {
+    pub fn waiting(&self, now: Timestamp, limit: usize) -> Result<Waiting, MetaError> {
         self.read(|view| view.all()?.waiting(now, limit))
     }
 

@@ -7,24 +7,24 @@ use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use crate::meta::redb::tables::View;
 use crate::meta::{
     ArtifactOrder, ArtifactView, AuditContext, CountedPage, Counts, DeletedRepository, DeletedTo, FindRepositories,
-    ListTotals, Listing, ListingRange, ManifestPulls, MetaFuture, MetaStore, Page, RepositoryKey, RepositoryOrder,
-    RepositoryView, TagKey, TagView, TaggedArtifact,
+    ListTotals, Listing, ListingRange, ManifestPulls, MetaError, MetaFuture, MetaStore, Page, RepositoryKey,
+    RepositoryOrder, RepositoryView, TagKey, TagView, TaggedArtifact,
 };
 
 impl MetaStore {
     /// Lists by name the repositories to which a blob, a mount or a manifest was pushed. They remain after that content
     /// is gone.
-    pub fn repositories(&self, page: Page) -> MetaFuture<'_, Listing<RepositoryName>> {
+    pub fn repositories(&self, page: Page) -> Result<Listing<RepositoryName>, MetaError> {
         self.read(|view| view.repository_page(&page))
     }
 
     /// A repository.
-    pub fn repository<'a>(&'a self, name: &'a RepositoryName) -> MetaFuture<'a, Option<RepositoryView>> {
+    pub fn repository(&self, name: &RepositoryName) -> Result<Option<RepositoryView>, MetaError> {
         self.read(|view| view.repository(name))
     }
 
     /// Looks up a repository by its numeric id.
-    pub fn repository_by_id(&self, id: u32) -> MetaFuture<'_, Option<RepositoryView>> {
+    pub fn repository_by_id(&self, id: u32) -> Result<Option<RepositoryView>, MetaError> {
         self.read(|view| view.repository_by_id(id))
     }
 
@@ -59,12 +59,12 @@ impl MetaStore {
 
     /// Lists the repositories of one project or of all. Cost is proportional to offset plus page size, not to the
     /// total.
-    pub fn shown_repositories<'a>(
-        &'a self,
-        project: Option<&'a ProjectName>,
+    pub fn shown_repositories(
+        &self,
+        project: Option<&ProjectName>,
         order: RepositoryOrder,
         slice: ListingRange,
-    ) -> MetaFuture<'a, CountedPage<RepositoryView>> {
+    ) -> Result<CountedPage<RepositoryView>, MetaError> {
         let (by, descending) = match order {
             RepositoryOrder::Name => (RepositoryKey::Name, false),
             RepositoryOrder::Newest => (RepositoryKey::Created, true),
@@ -76,114 +76,114 @@ impl MetaStore {
 
     /// Searches repositories. Reads each searched project up to the end of the page, or all its names to count the
     /// matches of a filter.
-    pub fn find_repositories(&self, find: FindRepositories) -> MetaFuture<'_, CountedPage<RepositoryView>> {
+    pub fn find_repositories(&self, find: FindRepositories) -> Result<CountedPage<RepositoryView>, MetaError> {
         self.read(|view| view.find_repositories(&find))
     }
 
     /// Lists the artifacts of a repository, or returns `None` if it does not exist. Cost is proportional to offset plus
     /// page size.
-    pub fn artifacts<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn artifacts(
+        &self,
+        repository: &RepositoryName,
         order: ArtifactOrder,
         slice: ListingRange,
-    ) -> MetaFuture<'a, Option<CountedPage<ArtifactView>>> {
+    ) -> Result<Option<CountedPage<ArtifactView>>, MetaError> {
         self.read(|view| view.artifacts(repository, order, slice))
     }
 
     /// The artifact that a reference names, if [`ArtifactOrder::Listed`] has it.
-    pub fn listed_artifact<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> MetaFuture<'a, Option<ArtifactView>> {
+    pub fn listed_artifact(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<ArtifactView>, MetaError> {
         self.read(|view| view.listed_artifact(repository, reference))
     }
 
     /// Lists the artifacts of [`ArtifactOrder::Listed`] across a project, newest first. Memory is proportional to offset
     /// plus page size.
-    pub fn project_artifacts<'a>(
-        &'a self,
-        project: &'a ProjectName,
+    pub fn project_artifacts(
+        &self,
+        project: &ProjectName,
         slice: ListingRange,
-    ) -> MetaFuture<'a, CountedPage<(RepositoryName, ArtifactView)>> {
+    ) -> Result<CountedPage<(RepositoryName, ArtifactView)>, MetaError> {
         self.read(|view| view.project_artifacts(project, slice))
     }
 
     /// Lists the artifacts of [`ArtifactOrder::Listed`], newest first, after one with this push time and id. The page
     /// ends once it has `rows` artifacts or tags. Each artifact comes with at most `most_tags`.
-    pub fn tagged_artifacts<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn tagged_artifacts(
+        &self,
+        repository: &RepositoryName,
         after: Option<(Timestamp, u32)>,
         (rows, most_tags): (usize, usize),
-    ) -> MetaFuture<'a, Listing<TaggedArtifact>> {
+    ) -> Result<Listing<TaggedArtifact>, MetaError> {
         self.read(|view| view.tagged_artifacts(repository, after, (rows, most_tags)))
     }
 
     /// The next batch of a scan over the artifacts of [`ArtifactOrder::Listed`], or over `all` manifests. Each comes with
     /// at most `most_tags`. The batch ends after `rows` artifacts, or once it has more tags than that limit.
-    pub fn artifact_batch<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn artifact_batch(
+        &self,
+        repository: &RepositoryName,
         all: bool,
-        after: Option<&'a ArtifactView>,
+        after: Option<&ArtifactView>,
         (rows, most_tags): (usize, usize),
-    ) -> MetaFuture<'a, Listing<(ArtifactView, Vec<Tag>)>> {
+    ) -> Result<Listing<(ArtifactView, Vec<Tag>)>, MetaError> {
         self.read(|view| view.artifact_batch(repository, all, after, (rows, most_tags)))
     }
 
     /// The next batch of a scan over the tags of a repository, by name.
-    pub fn tag_batch<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        after: Option<&'a Tag>,
+    pub fn tag_batch(
+        &self,
+        repository: &RepositoryName,
+        after: Option<&Tag>,
         rows: usize,
-    ) -> MetaFuture<'a, Listing<TagView>> {
+    ) -> Result<Listing<TagView>, MetaError> {
         self.read(|view| view.tag_batch(repository, after, rows))
     }
 
     /// The totals of a project, or of all. Costs no scan.
-    pub fn list_totals<'a>(&'a self, project: Option<&'a ProjectName>) -> MetaFuture<'a, ListTotals> {
+    pub fn list_totals(&self, project: Option<&ProjectName>) -> Result<ListTotals, MetaError> {
         self.read(|view| view.list_totals(project))
     }
 
     /// The artifact a reference names in a repository, stored or remote.
-    pub fn artifact<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> MetaFuture<'a, Option<ArtifactView>> {
+    pub fn artifact(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<ArtifactView>, MetaError> {
         self.read(|view| view.artifact(repository, reference))
     }
 
     /// The tags that name a manifest, by name, at most `limit`.
-    pub fn tags_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
+    pub fn tags_of(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
         limit: usize,
-    ) -> MetaFuture<'a, Vec<TagView>> {
+    ) -> Result<Vec<TagView>, MetaError> {
         self.read(|view| view.tags_naming(repository, digest, limit))
     }
 
     /// Lists the tags of a repository by name, or returns `None` if it does not exist. Cost is proportional to offset
     /// plus page size.
-    pub fn shown_tags<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn shown_tags(
+        &self,
+        repository: &RepositoryName,
         slice: ListingRange,
-    ) -> MetaFuture<'a, Option<CountedPage<TagView>>> {
+    ) -> Result<Option<CountedPage<TagView>>, MetaError> {
         self.ordered_tags(repository, (TagKey::Name, false), slice)
     }
 
     /// The same by any key, descending or not.
-    pub fn ordered_tags<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn ordered_tags(
+        &self,
+        repository: &RepositoryName,
         order: (TagKey, bool),
         slice: ListingRange,
-    ) -> MetaFuture<'a, Option<CountedPage<TagView>>> {
+    ) -> Result<Option<CountedPage<TagView>>, MetaError> {
         self.read(|view| view.ordered_tags(repository, order, slice))
     }
 
@@ -197,7 +197,7 @@ impl MetaStore {
     }
 
     /// Counts for status and metrics. Costs no scan.
-    pub fn counts(&self) -> MetaFuture<'_, Counts> {
+    pub fn counts(&self) -> Result<Counts, MetaError> {
         self.read(View::counts)
     }
 }

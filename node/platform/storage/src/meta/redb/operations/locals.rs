@@ -2,11 +2,11 @@
 
 use crate::meta::redb::tables;
 use crate::meta::redb::writing::SyncMode;
-use crate::meta::{Event, MetaFuture, MetaStore};
+use crate::meta::{Event, MetaError, MetaFuture, MetaStore};
 
 impl MetaStore {
     /// Reads a small local value stored with the metadata (format version, password verifier).
-    pub fn setting(&self, name: &'static str) -> MetaFuture<'_, Option<Vec<u8>>> {
+    pub fn setting(&self, name: &'static str) -> Result<Option<Vec<u8>>, MetaError> {
         self.read(|view| view.setting(name))
     }
 
@@ -35,7 +35,7 @@ impl MetaStore {
     }
 
     /// Reads a local value that an [`crate::meta::Amendment`] stored for this node only.
-    pub(crate) fn local(&self, name: String) -> MetaFuture<'_, Option<Vec<u8>>> {
+    pub(crate) fn local(&self, name: String) -> Result<Option<Vec<u8>>, MetaError> {
         self.read(|view| view.local(&name))
     }
 
@@ -49,7 +49,7 @@ impl MetaStore {
     }
 
     /// Lists the local values whose names start with `beginning`, as the rest of the name and the value.
-    pub(crate) fn locals(&self, beginning: String) -> MetaFuture<'_, Vec<(String, Vec<u8>)>> {
+    pub(crate) fn locals(&self, beginning: String) -> Result<Vec<(String, Vec<u8>)>, MetaError> {
         self.read(|view| view.locals(&beginning))
     }
 
@@ -59,12 +59,12 @@ impl MetaStore {
         prefix: &str,
         after: &str,
         limit: usize,
-    ) -> MetaFuture<'_, Vec<(String, Vec<u8>)>> {
+    ) -> Result<Vec<(String, Vec<u8>)>, MetaError> {
         self.read(|view| view.locals_after(prefix, after, limit))
     }
 
     /// The oldest events not yet acknowledged, at most `limit`.
-    pub fn outbox(&self, limit: usize) -> MetaFuture<'_, Vec<Event>> {
+    pub fn outbox(&self, limit: usize) -> Result<Vec<Event>, MetaError> {
         self.read(|view| view.events(limit))
     }
 

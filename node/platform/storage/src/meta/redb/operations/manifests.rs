@@ -1,7 +1,5 @@
 //! Manifests, tags and referrers.
 
-use std::future::ready;
-
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag, Timestamp};
 
 use crate::meta::{
@@ -11,90 +9,82 @@ use crate::meta::{
 
 impl MetaStore {
     /// The manifest a reference names in a repository.
-    pub fn manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> MetaFuture<'a, Option<StoredManifest>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.manifest(repository, reference)).map_err(MetaError::from)))
+    pub fn manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<StoredManifest>, MetaError> {
+        Ok(self.shared.read_for_pull(|rows| rows.manifest(repository, reference))?)
     }
 
     /// Returns the blobs that a manifest pins, present or not, in ascending order. Empty if the repository does not
     /// hold the manifest.
-    pub fn pinned_blobs<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        manifest: &'a Digest,
-    ) -> MetaFuture<'a, Vec<Digest>> {
+    pub fn pinned_blobs(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<Digest>, MetaError> {
         self.read(|view| view.pinned_blobs(repository, manifest))
     }
 
     /// Returns the live manifest with the lowest digest that has `digest` as a child.
-    pub fn named_by<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-    ) -> MetaFuture<'a, Option<Digest>> {
+    pub fn named_by(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Digest>, MetaError> {
         self.read(|view| view.named_by(repository, digest))
     }
 
     /// Lists up to `limit` live manifests that have `digest` as a child, in digest order.
-    pub fn parents_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
+    pub fn parents_of(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
         limit: usize,
-    ) -> MetaFuture<'a, Vec<Digest>> {
+    ) -> Result<Vec<Digest>, MetaError> {
         self.read(move |view| view.parents_of(repository, digest, limit))
     }
 
     /// Whether a manifest's bytes are stored in a repository of this exact project, even if it has lost its name. No
     /// other method reveals the content of such a project.
-    pub fn holds_manifest<'a>(&'a self, at: &'a LinkOf, digest: &'a Digest) -> MetaFuture<'a, bool> {
+    pub fn holds_manifest(&self, at: &LinkOf, digest: &Digest) -> Result<bool, MetaError> {
         self.read(|view| view.holds_manifest(at, digest))
     }
 
     /// Tags of a repository by name; `None` when nothing was ever pushed to it.
-    pub fn tags<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> MetaFuture<'a, Option<Listing<Tag>>> {
+    pub fn tags(&self, repository: &RepositoryName, page: Page) -> Result<Option<Listing<Tag>>, MetaError> {
         self.read(|view| view.tag_page(repository, &page))
     }
 
     /// Lists up to `limit` versions of a tag from their records, newest first. Every push of the tag creates one, even
     /// if it changes nothing, and so does a delete.
-    pub fn tag_history<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        tag: &'a Tag,
+    pub fn tag_history(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
         limit: usize,
-    ) -> MetaFuture<'a, Vec<TagVersion>> {
+    ) -> Result<Vec<TagVersion>, MetaError> {
         self.read(|view| view.tag_history(repository, tag, limit))
     }
 
     /// Every tag that has a history in a repository, the deleted ones too, by name.
-    pub fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> MetaFuture<'a, Listing<Tag>> {
+    pub fn tags_ever(&self, repository: &RepositoryName, page: Page) -> Result<Listing<Tag>, MetaError> {
         self.read(|view| view.tags_ever(repository, &page))
     }
 
     /// Lists the manifests whose subject is `subject`, ordered by the text form of their digests, and filtered by
     /// `artifact_type` if given. A page ends early, with more to follow, before its annotations exceed
     /// [`crate::meta::REFERRERS_TEXT`]. The first entry is always included.
-    pub fn referrers<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        subject: &'a Digest,
-        artifact_type: Option<&'a MediaType>,
+    pub fn referrers(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+        artifact_type: Option<&MediaType>,
         page: Page,
-    ) -> MetaFuture<'a, Listing<Referrer>> {
+    ) -> Result<Listing<Referrer>, MetaError> {
         self.read(|view| view.referrer_page(repository, subject, artifact_type, &page))
     }
 
     /// Like [`MetaStore::referrers`], but returns only digests, since the annotations may be megabytes.
-    pub fn referring<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        subject: &'a Digest,
+    pub fn referring(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
         page: Page,
-    ) -> MetaFuture<'a, Listing<Digest>> {
+    ) -> Result<Listing<Digest>, MetaError> {
         self.read(|view| view.referring_page(repository, subject, &page))
     }
 
@@ -118,16 +108,16 @@ impl MetaStore {
         &self,
         after: Option<(RepositoryName, Digest)>,
         limit: usize,
-    ) -> MetaFuture<'_, Listing<(RepositoryName, Digest)>> {
+    ) -> Result<Listing<(RepositoryName, Digest)>, MetaError> {
         self.read(|view| view.absent_page(after.as_ref(), limit))
     }
 
     /// Resolves a reference to a digest if that manifest is alive and its bytes are not here.
-    pub fn absent_manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> MetaFuture<'a, Option<Digest>> {
+    pub fn absent_manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Digest>, MetaError> {
         self.read(|view| view.absent_manifest(repository, reference))
     }
 
@@ -180,12 +170,12 @@ impl MetaStore {
     /// Lists unreferenced manifests: no head of any tag and no live manifest references them, and they have no live
     /// subject. Returns up to `limit` after `after`, in digest order, each with its last push time. Scans the
     /// repository's manifests.
-    pub fn untagged<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
+    pub fn untagged(
+        &self,
+        repository: &RepositoryName,
         after: Option<Digest>,
         limit: usize,
-    ) -> MetaFuture<'a, Listing<(Digest, Timestamp)>> {
+    ) -> Result<Listing<(Digest, Timestamp)>, MetaError> {
         self.read(|view| view.untagged(repository, after.as_ref(), limit))
     }
 
@@ -213,11 +203,11 @@ impl MetaStore {
     }
 
     /// Returns the media type with which a deleted manifest was last pushed, or `None` if it is not deleted.
-    pub fn deleted_manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-    ) -> MetaFuture<'a, Option<MediaType>> {
+    pub fn deleted_manifest(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<MediaType>, MetaError> {
         self.read(|view| view.deleted_manifest(repository, digest))
     }
 }

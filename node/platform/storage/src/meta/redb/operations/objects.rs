@@ -1,13 +1,12 @@
 //! The objects in the bucket: those that hold a blob, and those that wait to be deleted.
 
-use base::workers::yield_now;
 use protocol::{Digest, Timestamp};
 
 use crate::blobs::object::{StoredObject, UnusedObject, UnusedState};
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::tables;
 use crate::meta::redb::writing::Writing;
-use crate::meta::{AuditContext, Listing, MetaError, MetaFuture, MetaStore, rows};
+use crate::meta::{AuditContext, Listing, MetaError, MetaFuture, MetaStore, Pager, rows};
 
 /// The setting that exists while blobs belong on the disk although a bucket is configured.
 const LEAVING: &[u8] = b"bucket.leaving";
@@ -44,7 +43,7 @@ impl Writing<'_> {
 
 impl MetaStore {
     /// Returns the object of a blob; `None` if the blob is not in the bucket.
-    pub fn object(&self, digest: &Digest) -> MetaFuture<'_, Option<StoredObject>> {
+    pub fn object(&self, digest: &Digest) -> Result<Option<StoredObject>, MetaError> {
         self.read(|view| view.objects()?.get(&digest.to_key()))
     }
 
@@ -52,7 +51,7 @@ impl MetaStore {
         &self,
         after: Option<Digest>,
         limit: usize,
-    ) -> MetaFuture<'_, Listing<(Digest, StoredObject)>> {
+    ) -> Result<Listing<(Digest, StoredObject)>, MetaError> {
         let after = after.as_ref().map(Digest::to_key);
         self.read(|view| {
             view.objects()?.page(&[], after.as_deref(), limit, |key, value| {
@@ -61,35 +60,32 @@ impl MetaStore {
         })
     }
 
-    pub(crate) fn object_count(&self) -> MetaFuture<'_, u64> {
+    pub(crate) fn object_count(&self) -> Result<u64, MetaError> {
         self.read(|view| view.objects()?.count())
     }
 
-    /// Returns the next unused objects; none at the end.
-    pub(crate) fn unused_objects(&self, after: Option<UnusedObject>) -> MetaFuture<'_, Vec<UnusedObject>> {
-        let after = after.map(|after| unused_key(&after.digest, &after.object));
-        self.read(|view| {
-            Ok(view
-                .unused_objects()?
-                .page(&[], after.as_deref(), PAGE, |_, value| rows::decode(value).map(Some))?
-                .items)
+    /// The objects that no blob uses.
+    pub(crate) fn walk_unused_objects(&self) -> Pager<'_, UnusedObject> {
+        Pager::<UnusedObject>::new(|last, limit| {
+            let after = last.map(|last| unused_key(&last.digest, &last.object));
+            self.read(|view| {
+                view.unused_objects()?.page(&[], after.as_deref(), limit, |_, row| rows::decode(row).map(Some))
+            })
         })
+    }
+
+    /// The objects of stored blobs, by digest.
+    pub(crate) fn walk_objects(&self) -> Pager<'_, (Digest, StoredObject)> {
+        Pager::<(Digest, _)>::new(|last, limit| self.objects(last.map(|it| it.0), limit))
     }
 
     /// Counts the undamaged blobs that have no object. Reads the rows of all blobs.
     pub(crate) async fn count_outside_bucket(&self) -> Result<u64, MetaError> {
-        let (mut after, mut count) = (None, 0);
-        loop {
-            let page = self.all_held(after, PAGE).await?;
-            for (digest, row) in page.items {
-                count += u64::from(row.quarantined.is_none() && self.object(&digest).await?.is_none());
-                after = Some(digest);
-            }
-            if !page.more {
-                return Ok(count);
-            }
-            yield_now().await;
+        let (mut blobs, mut count) = (self.walk_blobs(), 0);
+        while let Some((digest, row)) = blobs.next().await? {
+            count += u64::from(row.quarantined.is_none() && self.object(&digest)?.is_none());
         }
+        Ok(count)
     }
 
     /// Whether any blob is only on this disk, or new ones would be.

@@ -1,7 +1,6 @@
 //! Projects, and the entries of governed state.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 
 use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName};
@@ -14,7 +13,7 @@ use crate::meta::{
 
 impl MetaStore {
     /// A project.
-    pub fn project<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, Option<StoredProject>> {
+    pub fn project(&self, name: &ProjectName) -> Result<Option<StoredProject>, MetaError> {
         self.read(|view| view.project(name))
     }
 
@@ -24,13 +23,13 @@ impl MetaStore {
     }
 
     /// Projects by name.
-    pub fn projects(&self, page: Page) -> MetaFuture<'_, Listing<StoredProject>> {
+    pub fn projects(&self, page: Page) -> Result<Listing<StoredProject>, MetaError> {
         self.read(|view| view.project_page(&page))
     }
 
     /// The scope of the project that has a name.
-    pub fn scope<'a>(&'a self, project: &'a ProjectName) -> MetaFuture<'a, Option<ScopeId>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project.as_str())).map_err(MetaError::from)))
+    pub fn scope(&self, project: &ProjectName) -> Result<Option<ScopeId>, MetaError> {
+        Ok(self.shared.read_for_pull(|rows| rows.scope(project.as_str()))?)
     }
 
     /// The scope of the project that a repository's name begins with.
@@ -39,35 +38,35 @@ impl MetaStore {
     }
 
     /// Every scope that is bound to a project's name, with the name; open, closed or void.
-    pub fn scopes(&self) -> MetaFuture<'_, Vec<(ProjectName, ScopeId)>> {
+    pub fn scopes(&self) -> Result<Vec<(ProjectName, ScopeId)>, MetaError> {
         self.read(View::scopes)
     }
 
     /// The number of [`MetaStore::scopes`], without a scan.
-    pub fn scope_count(&self) -> MetaFuture<'_, usize> {
+    pub fn scope_count(&self) -> Result<usize, MetaError> {
         self.read(|view| Ok(view.names()?.count()? as usize))
     }
 
     /// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
     /// manifest of it, each digest once. What was uploaded and never published does not count.
-    pub fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, u64> {
+    pub fn project_bytes(&self, name: &ProjectName) -> Result<u64, MetaError> {
         self.read(|view| view.project_bytes(name))
     }
 
     /// Returns the bytes that manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project
     /// published them.
-    pub fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> MetaFuture<'a, u64> {
+    pub fn added_bytes(&self, name: &ProjectName, sizes: &BTreeMap<Digest, u64>) -> Result<u64, MetaError> {
         self.read(|view| view.added_bytes(name, sizes))
     }
 
     /// Returns a project's totals, without a scan.
-    pub fn project_totals<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, ProjectTotals> {
+    pub fn project_totals(&self, name: &ProjectName) -> Result<ProjectTotals, MetaError> {
         self.read(|view| view.project_totals(name))
     }
 
     /// Lists up to `limit` entries of governed state that changed after change `after`, each topic once, in the order
     /// of their last changes. With 0, lists all topics that ever had an entry.
-    pub fn entries(&self, after: u64, limit: usize) -> MetaFuture<'_, Vec<TopicEntry>> {
+    pub fn entries(&self, after: u64, limit: usize) -> Result<Vec<TopicEntry>, MetaError> {
         self.read(|view| view.entries_since(after, limit))
     }
 

@@ -17,11 +17,11 @@ use crate::sealed::Sealer;
 
 impl MetaStore {
     /// Returns the cursor of the newest record. It bisects, because reading all records takes seconds.
-    pub async fn last_cursor(&self) -> Result<u64, MetaError> {
+    pub fn last_cursor(&self) -> Result<u64, MetaError> {
         let (mut low, mut high) = (0, u64::MAX);
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.kept(middle, 1).await? {
+            match self.kept(middle, 1)? {
                 (records, _) if records.is_empty() => high = middle,
                 (_, cursor) => low = cursor,
             }
@@ -112,7 +112,7 @@ impl MetaStore {
 
     /// Lists up to `limit` topics with more than one head that is not a delete. Scans all topics. Observations of an
     /// upstream's tag never conflict: the latest wins.
-    pub fn conflicts(&self, limit: usize) -> MetaFuture<'_, Vec<Conflict>> {
+    pub fn conflicts(&self, limit: usize) -> Result<Vec<Conflict>, MetaError> {
         self.read(|view| view.conflicts(limit))
     }
 
@@ -173,33 +173,38 @@ impl MetaStore {
 
     /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start), each with its cursor.
     /// Each record is listed once, even if its value arrives later. Cuts come without their values.
-    pub fn records_after(&self, after: u64, limit: usize) -> MetaFuture<'_, Vec<(u64, StoredRecord)>> {
+    pub fn records_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, MetaError> {
         self.read(|view| view.arrived(after, limit))
     }
 
     /// The same with only the last cursor, which is `after` if there are no records.
-    pub async fn kept(&self, after: u64, limit: usize) -> Result<(Vec<StoredRecord>, u64), MetaError> {
-        let (cursors, records): (Vec<_>, _) = self.records_after(after, limit).await?.into_iter().unzip();
+    pub fn kept(&self, after: u64, limit: usize) -> Result<(Vec<StoredRecord>, u64), MetaError> {
+        let (cursors, records): (Vec<_>, _) = self.records_after(after, limit)?.into_iter().unzip();
         Ok((records, cursors.last().copied().unwrap_or(after)))
     }
 
     /// Returns records by id, in the given order. Skips those that are not stored.
-    pub fn held_records(&self, ids: Vec<RecordId>) -> MetaFuture<'_, Vec<StoredRecord>> {
+    pub fn held_records(&self, ids: Vec<RecordId>) -> Result<Vec<StoredRecord>, MetaError> {
         self.read(|view| view.held_records(&ids))
     }
 
     /// Lists the stored records after `after`, in the order of [`RecordAt`].
-    pub fn records(&self, after: Option<RecordAt>, limit: usize) -> MetaFuture<'_, Listing<StoredRecord>> {
+    pub fn records(&self, after: Option<RecordAt>, limit: usize) -> Result<Listing<StoredRecord>, MetaError> {
         self.read(|view| view.record_page(after.as_ref(), limit))
     }
 
     /// Lists up to `limit` topics of a kind that has keys, across all scopes. Other kinds cost two rows for each scope.
-    pub fn topics_of_kind(&self, kind: RecordKind, after: Option<&Topic>, limit: usize) -> MetaFuture<'_, Vec<Topic>> {
+    pub fn topics_of_kind(
+        &self,
+        kind: RecordKind,
+        after: Option<&Topic>,
+        limit: usize,
+    ) -> Result<Vec<Topic>, MetaError> {
         self.read(|view| view.topics_of_kind(kind, after, limit))
     }
 
     /// Returns the heads of a topic, the live one first and deletes last. Empty if the topic has no records.
-    pub fn heads<'a>(&'a self, topic: &'a Topic) -> MetaFuture<'a, Vec<StoredRecord>> {
+    pub fn heads(&self, topic: &Topic) -> Result<Vec<StoredRecord>, MetaError> {
         self.read(|view| view.heads(topic))
     }
 }

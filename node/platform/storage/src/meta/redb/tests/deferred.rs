@@ -5,8 +5,8 @@ use crate::meta::{ManifestPulls, PublishManifest};
 
 const HOUR: u64 = 3_600_000;
 
-async fn pull_count(meta: &MetaStore) -> u64 {
-    meta.repository(&repository()).await.unwrap().unwrap().pulls
+fn pull_count(meta: &MetaStore) -> u64 {
+    meta.repository(&repository()).unwrap().unwrap().pulls
 }
 
 #[tokio::test]
@@ -23,10 +23,10 @@ async fn repeated_pulls_reach_the_disk_with_the_next_sync() {
     };
     for (at, visible, durable) in [(5, 1, 1), (6, 2, 1), (HOUR - 1, 3, 1), (HOUR, 4, 4), (HOUR + 1, 5, 4)] {
         pull(at).await.unwrap();
-        assert_eq!((pull_count(&node.meta).await, pull_count(&MetaStore::copy_of(&disk)).await), (visible, durable));
+        assert_eq!((pull_count(&node.meta), pull_count(&MetaStore::copy_of(&disk))), (visible, durable));
     }
     node.meta.sync_deferred().await.unwrap();
-    assert_eq!(pull_count(&MetaStore::copy_of(&disk)).await, 5);
+    assert_eq!(pull_count(&MetaStore::copy_of(&disk)), 5);
     let synced = disk.bytes(Path::new(PATH));
     node.meta.sync_deferred().await.unwrap();
     assert!(disk.bytes(Path::new(PATH)) == synced, "a second sync wrote to the disk");
@@ -45,6 +45,6 @@ async fn intent_is_synced_in_a_group_with_deferred_ones() {
             }
         };
         assert!(join_all((0..8).map(put).collect()).await.iter().all(Result::is_ok));
-        assert_eq!(MetaStore::copy_of(&disk).setting("promised").await.unwrap(), Some(vec![position]));
+        assert_eq!(MetaStore::copy_of(&disk).setting("promised").unwrap(), Some(vec![position]));
     }
 }

@@ -26,7 +26,7 @@ async fn values_with_numbered_fields_are_read_again_by_another_version() {
     node.meta.put_setting(PROGRAM_SETTING, env!("CARGO_PKG_VERSION").into()).await.unwrap();
     node.close().await;
     let node = Node::open(&disk);
-    assert_eq!(node.meta.entries(0, 10).await.unwrap()[0].value, Some(label));
+    assert_eq!(node.meta.entries(0, 10).unwrap()[0].value, Some(label));
     node.close().await;
 }
 

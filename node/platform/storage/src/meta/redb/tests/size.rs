@@ -43,10 +43,10 @@ async fn a_push_at_another_site_stays_within_its_budget() {
         (image.tags, image.act) = (vec![tag(&format!("build-{number:08}"))], act(1_800_000_000_000 + number));
         hub.published(image).await;
     }
-    for some in hub.meta.records(None, 10_000).await.unwrap().items.chunks(8) {
+    for some in hub.meta.records(None, 10_000).unwrap().items.chunks(8) {
         edge.ingest(some.to_vec(), at(50)).await.unwrap();
     }
-    assert_eq!(edge.counts().await.unwrap().tags, PUSHES);
+    assert_eq!(edge.counts().unwrap().tags, PUSHES);
     assert_eq!(crate::meta::check::rows_follow_records(&hub.meta).await.unwrap().differences.len(), 0);
     let tables = bytes_of_tables(&edge);
     for (name, stored, pages) in tables.iter().filter(|(_, _, pages)| *pages > 0) {
