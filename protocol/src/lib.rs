@@ -13,6 +13,7 @@ pub mod delete_hold;
 pub mod descriptor;
 pub mod digest;
 pub mod doublestar;
+mod early;
 pub mod holdings;
 pub mod identity;
 pub mod io;

@@ -6,8 +6,8 @@
 //! [`Filter`] per scope is sent instead.
 //!
 //! - **Nothing about a scope is sent to a site that may not hold it**: every message leaves through one function, which
-//!   checks each scope it mentions against the roster. Input from or about a site that may not hold the scope is
-//!   dropped.
+//!   checks each scope it mentions against the roster. Input from or about a site that may not hold the scope
+//!   waits briefly for the roster to change (`early`), and is then dropped.
 //! - Claims are hints. A query ([`Holdings::ask`]) decides, and false claims lower a site's rank for a while.
 //! - All state is bounded. The least recently renewed entry is evicted first, and a per-site quota limits what one site
 //!   can displace.
@@ -16,6 +16,7 @@
 
 mod cache;
 mod candidates;
+mod early;
 mod filter;
 #[cfg(test)]
 mod group;
@@ -32,6 +33,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Digest;
+use crate::early::EarlyQueue;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::presence::ProcessLife;
 use crate::record::ScopeId;
@@ -202,6 +204,7 @@ pub struct Holdings {
     draw: SeededRandom,
     own: BTreeMap<ScopeId, Own>,
     cache: HoldingsCache,
+    early: EarlyQueue<early::Subject>,
     links: BTreeMap<NodeKey, Link>,
     fetching: BTreeMap<Whose, Fetching>,
     questions: BTreeMap<u32, Question>,
@@ -225,6 +228,7 @@ impl Holdings {
             draw: SeededRandom::new(seed),
             own: BTreeMap::new(),
             cache: HoldingsCache::default(),
+            early: EarlyQueue::default(),
             links: BTreeMap::new(),
             fetching: BTreeMap::new(),
             questions: BTreeMap::new(),
@@ -292,6 +296,7 @@ impl Holdings {
     /// Removes a neighbour. Its queries are forgotten, and queries sent to it end at the next [`Holdings::tick`].
     pub fn down(&mut self, peer: &NodeKey) {
         self.links.remove(peer);
+        self.early.forget(peer);
         self.fetching.retain(|_, fetching| fetching.from != *peer);
         for question in self.questions.values_mut().filter(|question| question.peer == *peer) {
             question.until = Duration::ZERO;

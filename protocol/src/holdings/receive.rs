@@ -35,6 +35,7 @@ impl Holdings {
         roster: &dyn Roster,
         effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
+        self.set_aside_early(peer, &message, now, roster);
         match message {
             Message::Delta { head, from, changes } => {
                 if self.receives_set(&head.said.whose, peer, roster) {
@@ -74,12 +75,12 @@ impl Holdings {
     }
 
     /// Whether this site, the peer and the set's owner may all hold the scope.
-    fn all_may(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
+    pub(super) fn all_may(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
         [self.me, peer, whose.site].iter().all(|site| roster.may_hold(site, &whose.scope))
     }
 
     /// Whether to accept another site's set from this neighbour.
-    fn receives_set(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
+    pub(super) fn receives_set(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
         let is_of_region = match (roster.place(&self.me), roster.place(&whose.site)) {
             (Some(here), Some(there)) => here.region == there.region && !there.is_metered,
             (_, _) => false,

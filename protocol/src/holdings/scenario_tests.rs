@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::group::*;
 use super::*;
+use crate::early::MAX_WAIT;
 
 /// Builds two regions joined by two links. Each site has content in both scopes, where permitted.
 fn settled(loss: usize, guard: bool) -> Group {
@@ -62,6 +63,34 @@ fn what_is_said_of_a_scope_that_was_taken_away_is_dropped_and_forgotten() {
     group.run(2 * REMIND);
     assert!(group.sites[2].images(EVEN, taken).is_none());
     assert_eq!(group.leaks, 0);
+}
+
+#[test]
+fn announcements_that_overtake_a_grant_wait_for_it() {
+    // Site 2 sends a delta, the version of a set that is too large for one, or a filter from another region.
+    for (near, images) in [(3, 1), (3, MAX_CHANGES + 1), (2, 1)] {
+        for wait in [secs(10), 2 * MAX_WAIT] {
+            let mut group = Group::new(near, 3 - near);
+            group.link(0, 2);
+            group.run(secs(10));
+            let granted = group.members.clone();
+            std::sync::Arc::make_mut(group.members.may.as_mut().unwrap()).remove(&(group.keys[2], EVEN));
+            for number in 0..images {
+                group.sites[2].hold(EVEN, image(number), Some(HoldingState::Complete));
+            }
+            group.sites[2].blobs(EVEN, &[image(0)]);
+            group.run(wait);
+            assert_eq!(group.sites[0].roster_changed(group.now, &group.members), []);
+            assert_eq!(group.sites[0].remembered().0, 0);
+
+            group.members = granted;
+            let effects = group.sites[0].roster_changed(group.now, &group.members);
+            group.carry_out(0, effects);
+            group.run(secs(5));
+            assert_eq!(group.candidates(0, EVEN, image(0)) == [2], wait < MAX_WAIT, "{near} {images} {wait:?}");
+            assert_eq!((group.leaks, group.faults.len()), (0, 0));
+        }
+    }
 }
 
 #[test]

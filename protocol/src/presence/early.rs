@@ -1,26 +1,11 @@
-//! Statuses and reports that overtook the grant of their site. They wait here, since their next copy may take minutes.
+//! Statuses and reports that overtook the grant of their site.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{MAX_SUMMARY, Message, Presence, PresenceEffect};
+use super::{Message, Presence, PresenceEffect};
+use crate::early::EarlyMessage;
 use crate::identity::NodeKey;
 use crate::roster::Roster;
-
-/// The longest wait for a grant.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
-
-/// The most messages that wait.
-pub(super) const MAX_EARLY: usize = 2 * MAX_SUMMARY;
-
-/// One status or report.
-#[derive(Debug)]
-pub(super) struct EarlyMessage {
-    site: NodeKey,
-    pub(super) from: NodeKey,
-    at: Duration,
-    message: Message,
-}
 
 impl Presence {
     /// Takes the parts about sites outside the roster out of a message.
@@ -31,19 +16,21 @@ impl Presence {
         let parts =
             statuses.map(|it| (it.said.site, vec![it], vec![])).chain(reports.map(|it| (it.site, vec![], vec![it])));
         for (site, statuses, summary) in parts {
-            // The oldest goes, so that a sighting never outlasts the report of a loss.
-            if self.early.len() >= MAX_EARLY {
-                self.early.pop_front();
-            }
-            self.early.push_back(EarlyMessage { site, from, at, message: Message { statuses, summary, wants: false } });
+            let bytes = Message { statuses, summary, wants: false }.encode();
+            self.early.push(EarlyMessage { subject: site, from, at, bytes });
         }
     }
 
     /// Handles the early messages about sites that have joined the roster.
     pub fn roster_changed(&mut self, now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
-        let recent = std::mem::take(&mut self.early).into_iter().filter(|it| now < it.at + MAX_WAIT);
-        let due: VecDeque<_>;
-        (due, self.early) = recent.partition(|it| roster.place(&it.site).is_some());
-        due.into_iter().flat_map(|it| self.receive(it.from, &it.message.encode(), now, roster)).collect()
+        let mut effects = Vec::new();
+        for early in self.early.take(now) {
+            if roster.place(&early.subject).is_some() {
+                effects.extend(self.receive(early.from, &early.bytes, now, roster));
+            } else {
+                self.early.push(early);
+            }
+        }
+        effects
     }
 }

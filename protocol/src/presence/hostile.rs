@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::group::*;
 use super::*;
+use crate::early::MAX_WAIT;
 use crate::signed::SignedStatement;
 
 /// Builds a chain of three sites in one region. The test plays the hostile one in the middle.
@@ -94,10 +95,7 @@ fn hearsay_is_marked_and_neither_replaces_a_status_nor_proves_anything() {
 fn unknown_keys_are_dropped_and_leavers_forgotten() {
     let mut group = row();
     let stranger = |n: usize| Entry { site: secret(1000 + n).key(), age: 0, ills: Ills(0), depth: 0 };
-    for _ in 0..3 {
-        say(&mut group, vec![], (0..MAX_SUMMARY).map(stranger).collect());
-    }
-    assert_eq!(group.sites[0].early.len(), early::MAX_EARLY);
+    say(&mut group, vec![], (0..MAX_SUMMARY).map(stranger).collect());
     let mut foreign = status(&group, 2, 9, 2).said;
     foreign.site = secret(5000).key();
     say(&mut group, vec![foreign.sign(&secret(5000))], vec![]);
@@ -114,7 +112,7 @@ fn unknown_keys_are_dropped_and_leavers_forgotten() {
 
 #[test]
 fn messages_that_overtake_a_grant_wait_for_it() {
-    for (wait, is_lost) in [(secs(5), false), (secs(5), true), (early::MAX_WAIT, false)] {
+    for (wait, is_lost) in [(secs(5), false), (secs(5), true), (MAX_WAIT, false)] {
         let mut group = Group::new(&[("r", false), ("r", false), ("r", false), ("far", false)]);
         group.link(0, 1);
         let (complete, near, far) = (group.roster(0), group.keys[2], group.keys[3]);
@@ -125,7 +123,7 @@ fn messages_that_overtake_a_grant_wait_for_it() {
         let site = &mut group.sites[0];
         assert!(site.seen(&near, wait).is_none() && site.seen(&far, wait).is_none());
         site.roster_changed(wait, &complete);
-        assert_eq!([site.is_fresh(&near, wait), site.seen(&far, wait).is_some()], [wait < early::MAX_WAIT; 2]);
+        assert_eq!([site.is_fresh(&near, wait), site.seen(&far, wait).is_some()], [wait < MAX_WAIT; 2]);
         assert_eq!(site.is_lost(&far), is_lost);
     }
 }

@@ -35,10 +35,11 @@ mod receive;
 mod scenario_tests;
 mod status;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Timestamp;
+use crate::early::EarlyQueue;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::overlay::Role;
 use crate::rng::SeededRandom;
@@ -135,7 +136,7 @@ pub struct Presence {
     reported_leaves: BTreeSet<NodeKey>,
     next_leaf_report: Duration,
     known: BTreeMap<NodeKey, Known>,
-    early: VecDeque<early::EarlyMessage>,
+    early: EarlyQueue<NodeKey>,
     links: BTreeMap<NodeKey, Link>,
     census: Census,
     headcount: headcount::Headcount,
@@ -172,7 +173,7 @@ impl Presence {
             reported_leaves: BTreeSet::new(),
             next_leaf_report: Duration::ZERO,
             known: BTreeMap::new(),
-            early: VecDeque::new(),
+            early: EarlyQueue::default(),
             links: BTreeMap::new(),
             census: Census::default(),
             headcount: headcount::Headcount::default(),
@@ -237,7 +238,7 @@ impl Presence {
             self.last_hub = (has_only_others && !self.links.is_empty()).then_some(*peer);
         }
         self.set_own_leaf(*peer, false);
-        self.early.retain(|it| it.from != *peer);
+        self.early.forget(peer);
     }
 
     /// Whether a site is unreachable, as detected locally or reported. A site that only sleeps is not seen and also

@@ -169,6 +169,7 @@ impl SiteMachine {
                 self.with_overlay(step, |overlay| overlay.roster_changed(now, roster));
                 self.follow_labels(step);
                 on_presence(self.presence.roster_changed(now, roster), step);
+                on_holdings(self.holdings.roster_changed(now, roster), step);
             }
             SiteInput::Connected { peer, dialled, knows_leaves } => {
                 self.presence.set_counting(peer, knows_leaves);
