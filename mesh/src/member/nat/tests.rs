@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -26,11 +27,12 @@ use crate::member::{Dial, MemberParts, MeshMember};
 use crate::ports::{IntakeOutcome, PeerTerms, PortFuture, RecordInfo, SavedPeers, Services};
 use crate::test_support::{Fixed, ManualClock, MeshOf, NOW, TestAdmission, secret, soon};
 
-/// A real clock that a test can advance.
+/// A real clock that a test can advance or stop. Sleeps always take real time.
 #[derive(Debug)]
 struct RealClock {
     start: tokio::time::Instant,
     skipped: AtomicU64,
+    stopped: OnceLock<Duration>,
 }
 
 impl Clock for RealClock {
@@ -39,7 +41,8 @@ impl Clock for RealClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.start.elapsed() + Duration::from_secs(self.skipped.load(Ordering::Relaxed))
+        let elapsed = self.stopped.get().copied().unwrap_or_else(|| self.start.elapsed());
+        elapsed + Duration::from_secs(self.skipped.load(Ordering::Relaxed))
     }
 
     fn sleep(&self, time: Duration) -> Sleep {
@@ -200,7 +203,11 @@ async fn eventually(holds: impl AsyncFn() -> bool) {
 impl Site {
     async fn start(site: usize, count: usize, hub: Option<(NodeKey, PeerAddress)>) -> Self {
         let (number, mesh) = (site as u8 + 2, MeshOf::root(1));
-        let clock = Arc::new(RealClock { start: tokio::time::Instant::now(), skipped: AtomicU64::new(0) });
+        let clock = Arc::new(RealClock {
+            start: tokio::time::Instant::now(),
+            skipped: AtomicU64::new(0),
+            stopped: OnceLock::new(),
+        });
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut config = EndpointConfig { listen_tcp: Some(any), ..EndpointConfig::new(any) };
         // All sites share one address, and the circuits in the test of limits send no hello.
@@ -450,18 +457,9 @@ async fn circuits_are_bounded_per_site_and_in_all() {
 
 #[tokio::test]
 async fn a_metered_site_ends_its_circuits_and_relays_no_more() {
-    // A metered site drops surplus neighbours at its next tick, and a pass in which it did so proves nothing.
-    for _ in 0..10 {
-        if refuses_circuits_while_metered().await.is_some() {
-            return;
-        }
-    }
-    panic!("the hub's links never lasted, or it did not relay again");
-}
-
-/// `None` if a step that needs the hub's links failed.
-async fn refuses_circuits_while_metered() -> Option<()> {
     let sites = star(3, Site::quic).await;
+    // A metered site would drop its surplus neighbours at its next tick.
+    sites.iter().for_each(|site| site.clock.stopped.set(site.clock.start.elapsed()).unwrap());
     let (link, hubs) = (sites[1].relayed(2).await.unwrap(), [sites[1].hub().await, sites[2].hub().await]);
     let relayed = async || soon(sites[1].member.nat.dial_relayed(key(2), vec![hubs[0].clone()])).await;
     sites[0].change_roster(|sites| sites.insert(key(0), true));
@@ -471,11 +469,10 @@ async fn refuses_circuits_while_metered() -> Option<()> {
     assert_eq!(sites[0].member.relayed_bytes(), before);
     // The same for sites that use libp2p without asking first.
     let (target, asker) = (&sites[2].member.nat.relay.client, &sites[1].member.nat.relay.client);
-    soon(target.reserve(&hubs[1])).await?;
+    soon(target.reserve(&hubs[1])).await.unwrap();
     assert!(soon(asker.open(&hubs[0], key(2))).await.is_none());
     sites[0].change_roster(|sites| sites.insert(key(0), false));
-    echo(&relayed().await?.link, 1).await;
-    Some(())
+    echo(&relayed().await.unwrap().link, 1).await;
 }
 
 #[tokio::test]
