@@ -1,9 +1,8 @@
 //! Sites with a wrong clock, a restored disk or a copied key.
 
-use protocol::Timestamp;
 use protocol::ledger::{MAX_STRANGERS, MAX_WAITING, Reception, WriteError};
 use protocol::record::{GrantAction, RecordId, RecordLookup, StoredRecord};
-use protocol::trust::{Grant, IdBlock, VoidReason};
+use protocol::trust::VoidReason;
 
 use super::islands::{Clock, DAY, Forged, Islands, START, YEAR, image, key, named, tag_topic, view_of, voids};
 
@@ -48,17 +47,7 @@ fn a_clock_ten_years_ahead_moves_nobody_elses_and_what_it_dated_is_written_again
 fn a_write_that_was_refused_under_a_wrong_clock_leaves_no_time_behind() {
     let (mut islands, scope) = Islands::with_project(&["box", "paris"]);
     islands.site_mut("box").clock = Clock::Off(TEN_YEARS);
-    let grant = Grant {
-        node: key("friend"),
-        site: "friend".into(),
-        labels: std::collections::BTreeMap::new(),
-        rights: Vec::new(),
-        ids: IdBlock::default(),
-        not_before: Timestamp(0),
-        not_after: Timestamp(0),
-        serial: 1,
-        epoch: 0,
-    };
+    let grant = crate::site::grant(key("friend"), "friend", &[]);
     let refused = islands.act("box", |ledger, now| ledger.grant(&grant, "x", now));
     assert_eq!(refused, Err(WriteError::Void(VoidReason::NoRight)));
     assert_eq!(islands.set_clock("box"), []);

@@ -13,7 +13,7 @@ use protocol::{ContentRoot, Digest, Timestamp};
 use super::holds::Holds;
 use super::shadow::Shadow;
 use super::{Ids, START, Step};
-use crate::site::SimSite;
+use crate::site::{Clock, SimSite};
 
 #[derive(Clone)]
 pub(super) struct Site {
@@ -88,7 +88,8 @@ pub(super) fn manifest(children: Vec<Digest>) -> Step<ManifestValue> {
 
 impl Site {
     pub(super) fn new(name: u8, grant: RecordId) -> Self {
-        let sim = SimSite::new(Identity { secret: secret(name), root: root().key(), grant }, Incarnation(0));
+        let identity = Identity { secret: secret(name), root: root().key(), grant };
+        let sim = SimSite::new(identity, Incarnation(0), Clock::Off(0));
         Self {
             name,
             shadow: Shadow::new(*sim.ledger.mesh()),

@@ -120,8 +120,8 @@ impl Islands {
 
     /// Returns the records of `who` in a scope that the site `at` holds.
     pub(crate) fn written_by(&self, at: &str, who: &str, scope: ScopeId) -> Vec<RecordId> {
-        let own = |held: &&StoredRecord| held.record.author() == key(who) && held.record.scope() == scope;
-        self.at(at).set().iter().filter(own).map(|held| held.record.id()).collect()
+        let own = self.sites[at].records_of(key(who));
+        own.filter(|held| held.record.scope() == scope).map(|held| held.record.id()).collect()
     }
 
     pub(crate) fn act_value<T: protocol::record::ValueLayout>(

@@ -13,10 +13,10 @@ use protocol::ledger::{Bytes, Identity, Ledger, Reception};
 use protocol::record::{
     GrantAction, Incarnation, Record, RecordId, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
 };
-use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, RightExtent};
+use protocol::trust::{Grant, Handshake};
 
 pub(crate) use crate::site::Clock;
-use crate::site::SimSite;
+use crate::site::{SimSite, grant};
 pub(crate) use acts::Forged;
 pub(crate) use sight::{image, manifest_topic, named, pushed, repository, tag_topic, view_of, void, voids};
 
@@ -39,10 +39,6 @@ pub(crate) fn secret(name: &str) -> NodeSecret {
 
 pub(crate) fn key(name: &str) -> NodeKey {
     secret(name).key()
-}
-
-fn rights(actions: &[GrantAction]) -> Vec<GrantRight> {
-    actions.iter().map(|action| GrantRight { action: *action, over: RightExtent::Everything }).collect()
 }
 
 /// Encodes and parses a record, as a transfer would.
@@ -94,24 +90,15 @@ impl Islands {
 
     /// Issues a grant for 180 days.
     pub(crate) fn grant(&mut self, by: &'static str, name: &'static str, actions: &[GrantAction]) -> RecordId {
-        let grant = Grant {
-            node: key(name),
-            site: name.into(),
-            labels: BTreeMap::new(),
-            rights: rights(actions),
-            ids: IdBlock::default(),
-            not_before: Timestamp(self.now),
-            not_after: Timestamp(self.now + 180 * DAY),
-            serial: self.now,
-            epoch: 0,
-        };
+        let (not_before, not_after) = (Timestamp(self.now), Timestamp(self.now + 180 * DAY));
+        let grant = Grant { not_before, not_after, serial: self.now, ..grant(key(name), name, actions) };
         self.act(by, |ledger, now| ledger.grant(&grant, "admin", now)).unwrap()
     }
 
     /// Creates a site with this name and grant, and an empty disk.
     pub(crate) fn found(&mut self, name: &'static str, grant: RecordId) {
         let identity = Identity { secret: secret(name), root: key("root"), grant };
-        let site = SimSite::new(identity, self.life());
+        let site = SimSite::new(identity, self.life(), Clock::Off(0));
         self.sites.insert(name, site);
     }
 
@@ -198,9 +185,7 @@ impl Islands {
 
     /// Replaces a site's grant.
     pub(crate) fn renew(&mut self, name: &str, grant: RecordId) {
-        let site = self.site_mut(name);
-        site.identity.grant = grant;
-        site.ledger.renew(grant);
+        self.site_mut(name).renew(grant);
     }
 
     /// Removes a site with its disk.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::ledger::{Say, WriteError};
+use protocol::ledger::Say;
 use protocol::record::governed::Member;
 use protocol::record::value::{ManifestValue, ProjectSettings, TagMode};
 use protocol::record::{RecordId, RecordKey, RecordKind, RecordLookup, ScopeId};
@@ -18,27 +18,20 @@ use crate::machine::Effect;
 const UNKNOWN: RecordKind = RecordKind(900);
 
 /// The result of an operation: the records to acknowledge.
-type Done = Result<Vec<RecordId>, String>;
-
-fn said(error: &WriteError) -> String {
-    error.to_string()
-}
+type Done = Result<Vec<RecordId>, Box<dyn std::error::Error>>;
 
 impl Site {
     /// Performs a user operation.
     pub(super) fn act(&mut self) -> Vec<Effect> {
         let mut effects = self.begin_if_behind();
         if let Some(twin) = &mut self.twin {
-            std::mem::swap(&mut self.ledger, twin);
+            std::mem::swap(&mut self.sim.ledger, twin);
             self.snapshot = None;
         }
-        let next = self.ledger.next();
+        let next = self.sim.ledger.next();
         let done = self.choose();
-        let written: Vec<RecordId> = (next.seq..self.ledger.next().seq)
-            .flat_map(|seq| self.ledger.set().at(&self.key(), protocol::record::Position { seq, ..next }))
-            .collect();
-        self.came(&written);
-        self.keep();
+        self.came(&self.written_since(next));
+        self.sim.flush();
         match done {
             Ok(records) if !self.full => {
                 let number = self.next_pending;
@@ -48,7 +41,7 @@ impl Site {
                 effects.push(self.wake_in(after, Timer::Acknowledge, number));
             }
             Ok(_) => effects.extend(self.fail_for_room()),
-            Err(why) => effects.push(Effect::Log(Event::Declined { node: self.founding.id, why })),
+            Err(why) => effects.push(Effect::Log(Event::Declined { node: self.founding.id, why: why.to_string() })),
         }
         effects
     }
@@ -60,12 +53,12 @@ impl Site {
             if self.full {
                 return self.fail_for_room();
             }
-            self.disk.sync();
+            self.sim.disk.sync();
         }
         if self.founding.role != Role::Honest {
             return Vec::new();
         }
-        let held = records.into_iter().filter(|id| self.ledger.set().get(id).is_some());
+        let held = records.into_iter().filter(|id| self.sim.ledger.set().get(id).is_some());
         let held: Vec<RecordId> = held.collect();
         self.acked.extend(&held);
         held.iter().map(|id| Effect::Log(Event::Wrote { node: self.founding.id, record: short(id) })).collect()
@@ -73,7 +66,7 @@ impl Site {
 
     /// Takes the site down because its disk is full, so its state in memory can't be trusted.
     fn fail_for_room(&mut self) -> Vec<Effect> {
-        self.disk.lose_unsynced();
+        self.sim.disk.lose_unsynced();
         let mut effects =
             vec![Effect::Log(Event::Declined { node: self.founding.id, why: "the disk is full".to_owned() })];
         effects.extend(self.go_down());
@@ -81,20 +74,20 @@ impl Site {
     }
 
     fn choose(&mut self) -> Done {
-        let all: Vec<ScopeId> = self.ledger.set().scopes().collect();
+        let all: Vec<ScopeId> = self.sim.ledger.set().scopes().collect();
         let open: Vec<ScopeId> =
-            all.iter().copied().filter(|scope| self.ledger.view().facts(scope).is_open()).collect();
+            all.iter().copied().filter(|scope| self.sim.ledger.view().facts(scope).is_open()).collect();
         let what = self.rng.below(100);
         if what >= 94 {
             return self.reopen(&all);
         }
         let creates = self.rng.chance(if open.is_empty() { 0.2 } else { 0.02 });
         let Some(&scope) = open.get(self.rng.index(open.len())).filter(|_| !creates) else {
-            return if creates { self.create() } else { Err("there is no project yet".to_owned()) };
+            return if creates { self.create() } else { Err("there is no project yet".into()) };
         };
-        let name = self.ledger.view().facts(&scope).name.ok_or("a project without a name")?;
-        let repository: RepositoryName = format!("{name}/web").parse().map_err(|_| "no name of a repository")?;
-        let tag: Tag = format!("v{}", self.rng.below(4)).parse().map_err(|_| "no name of a tag")?;
+        let name = self.sim.ledger.view().facts(&scope).name.ok_or("a project without a name")?;
+        let repository: RepositoryName = format!("{name}/web").parse()?;
+        let tag: Tag = format!("v{}", self.rng.below(4)).parse()?;
         match what {
             0..50 => self.push(scope, &repository, &tag),
             50..58 => self.untag(scope, &repository, &tag),
@@ -110,21 +103,20 @@ impl Site {
 
     fn create(&mut self) -> Done {
         let number = self.rng.below(self.founding.plan.projects.into());
-        let name: ProjectName = format!("p{number}").parse().map_err(|_| "no name of a project")?;
+        let name: ProjectName = format!("p{number}").parse()?;
         let mut nonce = [0; 16];
         self.rng.fill(&mut nonce);
         let now = self.now();
         let settings = ProjectSettings::new(now, true, false);
         let key = self.key();
-        let place = self.ledger.next();
-        self.ledger.create_project(&name, nonce, settings, "admin", now).map_err(|error| said(&error))?;
-        Ok(self.ledger.set().at(&key, place))
+        let place = self.sim.ledger.next();
+        self.sim.ledger.create_project(&name, nonce, settings, "admin", now)?;
+        Ok(self.sim.ledger.set().at(&key, place))
     }
 
     fn push(&mut self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Done {
         let digest = Digest::sha256(&self.rng.next_u64().to_le_bytes());
-        let media_type: MediaType =
-            "application/vnd.oci.image.manifest.v1+json".parse().map_err(|_| "no media type")?;
+        let media_type: MediaType = "application/vnd.oci.image.manifest.v1+json".parse()?;
         let root = ContentRoot([7; 32]);
         let pushed = ManifestValue {
             withdrawn: false,
@@ -137,74 +129,60 @@ impl Site {
             blobs: Vec::new(),
         };
         let now = self.now();
-        let pushed = self.ledger.push(scope, repository, &digest, &pushed, "ci", now).map_err(|error| said(&error))?;
-        let tagged = self.ledger.tag(scope, repository, tag, Some(digest), "ci", now);
+        let pushed = self.sim.ledger.push(scope, repository, &digest, &pushed, "ci", now)?;
+        let tagged = self.sim.ledger.tag(scope, repository, tag, Some(digest), "ci", now);
         // If only another site may write the tag, the manifest is still pushed.
         Ok([Some(pushed), tagged.ok()].into_iter().flatten().collect())
     }
 
     fn untag(&mut self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Done {
-        self.ledger.tagged(scope, repository, tag).ok_or("there is no such tag")?;
-        let now = self.now();
-        let id = self.ledger.tag(scope, repository, tag, None, "ci", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        self.sim.ledger.tagged(scope, repository, tag).ok_or("there is no such tag")?;
+        Ok(vec![self.sim.ledger.tag(scope, repository, tag, None, "ci", self.now())?])
     }
 
     fn delete(&mut self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Done {
-        let digest = self.ledger.tagged(scope, repository, tag).ok_or("there is no such tag")?;
-        let (now, key, from) = (self.now(), self.key(), self.ledger.next());
-        self.ledger.delete_manifest(scope, repository, &digest, "ci", now).map_err(|error| said(&error))?;
-        let places = from.seq..self.ledger.next().seq;
-        Ok(places.flat_map(|seq| self.ledger.set().at(&key, protocol::record::Position { seq, ..from })).collect())
+        let digest = self.sim.ledger.tagged(scope, repository, tag).ok_or("there is no such tag")?;
+        let (now, from) = (self.now(), self.sim.ledger.next());
+        self.sim.ledger.delete_manifest(scope, repository, &digest, "ci", now)?;
+        Ok(self.written_since(from))
     }
 
     fn undelete(&mut self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Done {
         let topic = Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(repository, tag) };
-        let now = self.now();
-        let id = self.ledger.undelete(&topic, "ci", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        Ok(vec![self.sim.ledger.undelete(&topic, "ci", self.now())?])
     }
 
     fn change_member(&mut self, scope: ScopeId) -> Done {
         let who = ["ann", "ben"][self.rng.index(2)];
         let role = [None, Some(3), Some(2)][self.rng.index(3)];
         let member = role.map(|role| Member { roles: [role].into(), ..Member::default() });
-        let now = self.now();
-        let id = self.ledger.set_member(scope, who, member.as_ref(), "admin", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        Ok(vec![self.sim.ledger.set_member(scope, who, member.as_ref(), "admin", self.now())?])
     }
 
     fn change_mode(&mut self, scope: ScopeId) -> Done {
         let home = format!("site-{}", self.rng.index(self.founding.keys.len()));
         let mode = if self.rng.chance(0.5) { TagMode::Converge } else { TagMode::Home(home) };
-        let now = self.now();
-        let id = self.ledger.set_mode(scope, mode, "admin", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        Ok(vec![self.sim.ledger.set_mode(scope, mode, "admin", self.now())?])
     }
 
     fn close(&mut self, scope: ScopeId) -> Done {
-        let now = self.now();
-        let id = self.ledger.close_project(scope, "admin", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        Ok(vec![self.sim.ledger.close_project(scope, "admin", self.now())?])
     }
 
     fn reopen(&mut self, all: &[ScopeId]) -> Done {
         let closed: Vec<ScopeId> =
-            all.iter().copied().filter(|scope| self.ledger.view().facts(scope).is_closed()).collect();
+            all.iter().copied().filter(|scope| self.sim.ledger.view().facts(scope).is_closed()).collect();
         let scope = *closed.get(self.rng.index(closed.len())).ok_or("no project is closed")?;
-        let (now, key, from) = (self.now(), self.key(), self.ledger.next());
-        self.ledger.reopen_project(scope, "admin", now).map_err(|error| said(&error))?;
-        let places = from.seq..self.ledger.next().seq;
-        Ok(places.flat_map(|seq| self.ledger.set().at(&key, protocol::record::Position { seq, ..from })).collect())
+        let (now, from) = (self.now(), self.sim.ledger.next());
+        self.sim.ledger.reopen_project(scope, "admin", now)?;
+        Ok(self.written_since(from))
     }
 
     fn resolve(&mut self, scope: ScopeId) -> Done {
-        let topics = self.ledger.view().kept().topics(&scope, RecordKind::TAG, &[]);
+        let topics = self.sim.ledger.view().kept().topics(&scope, RecordKind::TAG, &[]);
         let conflict = topics.into_iter().find(|(_, view)| view.is_conflict()).ok_or("nothing is in conflict")?;
         let live = conflict.1.live.ok_or("nothing is in conflict")?;
-        let now = self.now();
-        let id = self.ledger.resolve(&live, "ci", now).map_err(|error| said(&error))?;
-        Ok(vec![id])
+        Ok(vec![self.sim.ledger.resolve(&live, "ci", self.now())?])
     }
 
     /// Writes a record of an unknown kind, as a later version would. It is not acknowledged.
@@ -215,7 +193,7 @@ impl Site {
         let key = RecordKey::hash(&key);
         let say = Say { scope, kind: UNKNOWN, key, value, action: None, actor: "x", name: None };
         let now = self.now();
-        self.ledger.write(say, now).map_err(|error| said(&error))?;
+        self.sim.ledger.write(say, now)?;
         Ok(Vec::new())
     }
 }

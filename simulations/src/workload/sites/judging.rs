@@ -56,7 +56,7 @@ impl Mesh {
         let Some(target) = target.filter(|target| self.honest_others(*target) >= 2) else { return Vec::new() };
         let sentence = self.draw_sentence(target);
         let whom = match self.sites.get(&target) {
-            Some(site) if self.rng.chance(0.3) => Target::Grant(site.founding.identity.grant),
+            Some(site) if self.rng.chance(0.3) => Target::Grant(site.sim.identity.grant),
             Some(_) | None => Target::Node(secret(target).key()),
         };
         let Ok(how) = self.pronounce(evaluate, target, whom, sentence) else { return Vec::new() };
@@ -91,9 +91,8 @@ impl Mesh {
         let lists = if sentence == Sentence::Compromise { self.ask_for_lists(evaluate, node) } else { None };
         let asked = lists.as_ref().map(|(by, _)| format!(", lists by {}", by.0)).unwrap_or_default();
         let by = self.sites.get_mut(&evaluate).ok_or("no such judge")?;
-        let from = by.ledger.next();
-        let written = by.sentence(secret(node).key(), whom, sentence, lists.map(|(_, lists)| lists), keys);
-        by.keep_since(from);
+        let written =
+            by.commit(|by| by.sentence(secret(node).key(), whom, sentence, lists.map(|(_, lists)| lists), keys));
         written.map_err(|error| error.to_string())?;
         let whom = if matches!(whom, Target::Grant(_)) { " of one grant" } else { "" };
         let with: Vec<u32> = endorsers.iter().map(|id| id.0).collect();
@@ -116,19 +115,14 @@ impl Mesh {
         });
         let by = by.filter(|by| asks && *by != evaluate)?;
         let site = self.sites.get_mut(&by)?;
-        let from = site.ledger.next();
-        let lists = site.endorse_most(secret(node).key(), true);
-        site.keep_since(from);
+        let lists = site.commit(|site| site.endorse_most(secret(node).key(), true));
         Some((by, lists.ok()?))
     }
 
     fn farewell(&mut self, node: NodeId) -> Option<RecordId> {
         let site = self.sites.get_mut(&node).filter(|site| site.is_there() && !site.full)?;
-        let from = site.ledger.next();
-        let id = site.say_farewell();
         site.quiet = true;
-        site.keep_since(from);
-        id
+        site.commit(Site::say_farewell)
     }
 
     /// Suspends an authority, or has the root lift a suspension.
@@ -137,9 +131,7 @@ impl Mesh {
         let at = self.rng.index(others.len());
         let Some(&other) = others.get(at).filter(|_| self.may_write(evaluate)) else { return Vec::new() };
         let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
-        let from = by.ledger.next();
-        let written = by.suspend(secret(other).key(), lifted);
-        by.keep_since(from);
+        let written = by.commit(|by| by.suspend(secret(other).key(), lifted));
         spoke(
             evaluate,
             match written {
@@ -159,9 +151,7 @@ impl Mesh {
             return Vec::new();
         };
         let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
-        let from = by.ledger.next();
-        let written = by.endorse_most(secret(target).key(), false);
-        by.keep_since(from);
+        let written = by.commit(|by| by.endorse_most(secret(target).key(), false));
         spoke(
             evaluate,
             match written {
@@ -183,9 +173,8 @@ impl Mesh {
         });
         let Some(target) = target.filter(|_| sound) else { return Vec::new() };
         let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
-        let (now, from) = (by.now(), by.ledger.next());
-        let granted = by.ledger.grant(&grant(target, target.0 <= self.plan.authorities), "admin", now);
-        by.keep_since(from);
+        let granted =
+            by.commit(|by| by.sim.ledger.grant(&grant(target, target.0 <= self.plan.authorities), "admin", by.now()));
         let Ok(id) = granted else { return Vec::new() };
         let sheets = by.sheets_of_trust();
         let Some(old) = self.hand_over(target, &sheets, id) else { return Vec::new() };
@@ -207,10 +196,9 @@ impl Mesh {
     fn hand_over(&mut self, node: NodeId, sheets: &[Sheet], grant: RecordId) -> Option<RecordId> {
         let site = self.sites.get_mut(&node)?;
         site.take(sheets, &mut self.checked).ok()?;
-        site.disk.sync();
+        site.sim.disk.sync();
         // Skip if the judge is suspended or revoked.
-        site.ledger.trust().grant(&grant)?;
-        site.ledger.renew(grant);
-        Some(std::mem::replace(&mut site.founding.identity.grant, grant))
+        site.sim.ledger.trust().grant(&grant)?;
+        Some(site.sim.renew(grant))
     }
 }

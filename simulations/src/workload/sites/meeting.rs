@@ -123,7 +123,7 @@ impl Site {
         let at = if at >= self.founding.id.0 as usize { at + 1 } else { at };
         let to = NodeId(u32::try_from(at).unwrap_or_default());
         if let Some(twin) = &mut self.twin {
-            std::mem::swap(&mut self.ledger, twin);
+            std::mem::swap(&mut self.sim.ledger, twin);
             self.snapshot = None;
         }
         self.meetings.insert((to, exchange), Meeting::new(Vec::new(), now, true));
@@ -189,7 +189,7 @@ impl Site {
         self.rng.fill(&mut seed);
         let mut scopes = self.card().scopes;
         scopes.extend(card.scopes);
-        let agenda = reconcile::agenda(self.ledger.mesh(), &scopes);
+        let agenda = reconcile::agenda(self.sim.ledger.mesh(), &scopes);
         let mut session = Session::initiate(agenda, seed, ReconcileSizes::default());
         let snapshot = self.snapshot();
         let first = session.start(&snapshot);
@@ -224,7 +224,7 @@ impl Site {
                 let mut seed = [0; 32];
                 self.rng.fill(&mut seed);
                 let snapshot = self.snapshot();
-                let mesh = *self.ledger.mesh();
+                let mesh = *self.sim.ledger.mesh();
                 if let Some(meeting) = self.meetings.get_mut(&with)
                     && meeting.session.is_none()
                 {
@@ -267,7 +267,7 @@ impl Site {
             match next {
                 reconcile::ReconcileEffect::Message(bytes) => parts.push(Part::Message(bytes)),
                 reconcile::ReconcileEffect::Send { items, .. } => {
-                    let held = items.iter().filter_map(|(_, id)| self.ledger.set().get(id)).collect();
+                    let held = items.iter().filter_map(|(_, id)| self.sim.ledger.set().get(id)).collect();
                     parts.extend(self.sheets(held, &mut effects));
                     let Some(meeting) = self.meetings.get_mut(&with) else { break };
                     if let (Some(session), Some(snapshot)) = (&mut meeting.session, &meeting.snapshot) {
@@ -303,7 +303,7 @@ impl Site {
     /// Encodes records for sending. This site's own are synced first.
     fn sheets(&mut self, held: Vec<StoredRecord>, effects: &mut Vec<Effect>) -> Vec<Part> {
         if self.founding.plan.safeguards.sync_before_send && !self.full {
-            self.disk.sync();
+            self.sim.disk.sync();
         }
         let key = self.key();
         let mut parts = Vec::new();
@@ -366,18 +366,18 @@ impl Site {
     fn card(&mut self) -> Card {
         let projects = self.snapshot();
         let chain = self.chain();
-        Card { life: self.ledger.next().incarnation, scopes: projects.shelves.keys().copied().collect(), chain }
+        Card { life: self.sim.ledger.next().incarnation, scopes: projects.shelves.keys().copied().collect(), chain }
     }
 
     /// Returns this site's grants, with their chains up to the root.
     fn chain(&self) -> Vec<Sheet> {
         let key = RecordKey::hash(&self.key().0);
-        let scope = ScopeId::trust(self.ledger.mesh());
-        let mut ids: Vec<RecordId> = self.ledger.set().versions(&scope, RecordKind::GRANT, &key);
+        let scope = ScopeId::trust(self.sim.ledger.mesh());
+        let mut ids: Vec<RecordId> = self.sim.ledger.set().versions(&scope, RecordKind::GRANT, &key);
         let (mut chain, mut at) = (Vec::new(), 0);
         while let Some(id) = ids.get(at).copied() {
             at += 1;
-            let Some(held) = self.ledger.set().get(&id) else { continue };
+            let Some(held) = self.sim.ledger.set().get(&id) else { continue };
             ids.extend(held.record.body().map(|body| body.grant).filter(|grant| !ids.contains(grant)));
             chain.push(Sheet::of(&held));
         }
@@ -392,25 +392,25 @@ impl Site {
             return false;
         }
         let Some(key) = self.founding.keys.get(peer.0 as usize).copied() else { return false };
-        let flagged = self.ledger.is_flagged(&key);
-        key == *self.ledger.trust().root()
-            || self.ledger.trust().handshake(&key, self.now(), flagged) != Handshake::Refused
+        let flagged = self.sim.ledger.is_flagged(&key);
+        key == *self.sim.ledger.trust().root()
+            || self.sim.ledger.trust().handshake(&key, self.now(), flagged) != Handshake::Refused
     }
 
     fn last_of(&self, peer: NodeId, card: &Card) -> Option<Position> {
-        self.ledger.last_of(self.founding.keys.get(peer.0 as usize)?, card.life)
+        self.sim.ledger.last_of(self.founding.keys.get(peer.0 as usize)?, card.life)
     }
 
     fn receive_about_self(&mut self, yours: Option<Position>) -> Vec<Effect> {
         if let Some(place) = yours {
-            self.ledger.receive_about_self(place);
+            self.sim.ledger.receive_about_self(place);
         }
         self.begin_if_behind()
     }
 
     fn snapshot(&mut self) -> Snapshot {
         self.wake();
-        self.snapshot.get_or_insert_with(|| Snapshot::of(&self.ledger)).clone()
+        self.snapshot.get_or_insert_with(|| Snapshot::of(&self.sim.ledger)).clone()
     }
 
     /// Logs an accusation. Only those of honest sites count.

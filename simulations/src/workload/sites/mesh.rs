@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::Clock as _;
 use protocol::ledger::{Identity, Ledger};
 use protocol::record::{GrantAction, Incarnation, RecordId, RecordLookup, RecordSet, ScopeId};
-use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, MeshTrust, RightExtent};
+use protocol::trust::{Grant, Handshake, MeshTrust};
 use protocol::view::View;
 
 use super::SitesPlan;
@@ -22,6 +22,7 @@ use crate::machine::Effect;
 use crate::network::NodeId;
 use crate::rng::Rng;
 use crate::scenario::{FaultPlan, Scenario};
+use crate::site::SimSite;
 
 /// The probability that an exchange compares a site's view with one computed from scratch.
 const SAMPLED: f64 = 0.01;
@@ -58,29 +59,19 @@ pub(super) fn secret(node: NodeId) -> NodeSecret {
 pub(super) fn grant(node: NodeId, issues: bool) -> Grant {
     let all = [GrantAction::Hold, GrantAction::Push, GrantAction::Tag, GrantAction::Delete, GrantAction::Administer];
     let issue = issues.then_some(GrantAction::Issue);
-    let right = |action| GrantRight { action, over: RightExtent::Everything };
-    Grant {
-        node: secret(node).key(),
-        site: format!("site-{}", node.0),
-        labels: BTreeMap::new(),
-        rights: all.into_iter().chain(issue).map(right).collect(),
-        ids: IdBlock::default(),
-        not_before: Timestamp(0),
-        not_after: Timestamp(u64::MAX),
-        serial: 1,
-        epoch: 0,
-    }
+    let actions = Vec::from_iter(all.into_iter().chain(issue));
+    crate::site::grant(secret(node).key(), &format!("site-{}", node.0), &actions)
 }
 
 /// Copies the trust records.
-fn report_trust(from: &Ledger, to: &mut Ledger, now: Timestamp) {
-    let scope = ScopeId::trust(from.mesh());
+fn report_trust(from: &Ledger, to: &mut SimSite<SimClock>) {
+    let (scope, now) = (ScopeId::trust(from.mesh()), to.clock.now());
     for (_, id) in from.set().in_scope(&scope) {
         if let Some(held) = from.set().get(&id) {
-            to.take(held.record, held.value, now);
+            to.ledger.take(held.record, held.value, now);
         }
     }
-    to.wake(now);
+    to.ledger.wake(now);
 }
 
 impl Mesh {
@@ -120,50 +111,41 @@ impl Mesh {
     }
 
     fn found(&mut self) {
-        let now = self.clocks.get(&NodeId(0)).map_or(Timestamp(0), protocol::io::Clock::now);
-        let root = self.identity(NodeId(0), RecordId::NONE);
-        let mut ledgers = vec![Ledger::open(root.clone(), [], self.life())];
-        let mut identities = vec![root];
+        let life = self.life();
+        let mut sims = Vec::from_iter(self.empty_site(NodeId(0), RecordId::NONE, life));
         for node in (1..self.nodes.saturating_sub(self.faults.late)).map(NodeId) {
             let is_authority = node.0 <= self.plan.authorities;
             // Sites are shared out among the authorities.
             let issuer = if is_authority { 0 } else { 1 + (node.0 - 1) % self.plan.authorities };
-            let Some(by) = ledgers.get_mut(issuer as usize) else { continue };
-            let Ok(id) = by.grant(&grant(node, is_authority), "admin", now) else { continue };
-            let identity = self.identity(node, id);
-            let mut ledger = Ledger::open(identity.clone(), [], self.life());
-            if let Some(by) = ledgers.get(issuer as usize) {
-                report_trust(by, &mut ledger, now);
-            }
-            ledgers.push(ledger);
-            identities.push(identity);
+            let Some(by) = sims.get_mut(issuer as usize) else { continue };
+            let Ok(id) = by.ledger.grant(&grant(node, is_authority), "admin", by.clock.now()) else { continue };
+            let life = self.life();
+            let Some(mut sim) = self.empty_site(node, id, life) else { continue };
+            report_trust(&by.ledger, &mut sim);
+            sims.push(sim);
         }
-        for (node, (ledger, identity)) in (0..).map(NodeId).zip(ledgers.into_iter().zip(identities)) {
-            self.settle(node, identity, ledger);
-        }
+        (0..).zip(sims).for_each(|(node, sim)| self.settle(NodeId(node), sim));
     }
 
-    fn identity(&self, node: NodeId, grant: RecordId) -> Identity {
-        Identity { secret: secret(node), root: secret(NodeId(0)).key(), grant }
+    fn empty_site(&self, node: NodeId, grant: RecordId, life: Incarnation) -> Option<SimSite<SimClock>> {
+        let identity = Identity { secret: secret(node), root: secret(NodeId(0)).key(), grant };
+        Some(SimSite::new(identity, life, self.clocks.get(&node)?.clone()))
     }
 
     fn life(&mut self) -> Incarnation {
         Incarnation(self.rng.next_u64())
     }
 
-    fn settle(&mut self, id: NodeId, identity: Identity, ledger: Ledger) {
-        let Some(clock) = self.clocks.get(&id).cloned() else { return };
+    fn settle(&mut self, id: NodeId, sim: SimSite<SimClock>) {
         let founding = Founding {
             id,
             role: self.role(id),
             plan: self.plan.clone(),
             keys: Arc::clone(&self.keys),
             misbehaving: Arc::clone(&self.misbehaving),
-            clock,
-            identity,
         };
         let rng = self.rng.fork(&format!("site {}", id.0));
-        self.sites.insert(id, Site::new(founding, rng, ledger));
+        self.sites.insert(id, Site::new(founding, rng, sim));
     }
 
     /// The first effects of all sites.
@@ -270,7 +252,7 @@ impl Mesh {
                 return Vec::new();
             }
             let mut rng = site.rng.fork(&format!("crash {}", site.start));
-            site.disk.crash(&mut rng);
+            site.sim.disk.crash(&mut rng);
             let mut effects = vec![Effect::Log(Event::Crashed { node })];
             effects.extend(site.go_down());
             effects
@@ -280,7 +262,7 @@ impl Mesh {
     fn set_back(&mut self, node: NodeId, alive: bool) -> Effects {
         let Some(site) = self.sites.get_mut(&node).filter(|site| site.is_there()) else { return Vec::new() };
         let mut rng = site.rng.fork(&format!("set back {}", site.start));
-        site.disk.roll_back(&mut rng);
+        site.sim.disk.roll_back(&mut rng);
         let lost = self.forget_lost();
         let honest = self.role(node) == Role::Honest;
         self.with(node, |site| {
@@ -313,7 +295,7 @@ impl Mesh {
     pub(super) fn forget_lost(&mut self) -> Vec<String> {
         let mut held: BTreeSet<RecordId> = BTreeSet::new();
         for site in self.sites.values().filter(|site| site.counts()) {
-            held.extend(site.disk.held());
+            held.extend(site.sim.disk.held());
         }
         let mut lost = Vec::new();
         for site in self.sites.values_mut() {
@@ -339,20 +321,14 @@ impl Mesh {
             .collect();
         let (life, at) = (self.life(), self.rng.index(there.len()));
         let Some(by) = there.get(at).and_then(|id| self.sites.get_mut(id)) else { return Vec::new() };
-        let (now, from) = (by.now(), by.ledger.next());
-        let granted = by.ledger.grant(&grant(node, false), "admin", now);
-        by.keep_since(from);
-        let Ok(id) = granted else { return Vec::new() };
-        let Some(clock) = self.clocks.get(&node) else { return Vec::new() };
-        let now = protocol::io::Clock::now(clock);
-        let identity = Identity { secret: secret(node), root: secret(NodeId(0)).key(), grant: id };
-        let mut ledger = Ledger::open(identity.clone(), [], life);
-        report_trust(&by.ledger, &mut ledger, now);
-        if ledger.trust().grant(&id).is_none() {
+        let granted = by.commit(|by| by.sim.ledger.grant(&grant(node, false), "admin", by.now()));
+        let Some(mut sim) = granted.ok().and_then(|id| self.empty_site(node, id, life)) else { return Vec::new() };
+        report_trust(&self.sites[&there[at]].sim.ledger, &mut sim);
+        if sim.ledger.trust().grant(&sim.identity.grant).is_none() {
             // Skip: the authority's clock is wrong, or it is suspended.
             return Vec::new();
         }
-        self.settle(node, identity, ledger);
+        self.settle(node, sim);
         let Some(site) = self.sites.get_mut(&node) else { return Vec::new() };
         let mut effects = vec![Effect::Log(Event::JoinedMesh { node })];
         effects.extend(site.begin_work());
@@ -384,14 +360,14 @@ impl Mesh {
         let mut union = RecordSet::default();
         let honest = || self.sites.values().filter(|site| site.counts());
         // A site that nobody admits can't converge: its authority was suspended by one that had not seen its grant.
-        let all: Vec<_> = honest().flat_map(|site| site.ledger.set().iter().cloned()).collect();
+        let all: Vec<_> = honest().flat_map(|site| site.sim.ledger.set().iter().cloned()).collect();
         let known = MeshTrust::from_records(secret(NodeId(0)).key(), &all);
         let is_let_in = |site: &&Site| {
             let full = matches!(known.handshake(&site.key(), site.now(), false), Handshake::Full(_));
             full || site.founding.id == NodeId(0)
         };
         let counting: Vec<&Site> = honest().filter(is_let_in).collect();
-        for held in counting.iter().flat_map(|site| site.ledger.set().iter()) {
+        for held in counting.iter().flat_map(|site| site.sim.ledger.set().iter()) {
             // The site that ingested it has validated it.
             let _ = union.insert(held.record.clone(), held.value.clone());
         }
@@ -405,7 +381,7 @@ impl Mesh {
             .map(|(_, id)| id)
             .collect();
         for site in counting {
-            let set = site.ledger.set();
+            let set = site.sim.ledger.set();
             let unfound = required.iter().filter_map(|id| {
                 let why = unaccounted(set, site.view(), id, self.faults.verdicts > 0)?;
                 Some(format!("{} {why}", short(id)))
@@ -414,12 +390,13 @@ impl Mesh {
             let shown = site.shown();
             let hidden = |topic: &String| !self.plan.safeguards.show_won_conflicts && self.won(site, topic);
             let conflicts = shown.conflicts.into_iter().filter(|topic| !hidden(topic)).collect();
-            let next = site.ledger.next();
+            let next = site.sim.ledger.next();
             let last = union.last_of(&site.key(), next.incarnation);
-            let behind = site.ledger.must_begin() || last.is_some_and(|last| last.seq >= next.seq);
+            let behind = site.sim.ledger.must_begin() || last.is_some_and(|last| last.seq >= next.seq);
             // With the same records, the same trust and view are the right ones.
-            let sound =
-                site.stale.is_none() && site.ledger.view().kept() == view.kept() && *site.ledger.trust() == trust;
+            let sound = site.stale.is_none()
+                && site.sim.ledger.view().kept() == view.kept()
+                && *site.sim.ledger.trust() == trust;
             let sound = if shown.records == records && site.stale.is_none() { sound } else { site.is_sound() };
             let (node, count) = (site.founding.id, set.len());
             events.push(Event::Checked { node, sound });
@@ -438,8 +415,7 @@ impl Mesh {
 
     /// Whether the live version of a conflict is this site's own.
     fn won(&self, site: &Site, conflict: &str) -> bool {
-        let key = site.key();
-        let own = site.ledger.set().iter().filter(|held| held.record.author() == key);
+        let own = site.sim.records_of(site.key());
         own.filter_map(|held| protocol::view::Topic::of(&held.record).map(|topic| (topic, held.record.id())))
             .any(|(topic, id)| super::shown::name_of(&topic) == conflict && site.view().topic(&topic).live == Some(id))
     }
@@ -450,7 +426,7 @@ impl Mesh {
     /// The sites that any honest site has flagged for using one key on two machines.
     pub(crate) fn flagged(&self) -> BTreeSet<NodeId> {
         let honest = || self.sites.values().filter(|site| site.counts());
-        let is_flagged = |id: &NodeId| honest().any(|site| site.ledger.is_flagged(&secret(*id).key()));
+        let is_flagged = |id: &NodeId| honest().any(|site| site.sim.ledger.is_flagged(&secret(*id).key()));
         self.sites.keys().copied().filter(is_flagged).collect()
     }
 }

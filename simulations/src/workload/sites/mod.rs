@@ -6,7 +6,6 @@
 //! invariants notice.
 
 mod acts;
-mod durable;
 mod judging;
 mod meeting;
 mod mesh;

@@ -8,12 +8,11 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
-use protocol::ledger::{Identity, Ledger, Reception};
-use protocol::record::{HybridTime, Incarnation, Record, RecordId, RecordLookup, ScopeId};
+use protocol::ledger::{Ledger, Reception};
+use protocol::record::{Incarnation, Position, Record, RecordId, RecordLookup, ScopeId};
 use protocol::view::{MemoryViewStore, View};
 
 use super::SitesPlan;
-use super::durable::Durable;
 use super::meeting::{Meeting, Snapshot};
 use super::shown::{Shown, short};
 use super::wire::{Checked, Sheet};
@@ -22,6 +21,7 @@ use crate::event_log::Event;
 use crate::machine::Effect;
 use crate::network::NodeId;
 use crate::rng::Rng;
+use crate::site::SimSite;
 
 /// Without the safeguard, older records are rejected.
 const HORIZON_MS: u64 = 20_000;
@@ -55,18 +55,15 @@ pub(super) struct Founding {
     pub(super) keys: Arc<[NodeKey]>,
     /// The sites that misbehave on purpose. No behaviour here depends on it.
     pub(super) misbehaving: Arc<BTreeSet<NodeId>>,
-    pub(super) clock: SimClock,
-    pub(super) identity: Identity,
 }
 
 /// A simulated site.
 pub(super) struct Site {
     pub(super) founding: Founding,
     pub(super) rng: Rng,
-    pub(super) ledger: Ledger,
+    pub(super) sim: SimSite<SimClock>,
     /// The second machine of an equivocator.
     pub(super) twin: Option<Ledger>,
-    pub(super) disk: Durable,
     pub(super) up: bool,
     pub(super) away: bool,
     pub(super) gone: bool,
@@ -102,15 +99,17 @@ impl fmt::Debug for Site {
 
 impl Site {
     /// Creates a site that holds these records durably.
-    pub(super) fn new(founding: Founding, rng: Rng, ledger: Ledger) -> Self {
+    pub(super) fn new(founding: Founding, rng: Rng, mut sim: SimSite<SimClock>) -> Self {
+        sim.flush();
+        sim.disk.sync();
+        let ledger = &sim.ledger;
         let stale = (!founding.plan.safeguards.rejudge)
             .then(|| View::from_scratch(*ledger.mesh(), ledger.set(), ledger.trust()));
-        let mut site = Self {
+        Self {
             twin: (founding.role == Role::Equivocator).then(|| ledger.clone()),
             founding,
             rng,
-            ledger,
-            disk: Durable::default(),
+            sim,
             up: true,
             away: false,
             gone: false,
@@ -128,14 +127,11 @@ impl Site {
             arrivals: BTreeMap::new(),
             stale,
             snapshot: None,
-        };
-        site.keep();
-        site.disk.sync();
-        site
+        }
     }
 
     pub(super) fn now(&self) -> Timestamp {
-        self.founding.clock.now()
+        self.sim.clock.now()
     }
 
     /// Whether it must agree with the others in the end.
@@ -149,13 +145,23 @@ impl Site {
     }
 
     pub(super) fn key(&self) -> NodeKey {
-        self.founding.identity.secret.key()
+        self.sim.identity.secret.key()
     }
 
-    /// Appends the ledger's pending entries to the disk as one transaction.
-    pub(super) fn keep(&mut self) {
-        let entries = self.ledger.entries();
-        self.disk.append(entries);
+    /// The records that it wrote from a position on.
+    pub(super) fn written_since(&self, from: Position) -> Vec<RecordId> {
+        let places = from.seq..self.sim.ledger.next().seq;
+        places.flat_map(|seq| self.sim.ledger.set().at(&self.key(), Position { seq, ..from })).collect()
+    }
+
+    /// Runs an operation, and registers and syncs the records that it wrote.
+    pub(super) fn commit<T>(&mut self, operation: impl FnOnce(&mut Self) -> T) -> T {
+        let from = self.sim.ledger.next();
+        let result = operation(self);
+        self.came(&self.written_since(from));
+        self.sim.flush();
+        self.sim.disk.sync();
+        result
     }
 
     /// Registers records that have entered the set.
@@ -166,7 +172,7 @@ impl Site {
             self.arrivals.entry(*id).or_insert(at);
         }
         if let Some(stale) = &mut self.stale {
-            stale.insert_all(self.ledger.set(), self.ledger.trust(), ids);
+            stale.insert_all(self.sim.ledger.set(), self.sim.ledger.trust(), ids);
         }
     }
 
@@ -207,7 +213,7 @@ impl Site {
             }
             let id = record.id();
             let now = self.now();
-            if self.ledger.take(record, sheet.value.as_deref().map(Arc::from), now) == Reception::Taken {
+            if self.sim.ledger.take(record, sheet.value.as_deref().map(Arc::from), now) == Reception::Taken {
                 self.came(&[id]);
             }
         }
@@ -218,16 +224,16 @@ impl Site {
     fn is_refused(&self, record: &Record) -> bool {
         let safeguards = &self.founding.plan.safeguards;
         let horizon = self.now().0.saturating_sub(HORIZON_MS);
-        let old = record.time().moment().0 < horizon && record.scope() != ScopeId::trust(self.ledger.mesh());
+        let old = record.time().moment().0 < horizon && record.scope() != ScopeId::trust(self.sim.ledger.mesh());
         let unknown = record.body().is_none_or(|body| !body.kind.is_known());
         (old && !safeguards.take_old) || (unknown && !safeguards.take_unknown)
     }
 
     /// Ingests the records that have waited long enough, and stores all new entries.
     pub(super) fn wake(&mut self) {
-        let woken = if self.full { Vec::new() } else { self.ledger.wake(self.now()) };
+        let woken = if self.full { Vec::new() } else { self.sim.ledger.wake(self.now()) };
         self.came(&woken);
-        self.keep();
+        self.sim.flush();
     }
 
     // Incarnations.
@@ -241,13 +247,13 @@ impl Site {
     pub(super) fn begin_if_behind(&mut self) -> Vec<Effect> {
         if self.founding.role != Role::Honest
             || !self.founding.plan.safeguards.begin_when_told
-            || !self.ledger.must_begin()
+            || !self.sim.ledger.must_begin()
         {
             return Vec::new();
         }
         let life = self.fresh();
-        self.ledger.begin(life);
-        self.keep();
+        self.sim.ledger.begin(life);
+        self.sim.flush();
         vec![Effect::Log(Event::Began { node: self.founding.id, life: life.0 })]
     }
 
@@ -276,16 +282,14 @@ impl Site {
         self.up = true;
         if self.founding.plan.safeguards.life_at_start {
             let life = self.fresh();
-            self.ledger.begin(life);
+            self.sim.ledger.begin(life);
         }
         self.wake();
-        self.disk.sync();
+        self.sim.disk.sync();
         let mut effects = self.begin_work();
         effects.extend(self.step_back_if_due());
         if self.founding.role == Role::Honest && !self.ended {
-            let key = self.key();
-            let own = self.ledger.set().iter().filter(|held| held.record.author() == key);
-            let found = own.map(|held| short(&held.record.id())).collect();
+            let found = self.sim.records_of(self.key()).map(|held| short(&held.record.id())).collect();
             effects.push(Effect::Log(Event::Opened { node: self.founding.id, found }));
         }
         effects
@@ -321,11 +325,12 @@ impl Site {
 
     fn read_disk(&mut self) {
         let life = self.fresh();
-        self.ledger = Ledger::open(self.founding.identity.clone(), self.disk.entries(), life);
-        self.twin = (self.founding.role == Role::Equivocator).then(|| self.ledger.clone());
-        let ids: Vec<RecordId> = self.ledger.set().iter().map(|held| held.record.id()).collect();
+        self.sim.reopen(life);
+        self.twin = (self.founding.role == Role::Equivocator).then(|| self.sim.ledger.clone());
+        let ids: Vec<RecordId> = self.sim.ledger.set().iter().map(|held| held.record.id()).collect();
         if self.stale.is_some() {
-            self.stale = Some(View::from_scratch(*self.ledger.mesh(), self.ledger.set(), self.ledger.trust()));
+            self.stale =
+                Some(View::from_scratch(*self.sim.ledger.mesh(), self.sim.ledger.set(), self.sim.ledger.trust()));
         }
         self.came(&ids);
     }
@@ -334,7 +339,7 @@ impl Site {
 
     /// Corrects the clock, and rewrites the records that were dated in the future.
     pub(super) fn put_right(&mut self) -> Vec<Effect> {
-        self.founding.clock.set_skew_ms(0);
+        self.sim.clock.set_skew_ms(0);
         self.must_step_back |= !std::mem::replace(&mut self.clock_is_right, true);
         self.step_back_if_due()
     }
@@ -351,15 +356,13 @@ impl Site {
 
     fn step_back(&mut self) -> Vec<Effect> {
         let now = self.now();
-        let key = self.key();
-        let before: Vec<(HybridTime, RecordId)> = self.own_records(&key);
+        let mut withdrawn: Vec<RecordId> = self.sim.records_of(self.key()).map(|held| held.record.id()).collect();
         let life = self.fresh();
-        let written = self.ledger.step_back(life, now);
+        let written = self.sim.ledger.step_back(life, now);
         self.came(&written);
-        self.keep();
-        self.disk.sync();
-        let withdrawn: Vec<RecordId> =
-            before.into_iter().map(|(_, id)| id).filter(|id| self.ledger.set().get(id).is_none()).collect();
+        self.sim.flush();
+        self.sim.disk.sync();
+        withdrawn.retain(|id| self.sim.ledger.set().get(id).is_none());
         let acked = withdrawn.iter().filter(|id| self.acked.remove(*id)).count();
         if acked > 0 {
             self.acked.extend(&written);
@@ -376,30 +379,26 @@ impl Site {
         })]
     }
 
-    fn own_records(&self, key: &NodeKey) -> Vec<(HybridTime, RecordId)> {
-        let own = self.ledger.set().iter().filter(|held| held.record.author() == *key);
-        own.map(|held| (held.record.time(), held.record.id())).collect()
-    }
-
     // The view.
 
     pub(super) fn view(&self) -> &View<MemoryViewStore> {
-        self.stale.as_ref().unwrap_or_else(|| self.ledger.view())
+        self.stale.as_ref().unwrap_or_else(|| self.sim.ledger.view())
     }
 
     pub(super) fn shown(&self) -> Shown {
         let arrivals = (!self.founding.plan.safeguards.rank_by_record).then_some(&self.arrivals);
-        Shown::of(self.ledger.set(), self.view(), arrivals)
+        Shown::of(self.sim.ledger.set(), self.view(), arrivals)
     }
 
     /// Whether the incremental view equals the one computed from scratch.
     pub(super) fn is_sound(&self) -> bool {
         match &self.stale {
             Some(stale) => {
-                let scratch = View::from_scratch(*self.ledger.mesh(), self.ledger.set(), self.ledger.trust());
+                let scratch =
+                    View::from_scratch(*self.sim.ledger.mesh(), self.sim.ledger.set(), self.sim.ledger.trust());
                 scratch.kept() == stale.kept()
             }
-            None => self.ledger.is_view_sound(),
+            None => self.sim.ledger.is_view_sound(),
         }
     }
 }

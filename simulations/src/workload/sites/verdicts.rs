@@ -47,7 +47,7 @@ impl Site {
                 RevocationVerdict::Compromised(Compromise { since: now, scopes, endorsers })
             }
         };
-        self.ledger.revoke(&Revocation::new(target, verdict), "admin", now).map(drop)
+        self.sim.ledger.revoke(&Revocation::new(target, verdict), "admin", now).map(drop)
     }
 
     /// Endorses most of its records of a node in every scope, either by its own right or at the request of a coming
@@ -59,26 +59,19 @@ impl Site {
     ) -> Result<BTreeMap<ScopeId, EndorsementLists>, WriteError> {
         let (now, by, list) = (self.now(), self.key(), self.rng.next_u64());
         let mut endorsed: BTreeMap<ScopeId, Vec<RecordId>> = BTreeMap::new();
-        let written: Vec<(ScopeId, RecordId)> = self
-            .ledger
-            .set()
-            .iter()
-            .filter(|held| held.record.author() == node)
-            .map(|held| (held.record.scope(), held.record.id()))
-            .collect();
-        for (scope, id) in written {
-            let list = endorsed.entry(scope).or_default();
+        for held in self.sim.records_of(node) {
+            let list = endorsed.entry(held.record.scope()).or_default();
             if !self.rng.chance(0.2) {
-                list.push(id);
+                list.push(held.record.id());
             }
         }
         let mut scopes = BTreeMap::new();
         for (scope, records) in endorsed {
             let endorsement = Endorsement { node, list, records };
             let id = if asked {
-                self.ledger.endorse_as_asked(scope, &endorsement, "admin", now)?
+                self.sim.ledger.endorse_as_asked(scope, &endorsement, "admin", now)?
             } else {
-                self.ledger.endorse(scope, &endorsement, "admin", now)?
+                self.sim.ledger.endorse(scope, &endorsement, "admin", now)?
             };
             scopes.insert(scope, EndorsementLists { by, list, count: 1, digest: list_digest(&[id]) });
         }
@@ -88,7 +81,7 @@ impl Site {
     /// Returns the last position that this site holds of each incarnation of a node.
     fn last_places(&self, node: &NodeKey) -> Vec<Position> {
         let mut last: BTreeMap<Incarnation, u64> = BTreeMap::new();
-        for held in self.ledger.set().iter().filter(|held| held.record.author() == *node) {
+        for held in self.sim.records_of(*node) {
             if let Some(body) = held.record.body() {
                 let seq = last.entry(body.position.incarnation).or_default();
                 *seq = body.position.seq.max(*seq);
@@ -101,29 +94,24 @@ impl Site {
     pub(super) fn suspend(&mut self, node: NodeKey, lifted: bool) -> Result<(), WriteError> {
         let last = self.last_places(&node);
         let now = self.now();
-        self.ledger.suspend(&Suspension { node, lifted, last }, "admin", now).map(drop)
+        self.sim.ledger.suspend(&Suspension { node, lifted, last }, "admin", now).map(drop)
     }
 
     /// Encodes all its trust records for sending.
     pub(super) fn sheets_of_trust(&self) -> Vec<Sheet> {
-        let scope = ScopeId::trust(self.ledger.mesh());
-        self.ledger.set().in_scope(&scope).filter_map(|(_, id)| Some(Sheet::of(&self.ledger.set().get(&id)?))).collect()
+        let scope = ScopeId::trust(self.sim.ledger.mesh());
+        self.sim
+            .ledger
+            .set()
+            .in_scope(&scope)
+            .filter_map(|(_, id)| Some(Sheet::of(&self.sim.ledger.set().get(&id)?)))
+            .collect()
     }
 
     /// Writes a farewell as its last record, which states its final positions.
     pub(super) fn say_farewell(&mut self) -> Option<RecordId> {
         let last = self.last_places(&self.key());
         let now = self.now();
-        self.ledger.bid_farewell(&Departure { last }, "admin", now).ok()
-    }
-
-    /// Registers and syncs the records that it wrote since `from`.
-    pub(super) fn keep_since(&mut self, from: Position) {
-        let key = self.key();
-        let places = from.seq..self.ledger.next().seq;
-        let new: Vec<RecordId> = places.flat_map(|seq| self.ledger.set().at(&key, Position { seq, ..from })).collect();
-        self.came(&new);
-        self.keep();
-        self.disk.sync();
+        self.sim.ledger.bid_farewell(&Departure { last }, "admin", now).ok()
     }
 }

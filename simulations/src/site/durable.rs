@@ -8,8 +8,8 @@ use protocol::record::RecordId;
 use crate::rng::Rng;
 
 /// The entries on a site's disk.
-#[derive(Debug, Default)]
-pub(super) struct Durable {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Durable {
     entries: Vec<Entry>,
     /// The end offsets of transactions.
     ends: Vec<usize>,
@@ -18,16 +18,18 @@ pub(super) struct Durable {
 }
 
 impl Durable {
-    /// Adds a transaction; it is not synced.
-    pub(super) fn append(&mut self, entries: Vec<Entry>) {
+    /// Adds a transaction without syncing it, and returns its entries.
+    pub(super) fn append(&mut self, entries: Vec<Entry>) -> &[Entry] {
+        let start = self.entries.len();
         if !entries.is_empty() {
             self.entries.extend(entries);
             self.ends.push(self.entries.len());
         }
+        &self.entries[start..]
     }
 
     /// Syncs all entries.
-    pub(super) fn sync(&mut self) {
+    pub(crate) fn sync(&mut self) {
         if self.synced() < self.entries.len() {
             self.syncs.push(self.entries.len());
         }
@@ -38,7 +40,7 @@ impl Durable {
     }
 
     /// Loses some or all unsynced entries. Transactions are atomic, and none survives after a lost one.
-    pub(super) fn crash(&mut self, rng: &mut Rng) {
+    pub(crate) fn crash(&mut self, rng: &mut Rng) {
         let synced = self.synced();
         let mut ends: Vec<usize> = self.ends.iter().copied().filter(|end| *end >= synced).collect();
         ends.push(synced);
@@ -49,14 +51,14 @@ impl Durable {
     }
 
     /// Rolls back to an earlier sync. The site's initial entries always survive.
-    pub(super) fn roll_back(&mut self, rng: &mut Rng) {
+    pub(crate) fn roll_back(&mut self, rng: &mut Rng) {
         let synced = self.synced();
         let keep = self.syncs.get(rng.index(self.syncs.len())).copied().unwrap_or(synced);
         self.truncate(keep);
     }
 
     /// Rolls back to the last sync.
-    pub(super) fn lose_unsynced(&mut self) {
+    pub(crate) fn lose_unsynced(&mut self) {
         self.truncate(self.synced());
     }
 
@@ -71,7 +73,7 @@ impl Durable {
     }
 
     /// The records that survive a crash.
-    pub(super) fn held(&self) -> BTreeSet<RecordId> {
+    pub(crate) fn held(&self) -> BTreeSet<RecordId> {
         let mut held = BTreeSet::new();
         for entry in self.entries.iter().take(self.synced()) {
             match entry {
