@@ -248,10 +248,10 @@ async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
 async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
     if let Some(database) = &config.cluster.database {
-        return Box::pin(roles::live(config, database, env, untold, &mut signals)).await;
+        return roles::live(config, database, env, untold, &mut signals).await;
     }
     let enter = async {
-        Box::pin(recovery::heal(config, env)).await?;
+        recovery::heal(config, env).await?;
         recovery::refuse_lost_disk(config, env).await?;
         entry::Entry::make(config, env).await
     };

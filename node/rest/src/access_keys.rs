@@ -20,7 +20,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "listAccessKeys" => list(req),
         get("/mesh/users/{user_id}/keys", "user", Handler, "The access keys of an account: the caller's own, or any for an administrator.")
             .gives(of::<Vec<AccessKeyInfo>>);
-    "createAccessKey" => Box::pin(create(req)).await,
+    "createAccessKey" => create(req).await,
         post("/mesh/users/{user_id}/keys", "user", Handler, "Creates an access key for the caller's own account; its secret is shown this once. A key can't create keys.")
             .takes(of::<AccessKeyReq>, NO_PROJECT).gives(of::<AccessKeyCreated>).creates().of_all_sites();
     "deleteAccessKey" => remove(req).await,

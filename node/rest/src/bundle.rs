@@ -30,7 +30,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "confirmBundle" => confirm(req).await,
         post("/mesh/bundles/written", "mesh", Administrator, "Confirms that a bundle was stored, so that later ones leave its content out.")
             .takes(of::<BundleWrittenReq>, NO_PROJECT).gives(of::<BundleReport>);
-    "importBundle" => Box::pin(import(req)).await,
+    "importBundle" => import(req).await,
         post("/mesh/bundles/import", "mesh", Administrator, "Verifies and imports the bundle that is the body of the request.")
             .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>);
 };

@@ -22,7 +22,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "getNodeChecks" => ApiRequest::json(&req.call.services().admin.checks(req.administrator()?).await.map_err(Error::internal)?),
         get("/mesh/node/checks", "mesh", Administrator, "The checks of `portolan doctor`, run by this node on its machine.")
             .gives(of::<NodeChecks>);
-    "configureSites" => Box::pin(configure_sites(req)).await,
+    "configureSites" => configure_sites(req).await,
         post("/mesh/site-configuration", "mesh", Administrator, "Set or remove configuration keys for a selector of sites. They apply without a restart.")
             .takes(of::<ConfigureSitesReq>, NO_PROJECT).gives(of::<ConfiguredSites>);
 };

@@ -45,7 +45,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "startDryRun" => start(req).await,
         post("/mesh/dry-runs", "mesh", LoggedIn, "Starts a dry run: a private copy of projects, accounts, rules and settings, for ten minutes. Only at an authority.")
             .takes(of::<DryRunId>, NO_PROJECT);
-    "tryRequest" => Box::pin(try_request(req)).await,
+    "tryRequest" => try_request(req).await,
         post("/mesh/dry-runs/requests", "mesh", LoggedIn, "Runs a request in a dry run, with the caller's permissions. The answer or error is that of the request. Changes nothing.")
             .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>);
     "endDryRun" => end(req).await,

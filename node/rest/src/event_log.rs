@@ -56,7 +56,7 @@ async fn page(
 ) -> Result<RegistryEventPage, Error> {
     let own = Arc::clone(api);
     list_query_for(app, tenant, move || async move {
-        Box::pin(own.services.webhooks.events(&visibility, &query)).await.map_err(|why| match why {
+        own.services.webhooks.events(&visibility, &query).await.map_err(|why| match why {
             EventError::Cursor => error::bad_request(why.to_string()),
             EventError::Meta(_) => Error::internal(why),
         })

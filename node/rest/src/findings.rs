@@ -28,16 +28,16 @@ const SUMMARY: [Param; 3] =
 const SEARCH: [Param; 2] = [Param::flag("with_tag"), Param::flag("tune_count")];
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "getSecuritySummary" => Box::pin(summary(req, everything(req)?)).await,
+    "getSecuritySummary" => summary(req, everything(req)?).await,
         get("/security/summary", "securityhub", on_system(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
             .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
-    "ListVulnerabilities" => Box::pin(search(req, everything(req)?)).await,
+    "ListVulnerabilities" => search(req, everything(req)?).await,
         get("/security/vul", "securityhub", on_system(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
             .lists(of::<VulnerabilityItem>).with(&SEARCH);
-    "getProjectSecuritySummary" => Box::pin(summary(req, of_project(req)?)).await,
+    "getProjectSecuritySummary" => summary(req, of_project(req)?).await,
         get("/mesh/projects/{project_name_or_id}/findings/summary", "mesh", Handler, "As `/security/summary`, for the repositories of a project in which the caller has `artifact-addition:read`.")
             .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
-    "listProjectFindings" => Box::pin(search(req, of_project(req)?)).await,
+    "listProjectFindings" => search(req, of_project(req)?).await,
         get("/mesh/projects/{project_name_or_id}/findings", "mesh", Handler, "As `/security/vul`, for the repositories of a project in which the caller has `artifact-addition:read`.")
             .lists(of::<VulnerabilityItem>).with(&SEARCH);
     "exportScanData" => export::create(req).await,
@@ -49,7 +49,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "getScanDataExportExecution" => export::get(req),
         get("/export/cve/execution/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports.")
             .gives(of::<ScanDataExportExecution>);
-    "downloadScanData" => Box::pin(export::download(req)).await,
+    "downloadScanData" => export::download(req).await,
         get("/export/cve/download/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports as CSV.")
             .file().list_queries();
     "getSystemCVEAllowlist" => allowlist::get(req),

@@ -20,20 +20,20 @@ use crate::{error, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "getRollout" => Box::pin(rollout(req)).await,
+    "getRollout" => rollout(req).await,
         get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
             .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<Rollout>).list_queries();
-    "listRollouts" => Box::pin(recent(req)).await,
+    "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", Administrator, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
-    "listSites" => Box::pin(sites(req)).await,
+    "listSites" => sites(req).await,
         get("/mesh/site-list", "mesh", Administrator, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
             .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
             .gives(of::<SiteList>).list_queries();
-    "renameSite" => Box::pin(rename(req)).await,
+    "renameSite" => rename(req).await,
         post("/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
             .takes(of::<RenameSiteReq>, NO_PROJECT).gives(of::<NamedSite>);
-    "setSiteProjects" => Box::pin(set_projects(req)).await,
+    "setSiteProjects" => set_projects(req).await,
         post("/mesh/site-projects", "mesh", Administrator, "Changes the projects that a site carries, also while it is offline.")
             .takes(of::<SiteProjectsReq>, NO_PROJECT).gives(of::<CarriedProjects>);
 };
@@ -73,9 +73,7 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
     match placement.rollout((&permit, permission), (&name, &reference), metered, options.as_ref()).await {
         Ok(rollout) => ApiRequest::json(&rollout),
-        Err(why) => {
-            Err(Box::pin(crate::content::mirrored::not_cached(req, &permit, (&name, &reference), why.into())).await)
-        }
+        Err(why) => Err(crate::content::mirrored::not_cached(req, &permit, (&name, &reference), why.into()).await),
     }
 }
 

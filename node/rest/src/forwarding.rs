@@ -126,11 +126,8 @@ pub(super) async fn by_name(
     };
     if matches!(answered, Err(ForwardError::Unreachable(_)))
         && let Ok(permit) = call.authorizer().permit_administration(&call.principal)
-        && let Some(site) = Box::pin(call.services().admin.mesh(&permit))
-            .await
-            .sites
-            .iter()
-            .find(|it| it.site == name && it.is_offline())
+        && let Some(site) =
+            call.services().admin.mesh(&permit).await.sites.iter().find(|it| it.site == name && it.is_offline())
         && let Some(since) = site.absence.as_ref().and_then(|absence| absence.since).or(site.last_contact)
     {
         let since = api_types::time(since).to_string().replace('T', " ");

@@ -22,28 +22,28 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "listIdentitySources" => sources(req),
         get("/identity/sources", "identity", Administrator, "All directories and providers, with what this site knows about reaching them.")
             .gives(of::<Vec<IdentitySourceResp>>);
-    "testIdentity" => Box::pin(test(req)).await,
+    "testIdentity" => test(req).await,
         post("/identity/test", "identity", Administrator, "Goes through a log-in with a source step by step, and changes nothing.")
             .takes(of::<IdentityTestReq>, NO_PROJECT).gives(of::<IdentityTest>);
-    "refreshDirectory" => Box::pin(refresh(req)).await,
+    "refreshDirectory" => refresh(req).await,
         post("/identity/directories/{directory_id}/refresh", "identity", Administrator, "Reads all known people of a directory now.")
             .gives(of::<DirectoryRefreshResp>);
-    "linkUser" => Box::pin(link_user(req)).await,
+    "linkUser" => link_user(req).await,
         put("/identity/users/{user_id}", "identity", Administrator, "Moves an account to a source, or makes it local. It keeps its roles.")
             .takes(of::<UserLinkReq>, NO_PROJECT).of_all_sites();
-    "linkGroup" => Box::pin(link_group(req)).await,
+    "linkGroup" => link_group(req).await,
         put("/identity/groups/{group_id}", "identity", Administrator, "Maps a group to a group of a source, or makes it local. It keeps its roles.")
             .takes(of::<GroupLinkReq>, NO_PROJECT).of_all_sites();
-    "pingLdap" => Box::pin(ping(req)).await,
+    "pingLdap" => ping(req).await,
         post("/ldap/ping", "ldap", on_system(R::Configuration, Update), "Tries the settings of a directory.")
             .takes(of::<LdapConf>, NO_PROJECT).gives(of::<LdapPingResult>);
-    "searchLdapUser" => Box::pin(search_users(req)).await,
+    "searchLdapUser" => search_users(req).await,
         get("/ldap/users/search", "ldap", on_system(R::LdapUser, List), "Finds people in the directories by part of their name.")
             .with(&[Param::text("username", Names::Nothing)]).gives(of::<Vec<LdapUser>>);
-    "importLdapUser" => Box::pin(import(req)).await,
+    "importLdapUser" => import(req).await,
         post("/ldap/users/import", "ldap", on_system(R::LdapUser, Create), "Creates the accounts of people in a directory. 404 lists those who got none.")
             .takes(of::<LdapImportUsers>, NO_PROJECT).of_all_sites();
-    "searchLdapGroup" => Box::pin(search_groups(req)).await,
+    "searchLdapGroup" => search_groups(req).await,
         get("/ldap/groups/search", "ldap", on_system(R::LdapUser, List), "Finds groups in the directories by part of their name, or by their distinguished name.")
             .with(&[Param::text("groupname", Names::Nothing), Param::text("groupdn", Names::Nothing)]).gives(of::<Vec<UserGroup>>);
 };

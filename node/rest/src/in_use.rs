@@ -18,21 +18,21 @@ const MAX_REPORT: usize = 2 << 20;
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "listImageSets" => Box::pin(list(req)).await,
+    "listImageSets" => list(req).await,
         get("/mesh/node/image-sets", "mesh", REPORTER, "The sets of images in use at this site. A robot sees only its own.")
             .gives(of::<ImageSets>);
-    "getImageSet" => Box::pin(read(req)).await,
+    "getImageSet" => read(req).await,
         get("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "The images of a set, and whether each can be pulled without the uplink.")
             .gives(of::<ImageSet>);
-    "replaceImageSet" => Box::pin(replace(req)).await,
+    "replaceImageSet" => replace(req).await,
         put("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
             .takes(of::<ImageSetReq>, NO_PROJECT).gives(of::<ImageSet>);
-    "deleteImageSet" => Box::pin(remove(req)).await,
+    "deleteImageSet" => remove(req).await,
         delete("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
-    "getImageUsage" => Box::pin(usage(req)).await,
+    "getImageUsage" => usage(req).await,
         get("/mesh/image-usage", "mesh", Need::Administrator, "The sites at which images are in use.")
             .gives(of::<ImageUsage>);
-    "getProjectImageUsage" => Box::pin(project_usage(req)).await,
+    "getProjectImageUsage" => project_usage(req).await,
         get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
             .gives(of::<ImageUsage>);
 };

@@ -28,10 +28,10 @@ use crate::route::{Names, Param, Route, get, of, on_project, on_system, routes};
 const LIMIT: Param = Param::number("limit", Names::Nothing);
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "getContents" => Box::pin(contents(req)).await,
+    "getContents" => contents(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/contents", "mesh", on_project(Resource::Repository, Pull), "The manifest, configuration and layers of an artifact. Does not count as a pull.")
             .gives(of::<ImageContents>);
-    "getDocument" => Box::pin(document(req)).await,
+    "getDocument" => document(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/documents/{layer_digest}", "mesh", on_project(Resource::Repository, Pull), "A layer that is a JSON document of at most 16 MiB, such as an SBOM. Sent as application/json.")
             .file();
     "listRepositoryTags" => list_tags(req).await,
@@ -123,8 +123,8 @@ async fn list_tags(req: &ApiRequest<'_>) -> Result<Response, Error> {
         && let Ok(permit) = req.permit_repository(artifacts::READ_ARTIFACT, &name)
     {
         let admin = req.call.authorizer().permit_administration(req.principal()).ok();
-        Box::pin(services.placement.add_tag_status((&permit, admin.as_ref()), &name, &mut items)).await?;
-        Box::pin(services.scanning.add_tag_scans(&permit, &name, &mut items)).await?;
+        services.placement.add_tag_status((&permit, admin.as_ref()), &name, &mut items).await?;
+        services.scanning.add_tag_scans(&permit, &name, &mut items).await?;
     }
     Paged { items, total, page }.respond(&req.call.head.uri)
 }

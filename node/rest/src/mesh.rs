@@ -81,7 +81,7 @@ pub(super) async fn invite_site(req: &mut ApiRequest<'_>) -> Result<Response, Er
     let (services, permit, replaces) = (req.call.services(), req.administrator()?, asked.replace);
     let invite = invite_of(asked)?;
     let token = if replaces {
-        Box::pin(services.admin.replace_site(permit, invite, &req.call.id)).await?
+        services.admin.replace_site(permit, invite, &req.call.id).await?
     } else {
         services.admin.invite(permit, invite, &req.call.id).await?
     };
@@ -149,7 +149,7 @@ pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error
         RemovalReason::Retired if since.is_some() => {
             return Err(error::bad_request("since goes with how = compromised: a retired site's records all stay"));
         }
-        RemovalReason::Retired => Box::pin(call.services().admin.retire_site(permit, &site, force, &call.id)).await?,
+        RemovalReason::Retired => call.services().admin.retire_site(permit, &site, force, &call.id).await?,
         RemovalReason::Compromised => {
             call.services().admin.end_site(permit, &site, SiteEndReason::Compromised { since }, &call.id).await?
         }

@@ -37,23 +37,23 @@ pub(super) async fn get_node_status(req: &ApiRequest<'_>) -> Result<Response, Er
 pub(super) async fn collect_garbage(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
     let (haste, untagged) = garbage(&call.query()?)?;
-    ApiRequest::json(&Box::pin(call.services().lifecycle.collect_garbage(permit, haste, untagged, &call.id)).await?)
+    ApiRequest::json(&call.services().lifecycle.collect_garbage(permit, haste, untagged, &call.id).await?)
 }
 
 pub(super) async fn scrub_node(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
-    ApiRequest::json(&Box::pin(call.services().lifecycle.scrub(permit)).await?)
+    ApiRequest::json(&call.services().lifecycle.scrub(permit).await?)
 }
 
 pub(super) async fn snapshot_node(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
-    let at = Box::pin(call.services().lifecycle.snapshot(permit)).await?;
+    let at = call.services().lifecycle.snapshot(permit).await?;
     ApiRequest::json(&SnapshotReport { snapshot: at })
 }
 
 pub(super) async fn verify_audit(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
-    let found = Box::pin(call.services().audit.verify_audit(permit)).await.map_err(Error::internal)?;
+    let found = call.services().audit.verify_audit(permit).await.map_err(Error::internal)?;
     ApiRequest::json(&AuditVerification::from(found))
 }
 
@@ -100,19 +100,18 @@ pub(super) async fn undelete(req: &mut ApiRequest<'_>) -> Result<Response, Error
     let (services, from) = (call.services(), call.query()?.one("deleted_project")?.map(str::to_owned));
     let digest = match (from, reference) {
         (Some(id), reference) => {
-            Box::pin(services.lifecycle.undelete_from(permit, (&repository, reference), &id, &call.id)).await?
+            services.lifecycle.undelete_from(permit, (&repository, reference), &id, &call.id).await?
         }
         (None, Reference::Tag(tag)) => {
             services.artifacts.decide_tag(permit, repository.clone(), tag, Choice::Last, &call.id).await?
         }
         (None, Reference::Digest(digest)) => {
-            Box::pin(services.artifacts.undelete_manifest(permit, &repository, &digest, &call.id)).await?;
+            services.artifacts.undelete_manifest(permit, &repository, &digest, &call.id).await?;
             digest
         }
     };
     // The restore has happened, whether or not its parts can be counted.
-    let not_here =
-        Box::pin(services.placement.parts_not_here(permit, &repository, digest)).await.ok().filter(|count| *count > 0);
+    let not_here = services.placement.parts_not_here(permit, &repository, digest).await.ok().filter(|count| *count > 0);
     ApiRequest::json(&ChosenManifest { digest, not_here })
 }
 
@@ -120,13 +119,13 @@ pub(super) async fn list_deleted(req: &ApiRequest<'_>) -> Result<Response, Error
     let (call, permit) = (req.call, req.administrator()?);
     let query = call.query()?;
     let (project, limit) = (project_in(&query)?, count(&query, "limit", 100, 10_000)?);
-    ApiRequest::json(&Box::pin(call.services().lifecycle.deleted_content(permit, project.as_ref(), limit)).await?)
+    ApiRequest::json(&call.services().lifecycle.deleted_content(permit, project.as_ref(), limit).await?)
 }
 
 pub(super) async fn release_deleted(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.administrator()?);
     let project = project_in(&call.query()?)?;
-    ApiRequest::json(&Box::pin(call.services().lifecycle.release_holds(permit, project.as_ref(), &call.id)).await?)
+    ApiRequest::json(&call.services().lifecycle.release_holds(permit, project.as_ref(), &call.id).await?)
 }
 
 fn project_in(query: &Query<'_>) -> Result<Option<ProjectName>, Error> {

@@ -17,7 +17,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "testWorkloadToken" => test_token(req).await,
         post("/identity/workload-test", "identity", Administrator, "Explains what each workload trust says to a token at this site.")
             .takes(of::<WorkloadTestReq>, NO_PROJECT).gives(of::<WorkloadTest>);
-    "pingOIDC" => Box::pin(ping(req)).await,
+    "pingOIDC" => ping(req).await,
         post("/system/oidc/ping", "oidc", Administrator, "Tests whether a URL is that of an OpenID Connect issuer.")
             .takes(of::<OidcPingReq>, NO_PROJECT);
 };

@@ -134,8 +134,7 @@ async fn begin(current: CurrentRequest) -> Result<Response, Error> {
     let (call, query) = (&current.call, current.call.query()?);
     let (provider, base) = (query.one("provider")?.unwrap_or_default(), call.base());
     let (login, url) =
-        match Box::pin(call.services().accounts.begin_browser_login(provider, &base, list_queries::tenant(call))).await
-        {
+        match call.services().accounts.begin_browser_login(provider, &base, list_queries::tenant(call)).await {
             Ok(begun) => begun,
             Err(error) => return Ok(failure_page(error)),
         };
@@ -160,13 +159,10 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
         Some(code) => {
             let answer = ProviderAnswer { path: call.path(), state, code, issuer: query.one("iss")? };
             let (services, base) = (call.services(), call.base());
-            Box::pin(services.accounts.finish_browser_login(
-                call.authenticator(),
-                (&login, answer),
-                &base,
-                list_queries::tenant(call),
-            ))
-            .await
+            services
+                .accounts
+                .finish_browser_login(call.authenticator(), (&login, answer), &base, list_queries::tenant(call))
+                .await
         }
         None => {
             let said = query.one("error_description")?.or(query.one("error")?).unwrap_or("no reason was given");
@@ -201,9 +197,7 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
     let call = &mut current.call;
     let response = session::end(call).await?;
     let home = format!("{}{HOME}", call.base());
-    let url =
-        Box::pin(call.services().accounts.provider_logout_url(&call.principal, &home, list_queries::tenant(call)))
-            .await;
+    let url = call.services().accounts.provider_logout_url(&call.principal, &home, list_queries::tenant(call)).await;
     redirect(response, url.as_deref().unwrap_or(HOME))
 }
 
@@ -219,8 +213,7 @@ async fn device_request<T: DeserializeOwned>(call: &ApiContext, body: &mut Recei
 async fn begin_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     let asked: DeviceLoginReq = device_request(call, body).await?;
-    let login =
-        Box::pin(call.services().accounts.begin_device_login(&asked.provider, list_queries::tenant(call))).await?;
+    let login = call.services().accounts.begin_device_login(&asked.provider, list_queries::tenant(call)).await?;
     ApiRequest::json(&login).map(unstored)
 }
 
@@ -229,8 +222,7 @@ async fn poll_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let call = &*call;
     let asked: DevicePollReq = device_request(call, body).await?;
     let polled =
-        Box::pin(call.services().accounts.poll_device_login(call.authenticator(), asked, list_queries::tenant(call)))
-            .await;
+        call.services().accounts.poll_device_login(call.authenticator(), asked, list_queries::tenant(call)).await;
     let (poll, principal) = polled.inspect_err(|error| record_refusal(call, error))?;
     if let Some(principal) = principal {
         call.services().audit.log_login(&principal.from(call.client.address).actor(), &call.id);

@@ -19,16 +19,16 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "listProblems" => list_problems(req).await,
         get("/mesh/problems", "mesh", Administrator, "What is wrong at this site and at others, since when, why, and what to do.")
             .gives(of::<MeshProblems>).list_queries();
-    "acknowledgeProblems" => Box::pin(acknowledge(req)).await,
+    "acknowledgeProblems" => acknowledge(req).await,
         post("/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
             .takes(of::<AcknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
-    "unacknowledgeProblems" => Box::pin(unacknowledge(req)).await,
+    "unacknowledgeProblems" => unacknowledge(req).await,
         post("/mesh/problems/unacknowledge", "mesh", Administrator, "Withdraw acknowledgements.")
             .takes(of::<UnacknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
-    "closeSites" => Box::pin(close_sites(req)).await,
+    "closeSites" => close_sites(req).await,
         post("/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges the problems of being offline.")
             .takes(of::<CloseSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
-    "reopenSites" => Box::pin(reopen_sites(req)).await,
+    "reopenSites" => reopen_sites(req).await,
         post("/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
             .takes(of::<ReopenSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?)?),
@@ -91,11 +91,11 @@ fn list_site_projects(req: &ApiRequest<'_>) -> Result<Response, Error> {
 }
 
 async fn list_problems(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&Box::pin(req.call.services().admin.problems(req.administrator()?)).await?)
+    ApiRequest::json(&req.call.services().admin.problems(req.administrator()?).await?)
 }
 
 async fn list_links(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&Box::pin(req.call.services().admin.links(req.administrator()?)).await)
+    ApiRequest::json(&req.call.services().admin.links(req.administrator()?).await)
 }
 
 async fn list_missing(req: &ApiRequest<'_>) -> Result<Response, Error> {
@@ -104,5 +104,5 @@ async fn list_missing(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let newest = Box::pin(services.admin.newest_images(permit));
     let newest = list_query(req.call, |_| async { Ok(newest.await?) }).await?;
     let _turn = forwarding::turn_to_ask_all(req.call).await?;
-    ApiRequest::json(&Box::pin(services.admin.missing_at(site, &newest)).await?)
+    ApiRequest::json(&services.admin.missing_at(site, &newest).await?)
 }

@@ -54,32 +54,32 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "ListPolicies" => list(req).await,
         get("/projects/{project_name}/preheat/policies", "preheat", on_project(Policy, List), "The replication policies of a project.")
             .lists(of::<PreheatPolicy>);
-    "CreatePolicy" => Box::pin(save(req, Create)).await,
+    "CreatePolicy" => save(req, Create).await,
         post("/projects/{project_name}/preheat/policies", "preheat", Administrator, "Creates a replication policy in a project.")
             .takes(of::<PreheatPolicyReq>, NO_PROJECT).creates();
     "GetPolicy" => ApiRequest::json(&translate::shown(&named_policy(req).await?, req.project()?.project().settings.id)),
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", on_project(Policy, Read), "A replication policy of a project.")
             .gives(of::<PreheatPolicy>);
-    "UpdatePolicy" => Box::pin(save(req, Update)).await,
+    "UpdatePolicy" => save(req, Update).await,
         put("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Changes a replication policy. Fields that Harbor does not have stay.")
             .takes(of::<PreheatPolicyReq>, NO_PROJECT);
-    "ManualPreheat" => Box::pin(executions::start(req)).await,
+    "ManualPreheat" => executions::start(req).await,
         post("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Starts a replication policy now at the sites that answer.")
             .creates();
-    "DeletePolicy" => Box::pin(remove(req)).await,
+    "DeletePolicy" => remove(req).await,
         delete("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
-    "ListExecutions" => Box::pin(executions::list(req)).await,
+    "ListExecutions" => executions::list(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The starts of a policy that were ordered at this site, and one execution for its trigger unless that is manual.")
             .pages(of::<PreheatExecution>);
-    "GetExecution" => Box::pin(executions::get(req)).await,
+    "GetExecution" => executions::get(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now.")
             .gives(of::<PreheatExecution>);
     "StopExecution" => executions::stop(req).await,
         patch("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");
-    "ListTasks" => Box::pin(executions::tasks(req)).await,
+    "ListTasks" => executions::tasks(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks", "preheat", Administrator, "One task for each site of a policy.")
             .pages(of::<PreheatTask>);
-    "GetPreheatLog" => Box::pin(executions::log(req)).await,
+    "GetPreheatLog" => executions::log(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs", "preheat", Administrator, "The state of one site, and the images that it lacks longest.")
             .text();
 };

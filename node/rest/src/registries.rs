@@ -28,8 +28,7 @@ pub(super) async fn ping(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
     let permit = req.permit_system(req.system()?.permission())?;
     let proxy =
-        Box::pin(req.call.services().cache.ping_upstream(&req.call.services().resources, permit, known, asked.into()))
-            .await?;
+        req.call.services().cache.ping_upstream(&req.call.services().resources, permit, known, asked.into()).await?;
     ApiRequest::json(&RegistryPingResp { proxy })
 }
 

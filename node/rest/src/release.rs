@@ -16,13 +16,13 @@ use crate::{error, fleet, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "moveTag" => Box::pin(move_tag(req)).await,
+    "moveTag" => move_tag(req).await,
         post("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/move", "artifact", on_project(Repository, Push), "Moves a tag to another version, at all sites or at some.")
             .takes(of::<TagMoveReq>, NO_PROJECT).gives(of::<TagChange>);
-    "rollBackTag" => Box::pin(roll_back(req)).await,
+    "rollBackTag" => roll_back(req).await,
         post("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
-    "getTagSites" => Box::pin(sites(req)).await,
+    "getTagSites" => sites(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "Asks each site which version of a tag it serves, and which are in use. For accounts that may pull it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
             .with(&[Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<TagSites>);
 };

@@ -172,7 +172,7 @@ async fn preview(req: &ApiRequest<'_>) -> Result<Response, Error> {
         only_deleted: only_deleted.ok_or_else(|| error::unprocessable("only_deleted must be true or false"))?,
         slice: ListingRange { offset: count("offset")?.unwrap_or_default(), limit },
     };
-    ApiRequest::json(&Box::pin(req.call.services().lifecycle.preview_retention(req.project()?, asked)).await?)
+    ApiRequest::json(&req.call.services().lifecycle.preview_retention(req.project()?, asked).await?)
 }
 
 fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> {

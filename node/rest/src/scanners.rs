@@ -16,16 +16,16 @@ use crate::route::{NO_PROJECT, Route, get, of, on_project, on_system, patch, pos
 use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "pingScanner" => Box::pin(ping(req)).await,
+    "pingScanner" => ping(req).await,
         post("/scanners/ping", "scanner", on_system(Scanner, Read), "Tests the connection to a scanner, saved or described in the body.")
             .takes(of::<ScannerRegistrationReq>, NO_PROJECT);
     "setScannerAsDefault" => set_default(req).await,
         patch("/scanners/{registration_id}", "scanner", on_system(Scanner, Update), "Makes a scanner the one of projects that choose none.")
             .takes(of::<IsDefault>, NO_PROJECT);
-    "getScannerMetadata" => Box::pin(metadata(req)).await,
+    "getScannerMetadata" => metadata(req).await,
         get("/scanners/{registration_id}/metadata", "scanner", on_system(Scanner, Read), "Asks a scanner for its name and capabilities.")
             .gives(of::<ScannerAdapterMetadata>);
-    "getScannerOfProject" => Box::pin(of_project(req)).await,
+    "getScannerOfProject" => of_project(req).await,
         get("/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Read), "The scanner of a project, without its URL. `{}` if that is the built-in one and this site has none.")
             .gives(of::<ScannerRegistration>);
     "setScannerOfProject" => choose(req).await,

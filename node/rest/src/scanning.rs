@@ -73,13 +73,13 @@ async fn order(
 
 async fn scan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name, reference, kind) = order(req, Verb::Create).await?;
-    Box::pin(req.call.services().scanning.begin_scan(&permit, &name, &reference, kind)).await?;
+    req.call.services().scanning.begin_scan(&permit, &name, &reference, kind).await?;
     Ok(ApiRequest::status(StatusCode::ACCEPTED))
 }
 
 async fn stop(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name, reference, kind) = order(req, Verb::Stop).await?;
-    Box::pin(req.call.services().scanning.stop_scan(&permit, &name, &reference, kind)).await?;
+    req.call.services().scanning.stop_scan(&permit, &name, &reference, kind).await?;
     Ok(ApiRequest::status(StatusCode::ACCEPTED))
 }
 
@@ -110,7 +110,7 @@ async fn schedule(req: &mut ApiRequest<'_>, may_start: bool) -> Result<(), Error
     let (services, permit, request) = (req.call.services(), req.system()?, &req.call.id);
     match timing(asked.schedule)? {
         (label, Some(when)) => Ok(services.scanning.schedule_scan_all(permit, label, when, request).await?),
-        (_, None) if may_start => Ok(Box::pin(services.scanning.begin_scan_all(permit, request)).await?),
+        (_, None) if may_start => Ok(services.scanning.begin_scan_all(permit, request).await?),
         (_, None) => Err(error::bad_request("schedule.type Manual starts a scan: send it with POST")),
     }
 }

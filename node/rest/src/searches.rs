@@ -12,7 +12,7 @@ use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, put, routes
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "searchContent" => Box::pin(search(req)).await,
+    "searchContent" => search(req).await,
         get("/mesh/search", "search", Handler, "Searches the names, descriptions, tags, labels and annotations that the caller may see. `q` has words, and terms that begin with `project:`, `type:`, `tag:`, `label:` or `annotation:`.")
             .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).list_queries();
     "listSavedSearches" => ApiRequest::json(&req.call.services().artifacts.saved_searches(&req.visibility())?),

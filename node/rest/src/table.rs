@@ -252,7 +252,7 @@ const LISTED: &[Route] = routes! { |req|
     "updateUserPassword" => users::password(req).await,
         put("/users/{user_id}/password", "user", Handler, "Changes a password.")
             .takes(of::<PasswordReq>, NO_PROJECT).of_all_sites();
-    "setCliSecret" => Box::pin(crate::access_keys::set_cli_secret(req)).await,
+    "setCliSecret" => crate::access_keys::set_cli_secret(req).await,
         put("/users/{user_id}/cli_secret", "user", Handler, "Changes the secret for clients that cannot open a browser.")
             .takes(of::<CliSecretReq>, NO_PROJECT).of_all_sites();
     "listUserGroups" => groups::list(req),

@@ -122,7 +122,7 @@ pub(super) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> 
     let permit = permit(req)?;
     let profile = profile(asked.email, asked.realname, asked.comment);
     let new = NewUser { name: asked.username.unwrap_or_default(), profile, password: secret(asked.password) };
-    let id = Box::pin(req.call.services().accounts.create_user(&permit, &new, asker(req))).await?;
+    let id = req.call.services().accounts.create_user(&permit, &new, asker(req)).await?;
     Ok(req.created(&format!("/api/v2.0/users/{id}")))
 }
 
@@ -232,6 +232,6 @@ pub(super) async fn password(req: &mut ApiRequest<'_>) -> Result<Response, Error
     let permit = user(req, None)?;
     let old = asked.old_password.map(|old| ClientSecret::new(old.reveal()));
     let password = NewPassword { old, new: secret(asked.new_password) };
-    Box::pin(req.call.services().accounts.set_password(&permit, &password, asker(req))).await?;
+    req.call.services().accounts.set_password(&permit, &password, asker(req)).await?;
     Ok(ApiRequest::done())
 }

@@ -22,7 +22,7 @@ use crate::route::{Names, Param, Route, get, of, on_project, post, routes};
 use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
-    "ListExecutionsOfWebhookPolicy" => Box::pin(executions(req)).await,
+    "ListExecutionsOfWebhookPolicy" => executions(req).await,
         get("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions", "webhook", on_project(NotificationPolicy, Read),
             "The last 200 finished and the next 200 pending deliveries of a webhook at this site, the newest first.")
             .lists(of::<WebhookExecution>);
@@ -34,7 +34,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks/{task_id}/log", "webhook",
             on_project(NotificationPolicy, Read), "The last ten attempts of a delivery.")
             .text();
-    "testWebhook" => Box::pin(test(req)).await,
+    "testWebhook" => test(req).await,
         post("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/test", "webhook", on_project(NotificationPolicy, Update),
             "Sends a made-up push event at once, and tells how the receiver answered.")
             .gives(of::<WebhookTestResult>);
@@ -42,7 +42,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name_or_id}/webhook/lasttrigger", "webhook", on_project(NotificationPolicy, Read),
             "For each webhook and event type, the last event in its log.")
             .gives(of::<Vec<WebhookLastTrigger>>).list_queries();
-    "ListWebhookJobs" => Box::pin(jobs(req)).await,
+    "ListWebhookJobs" => jobs(req).await,
         get("/projects/{project_name_or_id}/webhook/jobs", "webhookjob", on_project(NotificationPolicy, List),
             "The deliveries of the webhook `policy_id`, in Harbor's older form.")
             .with(&[Param::number("policy_id", Names::Nothing), Param::text("status", Names::Nothing)]).lists(of::<WebhookJob>);

@@ -25,13 +25,13 @@ impl Entry {
         let group = config.mesh.peer_group().unwrap_or_default();
         let files = identity_files(config, env);
         if let Some(tokens) = config.mesh.join.as_deref().filter(|tokens| !tokens.trim().is_empty()) {
-            let problem = Box::pin(join(config, env, (tokens, group.as_ref()), files.mesh_root()?)).await?;
+            let problem = join(config, env, (tokens, group.as_ref()), files.mesh_root()?).await?;
             return Ok(Self { founders: None, problem });
         }
         let (Some(group), Some(file)) = (group, &config.mesh.secret_file) else { return Ok(Self::default()) };
         let founders = Founders::new(group, &founding::read_secret(&*env.fs, file)?);
         if files.mesh_root()?.is_none() && !sites::knows_something(config, env)? {
-            Box::pin(founding::enter(config, env, &founders)).await?;
+            founding::enter(config, env, &founders).await?;
         }
         if files.mesh_root()? != Some(founders.root.key()) {
             let problem = "this node's mesh was not founded with the secret in mesh.secret_file, so it admits no peers: \
@@ -99,7 +99,7 @@ async fn join(
         Ok(token) => {
             // An expired token is shown once, so that the registry does not stay down until someone approves the machine.
             let token = InvitationToken { expires: protocol::Timestamp(0), ..token }.to_string();
-            match Box::pin(sites::take_up_with_data(config, env, &token, tell)).await {
+            match sites::take_up_with_data(config, env, &token, tell).await {
                 Ok(site) => {
                     tracing::info!(site, "the invitation was accepted; see `portolan mesh migration`");
                     return Ok(None);

@@ -166,7 +166,7 @@ impl Running {
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
         // The first status must have the stored problems. Their first reading waits for the disk, which `fields` can't.
-        drop(Box::pin(admin.sample_problems()).await);
+        drop(admin.sample_problems().await);
         let admin = Arc::clone(admin);
         let condition = Arc::new(move || fields(&admin, &addresses));
         let blobs = Arc::new(SiteBlobs {

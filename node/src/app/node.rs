@@ -29,7 +29,7 @@ impl Node {
     ) -> Result<Self, ServeError> {
         let first_start = env.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
         let storage = NodeStorage::open(config, env, None).await?;
-        Box::pin(Self::build(&storage, Role::Leader, first_start, made)).await
+        Self::build(&storage, Role::Leader, first_start, made).await
     }
 
     /// Builds the services for a role. A generated password is put into `made` at once, so it survives any later failure.

@@ -106,7 +106,7 @@ pub(super) async fn live(
         opened = Box::pin(Builder::open(config, database, env, untold)) => opened?,
         () = signals.next() => return Ok(()),
     };
-    let outcome = Box::pin(builder.serve(server, signals)).await;
+    let outcome = builder.serve(server, signals).await;
     if outcome.as_ref().is_err_and(|error| !matches!(error, ServeError::Aborted | ServeError::Reopening(_))) {
         builder.cluster.stop().await;
     }
@@ -196,7 +196,7 @@ impl<'a> Builder<'a> {
         let mut is_logged = false;
         loop {
             let tried = basis(&self.cluster);
-            match Box::pin(self.start_for(tried)).await {
+            match self.start_for(tried).await {
                 Err(error) if is_unavailable(&error) || tried != basis(&self.cluster) => {
                     if !std::mem::replace(&mut is_logged, true) {
                         tracing::info!(cause = self.cluster.cause(), "this node waits for its site");

@@ -58,7 +58,7 @@ impl ProxyCache {
 
     /// Evicts while the disk is `short` of some bytes, regardless of the caches' limits.
     pub async fn relieve(&self, short: &(dyn Fn() -> u64 + Sync)) {
-        Box::pin(self.0.relieve(short)).await;
+        self.0.relieve(short).await;
     }
 }
 

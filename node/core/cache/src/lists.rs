@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use protocol::descriptor::Descriptor;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::media_type::OCI_INDEX;
@@ -82,15 +83,21 @@ impl ProxyCache {
     }
 
     /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag.
-    pub async fn referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
-        let referrer = |Descriptor { media_type, digest, size, artifact_type, annotations }| Referrer {
-            digest,
-            media_type,
-            size,
-            artifact_type,
-            annotations,
-        };
-        Ok(self.referrer_descriptors(proxied, subject, true).await?.into_iter().map(referrer).collect())
+    pub fn referrers<'a>(
+        &'a self,
+        proxied: &'a ProxiedRepository,
+        subject: &'a Digest,
+    ) -> BoxFuture<'a, Result<Vec<Referrer>, CacheError>> {
+        Box::pin(async move {
+            let referrer = |Descriptor { media_type, digest, size, artifact_type, annotations }| Referrer {
+                digest,
+                media_type,
+                size,
+                artifact_type,
+                annotations,
+            };
+            Ok(self.referrer_descriptors(proxied, subject, true).await?.into_iter().map(referrer).collect())
+        })
     }
 
     pub(super) async fn referrer_descriptors(
@@ -247,7 +254,7 @@ impl Inner {
         };
         let listed = self.route(&proxied, Box::pin(direct), Box::pin(sites)).await?;
         let is_first = self.last_referrers(&proxied, &subject).await.is_none();
-        let is_needed = is_first && Box::pin(self.is_attestation(&proxied, &subject)).await;
+        let is_needed = is_first && self.is_attestation(&proxied, &subject).await;
         self.remember_referrers(&proxied, &subject, &listed).await;
         // Docker's pull fails without this list, and only the index has an empty one.
         if is_needed {

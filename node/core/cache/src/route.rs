@@ -209,7 +209,7 @@ impl Inner {
     async fn probe(&self, proxied: &ProxiedRepository) {
         for upstream in &proxied.upstreams {
             if let Ok(client) = self.direct_client(upstream, proxied).await
-                && Box::pin(client.probe()).await.is_ok()
+                && client.probe().await.is_ok()
             {
                 self.outages.lock().remove(&proxied.scope);
             }

@@ -37,16 +37,16 @@ impl ProxyCache {
         url: ReceiverUrl,
         terms: (Vec<AddressBlock>, bool),
     ) -> Result<WebhookClient, UpstreamError> {
-        Box::pin(WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.io())).await
+        WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.io()).await
     }
 
     /// Whether the rule on private addresses would refuse every delivery to this URL.
     pub async fn is_receiver_closed(&self, url: &ReceiverUrl, allowed: &[AddressBlock]) -> bool {
-        Box::pin(url.is_closed(allowed, &self.0.io())).await
+        url.is_closed(allowed, &self.0.io()).await
     }
 
     /// A connection to a syslog server, never through the outbound proxy.
     pub async fn log_connection(&self, origin: RemoteOrigin, is_udp: bool) -> Result<LogConnection, UpstreamError> {
-        Box::pin(LogConnection::open(origin, is_udp, self.0.io())).await
+        LogConnection::open(origin, is_udp, self.0.io()).await
     }
 }

@@ -73,7 +73,7 @@ impl ProxyCache {
             && !proxied.only_prefetched
             && (refreshes || !self.knows_attachments(proxied, subject));
         // After one silence the others would wait as long.
-        if asks && !Box::pin(self.referrers(proxied, subject)).await.is_err_and(is_silence) {
+        if asks && !self.referrers(proxied, subject).await.is_err_and(is_silence) {
             let is_known = self.knows_attachments(proxied, subject);
             for tag in tags_about(subject).skip(1) {
                 let request = Box::pin(self.revalidate(proxied, &tag));

@@ -72,7 +72,7 @@ pub(super) enum Reply {
 impl ProxyCache {
     /// Adds the protocol.
     pub fn register(&self, protocols: &mut PeerProtocols) {
-        protocols.add(&LOOKUP, &self.0, async |cache, peer, lookup| Box::pin(Self(cache).serve(peer, lookup)).await);
+        protocols.add(&LOOKUP, &self.0, async |cache, peer, lookup| Self(cache).serve(peer, lookup).await);
     }
 
     async fn serve(self, peer: NodeKey, Lookup { scope, repository, query }: Lookup) -> io::Result<Reply> {

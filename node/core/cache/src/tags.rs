@@ -56,7 +56,7 @@ impl ProxyCache {
             let reference = Reference::Tag(tag.clone());
             if inner.index().is_tag_deleted(proxied.whose(), tag) && attachment_subject(tag.as_str()).is_some() {
                 // The last answer was that there is no such signature.
-                return match inner.briefly(proxied, Box::pin(inner.fetch(proxied, &reference, None))).await {
+                return match inner.briefly(proxied, inner.fetch(proxied, &reference, None)).await {
                     Some(Ok(fetched)) => inner.served(proxied, fetched).await,
                     Some(Err(_)) | None => Err(CacheError::Absent(proxied.names())),
                 };
@@ -98,8 +98,7 @@ impl ProxyCache {
         copy: StoredManifest,
     ) -> Result<Served, CacheError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
-        let Some(said) = inner.briefly(proxied, Box::pin(inner.fetch(proxied, &reference, Some(copy.digest)))).await
-        else {
+        let Some(said) = inner.briefly(proxied, inner.fetch(proxied, &reference, Some(copy.digest))).await else {
             return inner.stale(copy, "does not answer in time", proxied, tag);
         };
         let is_stale = said.as_ref().is_ok_and(|it| it.is_stale);
@@ -150,7 +149,7 @@ impl ProxyCache {
             is_here: here.is_some(),
             asks_first,
             then,
-            detour: Box::pin(self.detour(proxied)).await,
+            detour: self.detour(proxied).await,
         })
     }
 }

@@ -102,7 +102,7 @@ async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
     .await;
     // The first caller saw the copy; the other read before it was cached.
     let reference = tag();
-    let mut first = Box::pin(hub.mirror.0.fetch(&hub.place, &reference, Some(known())));
+    let mut first = hub.mirror.0.fetch(&hub.place, &reference, Some(known()));
     tokio::select! {
         biased;
         _ = &mut first => panic!("nobody answered yet"),

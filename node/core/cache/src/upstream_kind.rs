@@ -436,7 +436,7 @@ impl ProxyCache {
         let (user, password) = requested_login(&change, true);
         let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
         let answer = self.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
-        let proxy = Box::pin(self.proxy_for(&trial)).await;
+        let proxy = self.proxy_for(&trial).await;
         let Err(error) = answer else { return Ok(proxy) };
         let route = match proxy {
             Some(proxy) if !error.to_string().contains(&proxy) => format!(" (through the proxy {proxy})"),

@@ -2,6 +2,7 @@
 
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository};
+use futures::future::BoxFuture;
 use protocol::{Digest, RepositoryName};
 use storage::blobs::OpenBlob;
 use storage::error::InternalError;
@@ -96,7 +97,7 @@ impl Content {
         if size.is_none()
             && let Some(proxied) = self.proxied_for(permit)
         {
-            size = Box::pin(self.cache.size_there(&proxied, digest)).await?;
+            size = self.cache.size_there(&proxied, digest).await?;
         }
         Ok(Blob { digest: *digest, size: size.ok_or(why)? })
     }
@@ -186,7 +187,7 @@ impl Content {
             if let Some(found) = Box::pin(self.read_object(repository, &blob)).await? {
                 return Ok(found);
             }
-            if Box::pin(self.quarantine_blob(digest)).await? {
+            if self.quarantine_blob(digest).await? {
                 let found = found.map(|open| open.size);
                 tracing::error!(%digest, recorded = blob.size, ?found, "a blob's file does not match its metadata");
                 return Err(BlobError::Damaged);
@@ -223,13 +224,20 @@ impl Content {
 
     /// Marks the blob as damaged, so that HEAD agrees with GET and the next push uploads it again. Completes even if
     /// the reader disconnects. A read-only store can't record it, but the result is the same.
-    async fn quarantine_blob(&self, digest: &Digest) -> Result<bool, BlobError> {
-        let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
-        if store.health().read_only().is_some() || store.meta().is_follower() {
-            return Ok(true);
-        }
-        let work = async move { store.take_out_if_not_whole(&digest).await };
-        Ok(self.scope.run("take out blob", work).await.map_err(InternalError::from)?.map_err(InternalError::from)?)
+    fn quarantine_blob<'a>(&'a self, digest: &'a Digest) -> BoxFuture<'a, Result<bool, BlobError>> {
+        Box::pin(async move {
+            let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
+            if store.health().read_only().is_some() || store.meta().is_follower() {
+                return Ok(true);
+            }
+            let work = async move { store.take_out_if_not_whole(&digest).await };
+            Ok(self
+                .scope
+                .run("take out blob", work)
+                .await
+                .map_err(InternalError::from)?
+                .map_err(InternalError::from)?)
+        })
     }
 
     /// Converts the row of a blob, refusing an absent or damaged one.

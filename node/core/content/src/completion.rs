@@ -212,7 +212,7 @@ impl Content {
     async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {
         let next = || attempt.lock().next_part();
         while let Some(part) = next() {
-            match Box::pin(self.fetch_part(image, &part)).await {
+            match self.fetch_part(image, &part).await {
                 Ok(was_downloaded) => {
                     attempt.lock().fetched.extend(was_downloaded.then_some(part));
                     (image.progress)(&part);
@@ -248,7 +248,7 @@ impl Content {
                 };
                 if is_sibling && is_omitted() {
                     return Ok(false);
-                } else if let Err(error) = Box::pin(self.fetch_cached_manifest(cache, part)).await {
+                } else if let Err(error) = self.fetch_cached_manifest(cache, part).await {
                     return if is_omitted() { Ok(false) } else { Err(error.into()) };
                 }
             }
@@ -256,17 +256,17 @@ impl Content {
                 if let Some(pace) = &pace {
                     pace.give_back(pace.allow(0..1).await.map_err(|why| FetchObstacle::Paused(why.to_string()))?);
                 }
-                let bytes = Box::pin(self.cache.fetch_blob(cache, digest)).await?;
+                let bytes = self.cache.fetch_blob(cache, digest).await?;
                 pace.inspect(|pace| pace.arrived(digest, part.size, bytes.unwrap_or(0)));
                 return Ok(bytes.is_some());
             }
             (None, _, true) if part.is_unrecorded() => return Err(crate::remote::records_unavailable().into()),
             (None, Some(pace), true) => self.transfers.paced_manifest(name, digest, pace).await?,
-            (None, Some(pace), false) => Box::pin(self.transfers.paced_blob(name, digest, pace)).await?,
+            (None, Some(pace), false) => self.transfers.paced_blob(name, digest, pace).await?,
             (None, None, true) => {
                 self.transfers.manifest(name, digest).await?.then_some(()).ok_or(FetchError::Absent)?
             }
-            (None, None, false) => Box::pin(self.transfers.whole_blob(name, digest)).await?,
+            (None, None, false) => self.transfers.whole_blob(name, digest).await?,
         }
         Ok(true)
     }

@@ -192,7 +192,7 @@ impl Content {
     pub async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let published = self.publish(publish.clone()).await;
         if let Err(ManifestError::Missing { blobs, children }) = &published
-            && Box::pin(self.fetch(&publish.repository, blobs, children)).await?
+            && self.fetch(&publish.repository, blobs, children).await?
         {
             return self.publish(publish).await;
         }

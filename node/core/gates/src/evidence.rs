@@ -152,9 +152,7 @@ impl Gates {
         };
         let Ok(Some(manifest)) = self.manifest_here(&at.repository, &stored.digest).await else { return Ok(None) };
         for layer in envelopes_to_read(&manifest, &at.rules) {
-            if let ReadableBlob::Downloading(download) =
-                Box::pin(self.content.cached_blob(proxied, &layer.digest)).await?
-            {
+            if let ReadableBlob::Downloading(download) = self.content.cached_blob(proxied, &layer.digest).await? {
                 download.whole().await?;
             }
         }

@@ -81,7 +81,7 @@ impl Gates {
         let (mut commits, mut progress) = (self.store.meta().commits(), Progress::default());
         loop {
             commits.mark_unchanged();
-            let checked = Box::pin(self.check_new_signatures(&mut progress)).await;
+            let checked = self.check_new_signatures(&mut progress).await;
             let checked = report("signatures could not be checked; this is tried again", checked);
             let has_work = checked.is_none() || !progress.waiting.is_empty() || progress.has_overflowed;
             self.next_round(&mut commits, has_work).await;
@@ -95,7 +95,7 @@ impl Gates {
             commits.mark_unchanged();
             let started = self.clock.monotonic();
             let waits = report("pending tags can't be read", self.model.refresh()).is_none()
-                || Box::pin(self.promote_held_tags(None)).await;
+                || self.promote_held_tags(None).await;
             // Many waiting tags take a tenth of one core at most.
             self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
             self.next_round(&mut commits, waits).await;

@@ -6,6 +6,7 @@ use content::{ArtifactError, ManifestError};
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::error::InternalError;
+use storage::meta::{Page, Pager};
 
 use crate::admit::EVIDENCE_WAIT;
 use crate::content::ContentClass;
@@ -54,8 +55,8 @@ impl Gates {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<(ManifestFacts, Vec<Objection>), ManifestError> {
-        let stored = Box::pin(self.content.manifest_uncounted(permit, reference)).await?;
-        let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
+        let stored = self.content.manifest_uncounted(permit, reference).await?;
+        let read = || self.read_facts(at, &stored.digest, Some(&stored), true);
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
         self.content.fetch_for_page(&at.repository, &facts.children).await?;
@@ -130,7 +131,7 @@ impl Gates {
             let images = self.listed_images(&at, after, left)?;
             left -= images.len();
             let next = images.last().filter(|_| left == 0).map(|image| format!("{name}@{}", image.digest));
-            Box::pin(self.try_images(&at, images, (question, query.only_here), &mut run)).await?;
+            self.try_images(&at, images, (question, query.only_here), &mut run).await?;
             if next.is_some() {
                 run.next = next;
                 break;
@@ -147,8 +148,12 @@ impl Gates {
     ) -> Result<Vec<RepositoryName>, InternalError> {
         let (below, mut names) = (format!("{}/", permit.name()), self.cache.repositories(permit.name()));
         names.extend(first.parse().ok().filter(|_| first.starts_with(&below)));
-        let stored = self.store.meta().walk_repositories(Some(permit.name())).collect(usize::MAX).await?;
-        names.extend(stored.iter().filter(|name| name.as_str() > first).map(|name| self.recorded_name(name)));
+        let stored = Pager::new(|last, limit| {
+            let after = last.map_or(first.max(&below), RepositoryName::as_str).to_owned();
+            self.store.meta().repositories(Page { after: Some(after), limit })
+        });
+        let stored = stored.take_while(|name| name.as_str().starts_with(&below)).collect(usize::MAX).await?;
+        names.extend(stored.iter().map(|name| self.recorded_name(name)));
         let mut names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= first).collect();
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
         Ok(names)

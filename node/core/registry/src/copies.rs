@@ -13,6 +13,7 @@ use auth::policy::{Permit, PullRight, PushRight};
 use base::backoff::Backoff;
 use content::{ArtifactError, ImageFetch, ImageParts};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::identity::NodeKey;
 use protocol::record::value::TagMode;
@@ -121,17 +122,25 @@ fn parse_row(row: &str) -> Option<(RepositoryName, Digest, Option<Tag>)> {
 
 impl Registry {
     /// Waits until a pushed manifest is at as many sites as its project requires.
-    pub async fn await_copies(&self, permit: &Permit<PushRight>, pushed: &PushedManifest) -> Result<(), CopiesError> {
-        let Some(mut copying) = self.copying(permit.repository(), pushed.digest, &pushed.tags) else { return Ok(()) };
-        let mode = self.model.read(|snapshot| Some(snapshot.project_of(&copying.scope)?.settings.mode.clone()));
-        if let Some(TagMode::Home(home)) = mode {
-            copying.awaited_home = Some(home).filter(|home| !pushed.is_held && *home != self.site.name());
-        }
-        self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
-        self.owed.is_used.store(true, Ordering::Relaxed);
-        self.owed.added.notify_one();
-        Box::pin(copying.within(PUSH_WAITS)).await?;
-        Ok(self.store.meta().put_locals(copying.rows(None)).await?)
+    pub fn await_copies<'a>(
+        &'a self,
+        permit: &'a Permit<PushRight>,
+        pushed: &'a PushedManifest,
+    ) -> BoxFuture<'a, Result<(), CopiesError>> {
+        Box::pin(async move {
+            let Some(mut copying) = self.copying(permit.repository(), pushed.digest, &pushed.tags) else {
+                return Ok(());
+            };
+            let mode = self.model.read(|snapshot| Some(snapshot.project_of(&copying.scope)?.settings.mode.clone()));
+            if let Some(TagMode::Home(home)) = mode {
+                copying.awaited_home = Some(home).filter(|home| !pushed.is_held && *home != self.site.name());
+            }
+            self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
+            self.owed.is_used.store(true, Ordering::Relaxed);
+            self.owed.added.notify_one();
+            copying.within(PUSH_WAITS).await?;
+            Ok(self.store.meta().put_locals(copying.rows(None)).await?)
+        })
     }
 
     /// Whether a `HEAD` with this permit may concern an image that lacks copies. Cheap enough for every pull.
@@ -156,13 +165,20 @@ impl Registry {
     }
 
     /// Whether an image has its copies, or gets them in a moment, so that a client may skip its push.
-    pub async fn has_copies(&self, permit: &Permit<PushRight>, reference: &Reference, image: Digest) -> bool {
-        let tags: &[Tag] = match reference {
-            Reference::Tag(tag) => std::slice::from_ref(tag),
-            Reference::Digest(_) => &[],
-        };
-        let Some(mut copying) = self.copying(permit.repository(), image, tags) else { return true };
-        Box::pin(copying.within(HEAD_WAITS)).await.is_ok()
+    pub fn has_copies<'a>(
+        &'a self,
+        permit: &'a Permit<PushRight>,
+        reference: &'a Reference,
+        image: Digest,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let tags: &[Tag] = match reference {
+                Reference::Tag(tag) => std::slice::from_ref(tag),
+                Reference::Digest(_) => &[],
+            };
+            let Some(mut copying) = self.copying(permit.repository(), image, tags) else { return true };
+            copying.within(HEAD_WAITS).await.is_ok()
+        })
     }
 
     /// Finishes the copies of unacknowledged pushes, for as long as it is polled.
@@ -180,7 +196,7 @@ impl Registry {
                 base::workers::report("the pushes that lack copies can't be read", OWED.keys(self.store.meta(), ""))
                     .unwrap_or_default()
             {
-                if let Err(error) = Box::pin(self.finish_owed(&row)).await {
+                if let Err(error) = self.finish_owed(&row).await {
                     tracing::warn!(%error, push = row, "a push could not be copied to other sites");
                 }
             }
@@ -304,7 +320,7 @@ impl Copying<'_> {
         self.stored = usize::from(parts.is_whole());
         self.hand_over(&request, sites).await;
         if !parts.is_whole() && self.stored + 1 == self.needed {
-            let is_whole = Box::pin(self.fetch_here()).await?;
+            let is_whole = self.fetch_here().await?;
             self.stored += usize::from(is_whole);
         }
         Ok(self.stored >= self.needed)
@@ -339,7 +355,7 @@ impl Copying<'_> {
                 let received = Arc::new(AtomicU64::new(NO_ANSWER));
                 expected.insert(peer, Arc::clone(&received));
                 self.states.entry(site.name_of(&peer)).or_insert_with(|| "no answer".into());
-                running.push(async move { (peer, Box::pin(site.ask_to_take(peer, request, &received)).await) });
+                running.push(async move { (peer, site.ask_to_take(peer, request, &received).await) });
             }
             let Some(ended) = clock.within(HEDGE, running.next()).await else {
                 expected.retain(|_, received| received.load(Ordering::Relaxed) != NO_ANSWER);

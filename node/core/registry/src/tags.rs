@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleRepositories};
 use content::TagError;
+use futures::future::BoxFuture;
 use protocol::{RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{DeletedTag, Listing, Page, Pager};
@@ -15,18 +16,20 @@ impl Registry {
     ///
     /// # Errors
     /// `TagError::UnknownRepository`.
-    pub async fn tags(
-        &self,
-        permit: &Permit<PullRight>,
+    pub fn tags<'a>(
+        &'a self,
+        permit: &'a Permit<PullRight>,
         after: Option<String>,
         limit: Option<usize>,
-    ) -> Result<Listing<Tag>, TagError> {
-        let page = self.page(after, limit);
-        if let Some(tags) = self.content.cached_tags(permit, &page).await {
-            return tags;
-        }
-        let tags = self.store.meta().tags(permit.repository(), page).map_err(InternalError::from)?;
-        self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
+    ) -> BoxFuture<'a, Result<Listing<Tag>, TagError>> {
+        Box::pin(async move {
+            let page = self.page(after, limit);
+            if let Some(tags) = self.content.cached_tags(permit, &page).await {
+                return tags;
+            }
+            let tags = self.store.meta().tags(permit.repository(), page).map_err(InternalError::from)?;
+            self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
+        })
     }
 
     /// Removes a tag; the manifest it named stays.
@@ -64,12 +67,14 @@ impl Registry {
             VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page)?),
             VisibleRepositories::Parts(parts) => parts.projects(),
         };
-        // The rest of a hidden project is skipped: no name has a character after the tilde.
+        // The rest of a hidden project is skipped after a short page: no name has a character after the tilde.
         let cursor = |name: &RepositoryName| {
             if projects.contains(&name.project()) { name.to_string() } else { format!("{}/~", name.project_str()) }
         };
         let mut names = Pager::new(|last, limit| {
-            self.store.meta().repositories(Page { after: last.map(cursor).or_else(|| page.after.clone()), limit })
+            self.store
+                .meta()
+                .repositories(Page { after: last.map(cursor).or_else(|| page.after.clone()), limit: limit.min(64) })
         });
         while !seen.more
             && let Some(name) = names.next().await?

@@ -155,10 +155,10 @@ impl Transfers {
         drop(state);
         self.0.parts.scope.spawn("manifest of another site", async move {
             let work = async {
-                let stored = Box::pin(fetch.download_manifest(&item, Throttle::default())).await?;
+                let stored = fetch.download_manifest(&item, Throttle::default()).await?;
                 if let Some(manifest) = &stored {
                     tell.send_replace(Some(Ok(true)));
-                    Box::pin(fetch.small_blobs(&item.0, manifest)).await;
+                    fetch.small_blobs(&item.0, manifest).await;
                 }
                 Ok::<_, FetchError>(stored.is_some())
             };

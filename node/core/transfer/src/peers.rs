@@ -217,7 +217,7 @@ impl Peers {
         let left = wanted.size.map(|size| size.min(end).saturating_sub(at).max(u64::from(!is_part)));
         let length = left.filter(|left| *left <= SMALL_BLOB).unwrap_or(FIRST_RANGE);
         let mut allowed = self.throttle.allow(&self.fetch, at..at + length, wanted.size).await?;
-        let bases = if is_part { None } else { Some(Box::pin(self.bases(wanted, at)).await) };
+        let bases = if is_part { None } else { Some(self.bases(wanted, at).await) };
         if matches!(bases, Some(Ok(_))) {
             allowed.shorten(0);
         }
@@ -231,19 +231,17 @@ impl Peers {
             terms: self.terms(ReceiverState { progress: at, insists: is_part, ..ReceiverState::default() }, is_part),
         };
         let search = Search { wanted, project, request, trail };
-        let found = match Box::pin(self.nearby(&search, !is_part)).await {
+        let found = match self.nearby(&search, !is_part).await {
             Some(found) => found,
-            None if self.fetchers.is_some() => Box::pin(self.through_fetcher(&search, !is_part)).await?,
+            None if self.fetchers.is_some() => self.through_fetcher(&search, !is_part).await?,
             None if matches!(wanted.basis, FetchBasis::Upstream(_)) => {
-                let Some(hub) = (if is_part { None } else { Box::pin(self.through_hub(&search)).await }) else {
+                let Some(hub) = (if is_part { None } else { self.through_hub(&search).await }) else {
                     drop(bases.and_then(|bases| self.delta_terms(wanted, None, bases, trail)));
                     return Err(SourceError::Absent("the mesh".into()));
                 };
                 hub
             }
-            None => {
-                Box::pin(self.search(&search, !is_part)).await.inspect_err(|_| self.history().failed_helpers.clear())?
-            }
+            None => self.search(&search, !is_part).await.inspect_err(|_| self.history().failed_helpers.clear())?,
         };
         tracing::debug!(site = found.source.name, digest = %wanted.digest, at, "a blob comes from another site");
         let size = found.offer.size;

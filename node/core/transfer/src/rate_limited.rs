@@ -226,7 +226,7 @@ impl Transfers {
         pace: Arc<dyn DownloadPace>,
     ) -> Result<(), FetchError> {
         let throttle = Throttle::following(watch::channel(Some(pace)).1);
-        Box::pin(self.download_manifest(&(repository.clone(), *digest), throttle)).await.map(drop)
+        self.download_manifest(&(repository.clone(), *digest), throttle).await.map(drop)
     }
 
     /// The sites at which a manifest was pushed.

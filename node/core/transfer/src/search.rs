@@ -103,7 +103,7 @@ impl Peers {
                 if turns.as_mut().is_some_and(|turns| !turns.is_due(fetch.0.parts.clock.monotonic())) {
                     request.length = 0;
                 }
-                Ok(Found { turns, ..Box::pin(fetch.ask_for_offer(source, request)).await? })
+                Ok(Found { turns, ..fetch.ask_for_offer(source, request).await? })
             };
             tokio::select! {
                 answer = asked => drop(tell.send((site, answer)).await),

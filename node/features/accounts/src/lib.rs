@@ -91,13 +91,13 @@ impl Accounts {
         self.register_relay(&mut node.protocols);
         let refresh = (Arc::clone(self), node.scope.clone());
         node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
-            Box::pin(this.refresh_provider_users(&scope)).await;
+            this.refresh_provider_users(&scope).await;
         });
         let unknown_keys = Arc::new(self.authenticator.unknown_issuer_keys());
         node.worker("keys of issuers", &(Arc::clone(self), unknown_keys), async |(this, unknown_keys)| {
             loop {
                 this.clock.sleep(PROVIDERS_PERIOD).await;
-                Box::pin(this.fetch_issuer_keys(&unknown_keys)).await;
+                this.fetch_issuer_keys(&unknown_keys).await;
             }
         });
     }

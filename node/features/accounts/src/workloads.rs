@@ -72,7 +72,7 @@ impl Accounts {
             if !hurries && now < last.at + pause && trusts.iter().all(|id| last.trusts.contains(id)) {
                 continue;
             }
-            let failure = Box::pin(self.fetch_keys_of(&origin)).await.err();
+            let failure = self.fetch_keys_of(&origin).await.err();
             if let Some(why) = failure.as_ref().filter(|_| failure != last.failure) {
                 tracing::warn!(
                     issuer = origin.0,

@@ -208,7 +208,7 @@ impl Admin {
         node.worker("problems", self, async |this| this.watch_problems().await);
         node.periodic("problem report", overview::report::PERIOD, self, async |this| {
             if this.site.member().is_some() {
-                base::workers::report("this site's problems can't be read", Box::pin(this.sample_problems()).await);
+                base::workers::report("this site's problems can't be read", this.sample_problems().await);
             }
         });
         node.worker("series", self, async |this| this.keep_series(&this.metrics).await);

@@ -26,7 +26,7 @@ impl MetricSource for Admin {
         }
         self.collect_problems(out).await;
         if self.has_harbor_metrics
-            && let Err(error) = Box::pin(self.collect_as_harbor(out)).await
+            && let Err(error) = self.collect_as_harbor(out).await
         {
             tracing::warn!(%error, "Harbor's metrics are incomplete");
         }
@@ -35,7 +35,7 @@ impl MetricSource for Admin {
 
 impl Admin {
     async fn collect_problems(&self, out: &mut Scrape) {
-        let found = Box::pin(self.find_problems()).await;
+        let found = self.find_problems().await;
         let rows = found.as_ref().map_or(&[][..], |found| &found.problems);
         let (here, is_authority) = (self.site.name(), self.site.administers());
         // Otherwise a shop that loses a neighbour would raise an alert that the authorities raise already.

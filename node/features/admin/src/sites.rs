@@ -8,6 +8,7 @@ use api_types::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsTo
 use api_types::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
 use auth::full_name;
 use auth::policy::AdminPermit;
+use futures::future::BoxFuture;
 use model::ModelSnapshot;
 use protocol::Timestamp;
 use protocol::record::governed::Entity;
@@ -50,9 +51,9 @@ impl Admin {
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
         let site = asked.site.clone();
-        let (invite, lost) = Box::pin(self.site.replacement(asked)).await?;
+        let (invite, lost) = self.site.replacement(asked).await?;
         if lost.is_some() {
-            Box::pin(self.end_site(permit, &site, SiteEndReason::Retired, request)).await?;
+            self.end_site(permit, &site, SiteEndReason::Retired, request).await?;
         }
         self.site.withdraw_invitation(&invite.site).await?;
         self.invite(permit, invite, request).await
@@ -122,31 +123,35 @@ impl Admin {
     }
 
     /// Revokes a site's rights, effective at once at every site that receives the revocation.
-    pub async fn end_site(
-        &self,
-        permit: &AdminPermit,
-        site: &str,
+    pub fn end_site<'a>(
+        &'a self,
+        permit: &'a AdminPermit,
+        site: &'a str,
         ending: SiteEndReason,
-        request: &Arc<str>,
-    ) -> Result<RemovedSite, MeshError> {
-        if matches!(ending, SiteEndReason::Retired)
-            && let Some(shown) = self.site.shown().await.sites.iter().find(|it| it.site == site && it.may_answer())
-            && let Some(node) = shown.node.parse().ok().filter(|_| !shown.here)
-        {
-            // Its last changes can't be sent later. The list names it as lacking in any case.
-            Box::pin(self.fetch_audit_of(node)).await.ok();
-        }
-        let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
-        self.artifacts.refresh_accounts();
-        Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
-        let had = self.scopes_of(&ended.node);
-        let trust = self.store.meta().trust();
-        let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
-        let rotate = match ending {
-            SiteEndReason::Retired => SecretsToRotate::default(),
-            SiteEndReason::Compromised { .. } => self.model.read(|snapshot| to_rotate(snapshot, &had, was_authority)),
-        };
-        Ok(RemovedSite { rotate, ..ended })
+        request: &'a Arc<str>,
+    ) -> BoxFuture<'a, Result<RemovedSite, MeshError>> {
+        Box::pin(async move {
+            if matches!(ending, SiteEndReason::Retired)
+                && let Some(shown) = self.site.shown().await.sites.iter().find(|it| it.site == site && it.may_answer())
+                && let Some(node) = shown.node.parse().ok().filter(|_| !shown.here)
+            {
+                // Its last changes can't be sent later. The list names it as lacking in any case.
+                self.fetch_audit_of(node).await.ok();
+            }
+            let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
+            self.artifacts.refresh_accounts();
+            self.undo_forwarded(&mut UndoProgress::default()).await?;
+            let had = self.scopes_of(&ended.node);
+            let trust = self.store.meta().trust();
+            let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
+            let rotate = match ending {
+                SiteEndReason::Retired => SecretsToRotate::default(),
+                SiteEndReason::Compromised { .. } => {
+                    self.model.read(|snapshot| to_rotate(snapshot, &had, was_authority))
+                }
+            };
+            Ok(RemovedSite { rotate, ..ended })
+        })
     }
 
     /// Previews the revocation of a compromised site. Changes nothing.
@@ -158,7 +163,7 @@ impl Admin {
         signer: VerdictSigner,
     ) -> Result<RemovalPreview, MeshError> {
         let mut preview = self.site.revocation_preview(site, since, signer).await?;
-        Box::pin(self.preview_forwarded(site, &mut preview)).await?;
+        self.preview_forwarded(site, &mut preview).await?;
         Ok(preview)
     }
 
@@ -247,20 +252,22 @@ impl Admin {
     }
 
     /// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
-    pub async fn retire_site(
-        &self,
-        permit: &AdminPermit,
-        site: &str,
+    pub fn retire_site<'a>(
+        &'a self,
+        permit: &'a AdminPermit,
+        site: &'a str,
         force: bool,
-        request: &Arc<str>,
-    ) -> Result<RemovedSite, MeshError> {
-        let _turn = self.placement.lock_departures().await;
-        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
-        let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
-        if force {
-            self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
-        }
-        Ok(removed)
+        request: &'a Arc<str>,
+    ) -> BoxFuture<'a, Result<RemovedSite, MeshError>> {
+        Box::pin(async move {
+            let _turn = self.placement.lock_departures().await;
+            self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
+            let removed = self.end_site(permit, site, SiteEndReason::Retired, request).await?;
+            if force {
+                self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
+            }
+            Ok(removed)
+        })
     }
 }
 

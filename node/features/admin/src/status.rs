@@ -108,7 +108,7 @@ impl Admin {
             )
         }));
         let out_of_mesh = self.site.kept_out().or(taken_out);
-        let (scanning, unscanned) = Box::pin(self.scanning.scanning_status()).await;
+        let (scanning, unscanned) = self.scanning.scanning_status().await;
         let (held, deleted_unseen) = (self.store.on_hold()?, self.lifecycle.deleted_unseen()?);
         let (catching_up, outage, copies) =
             (self.site.is_catching_up(), self.registry.outage_status(), self.placement.copy_counts());
@@ -116,7 +116,7 @@ impl Admin {
         let in_use = self.placement.images_in_use().await?;
         let mut status =
             Status { held, deleted_unseen, catching_up, outage, in_use, copies, ..self.local_status().await? };
-        status.disk.content = Box::pin(self.placement.content_usage()).await;
+        status.disk.content = self.placement.content_usage().await;
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 

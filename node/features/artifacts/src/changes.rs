@@ -86,7 +86,7 @@ impl Artifacts {
         let mut publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
         if let Some(at) = source_pushed {
             publish.source_pushed =
-                Some(Box::pin(self.content.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at))).await?);
+                Some(self.content.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at)).await?);
         }
         let (sparse, quota) = (permit.project().settings.sparse, self.projects.quota_of(permit.name()));
         self.gates

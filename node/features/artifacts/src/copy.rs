@@ -8,6 +8,7 @@ use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
 use cache::ProxiedRepository;
 use content::{ArtifactError, CopyError, CopyPlan, ImageFetch, MAX_LOOKED, ManifestError, proven};
+use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{MountBlob, StoredManifest};
@@ -45,38 +46,40 @@ impl Artifacts {
     /// # Errors
     /// `ArtifactError::OfAnother`; `ArtifactError::UnknownArtifact`; `ArtifactError::Accessory`; `ArtifactError::TooMany`;
     /// any error of publishing. See [`CopyError`] for what is copied then.
-    pub async fn copy_artifact(
-        &self,
-        permit: &ProjectPermit,
-        to: &RepositoryName,
-        source: CopySource<'_>,
-        request: &Arc<str>,
-    ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
-        proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
-        let cache = self.cache.proxied(source.repository);
-        let is_pushed = self.resolve(source.repository, source.reference).is_ok();
-        let source = CopySource {
-            repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
-            ..source
-        };
-        let (plan, order, taken) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
-        let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
-        let copy = async {
-            for (digest, mut tags) in order {
-                let stored = self.in_source(&source, digest).await?;
-                self.mount_blobs(permit, &source, to, &stored, request).await?;
-                let pushed = self.content.first_pushed(source.repository, &digest)?;
-                while tags.len() > TAGS_AT_ONCE {
-                    let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
-                    self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
+    pub fn copy_artifact<'a>(
+        &'a self,
+        permit: &'a ProjectPermit,
+        to: &'a RepositoryName,
+        source: CopySource<'a>,
+        request: &'a Arc<str>,
+    ) -> BoxFuture<'a, Result<Vec<Tag>, CopyError<ArtifactError>>> {
+        Box::pin(async move {
+            proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
+            let cache = self.cache.proxied(source.repository);
+            let is_pushed = self.resolve(source.repository, source.reference).is_ok();
+            let source = CopySource {
+                repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
+                ..source
+            };
+            let (plan, order, taken) = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
+            let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
+            let copy = async {
+                for (digest, mut tags) in order {
+                    let stored = self.in_source(&source, digest).await?;
+                    self.mount_blobs(permit, &source, to, &stored, request).await?;
+                    let pushed = self.content.first_pushed(source.repository, &digest)?;
+                    while tags.len() > TAGS_AT_ONCE {
+                        let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
+                        self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
+                    }
+                    self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
                 }
-                self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
-            }
-            // Signatures are copied after their image, whose tag a gate has held meanwhile.
-            Box::pin(self.gates.promote_held_tags(Some(to))).await;
-            Ok(())
-        };
-        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
+                // Signatures are copied after their image, whose tag a gate has held meanwhile.
+                self.gates.promote_held_tags(Some(to)).await;
+                Ok(())
+            };
+            self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
+        })
     }
 
     /// Fetches the source's content from other sites, and validates the copy. Returns its manifests in order, with
@@ -94,7 +97,7 @@ impl Artifacts {
         let (from, sparse) = (source.repository, permit.project().settings.sparse);
         let (root, subject) = match (self.resolve(from, source.reference), self.cache.proxied(from)) {
             (Err(ArtifactError::UnknownArtifact), Some(cache)) => {
-                (Box::pin(self.complete_cached(&cache, source.reference, sparse)).await?, None)
+                (self.complete_cached(&cache, source.reference, sparse).await?, None)
             }
             (pushed, _) => pushed.map(|it| (it.digest, it.subject))?,
         };
@@ -106,8 +109,7 @@ impl Artifacts {
         let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
         for digest in self.in_order(from, to, root, &mut tags).await? {
             let stored = self.in_source(source, digest).await?;
-            Box::pin(self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored))
-                .await?;
+            self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored).await?;
             let parsed = parse(&stored.bytes, &stored.media_type)?;
             let offered = self.fetch_blobs(from, &parsed, sparse).await?;
             self.content.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
@@ -221,7 +223,7 @@ impl Artifacts {
             let mut attached =
                 Vec::from_iter(self.content.attached(from, &digest)?.into_iter().map(|(tag, view)| (tag, view.digest)));
             if let Some(cache) = &cache {
-                for found in Box::pin(self.cache.known_attachments(cache, &digest)).await {
+                for found in self.cache.known_attachments(cache, &digest).await {
                     let names = self.cache.tags_of(cache, &found);
                     steps.extend(names.is_empty().then_some(Step::Look(found)));
                     attached.extend(
@@ -253,7 +255,7 @@ impl Artifacts {
         sparse: bool,
     ) -> Result<BTreeMap<Digest, u64>, ArtifactError> {
         for digest in manifest.required_blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
-            match Box::pin(self.transfers.whole_blob(from, &digest)).await {
+            match self.transfers.whole_blob(from, &digest).await {
                 Ok(()) | Err(FetchError::Absent) => {}
                 Err(_) if sparse => {}
                 Err(error) => return Err(ManifestError::from(error).into()),

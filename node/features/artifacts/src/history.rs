@@ -172,7 +172,7 @@ impl Artifacts {
         let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
         // The tag was deleted with its image, so restore both.
         if let (DecideTagOutcome::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
-            match Box::pin(self.undelete_manifest(permit, &decide.repository, digest, request)).await {
+            match self.undelete_manifest(permit, &decide.repository, digest, request).await {
                 Ok(()) => decided = self.store.meta().decide_tag(decide).await?,
                 Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
                 Err(error) => return Err(error),

@@ -361,7 +361,7 @@ impl Artifacts {
             if view.artifact_type.as_ref().is_some_and(|it| signatures::is_bundle(it.as_str()))
                 && let Some(manifest) = self.gates.manifest_here(name, &view.digest).await?
                 && let Some(layer) = manifest.layers().first()
-                && Box::pin(self.gates.is_attestation(name, &manifest, layer)).await? == Some(true)
+                && self.gates.is_attestation(name, &manifest, layer).await? == Some(true)
             {
                 view.artifact_type = None;
             }

@@ -82,7 +82,7 @@ impl Lifecycle {
         }
         let mut tags = BTreeMap::new();
         for hold in newest {
-            let (until, stored) = (self.store.hold_end(&hold), Box::pin(self.stored_size(&hold)).await?);
+            let (until, stored) = (self.store.hold_end(&hold), self.stored_size(&hold).await?);
             let ManifestHold { project, repository, digest, size, .. } = hold;
             let deleted_project = closed.iter().any(|closed| closed.scope == project).then(|| project_id(&project));
             let mut image = ImageOnHold {

@@ -37,7 +37,7 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
             job.progress(done, Some(total.max(done)), "blobs");
             !job.should_stop()
         };
-        let report = Box::pin(lifecycle.store.move_blobs(Self::TO, &progress)).await?;
+        let report = lifecycle.store.move_blobs(Self::TO, &progress).await?;
         job.log(format!(
             "blobs moved: {} ({} bytes), damaged or missing: {}",
             report.blobs, report.bytes, report.damaged

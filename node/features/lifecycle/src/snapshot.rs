@@ -37,12 +37,12 @@ impl JobKind for SnapshotJob {
         if job.info().trigger == JobTrigger::Manual {
             snapshots.distrust_newest();
         }
-        let mut outcome = Box::pin(snapshots.publish(now)).await;
+        let mut outcome = snapshots.publish(now).await;
         if outcome.is_err() && lifecycle.disk.request_for_snapshot() {
             for _ in (0..ROOM_WAIT).take_while(|_| lifecycle.disk.request_for_snapshot()) {
                 lifecycle.clock.sleep(Duration::from_secs(1)).await;
             }
-            outcome = Box::pin(snapshots.publish(now)).await;
+            outcome = snapshots.publish(now).await;
         }
         outcome?;
         Ok(now)

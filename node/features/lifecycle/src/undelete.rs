@@ -49,7 +49,7 @@ impl Lifecycle {
         // Another site's delete may have arrived meanwhile.
         let scope = self.store.meta().scope(name)?.ok_or(ModelError::Contended)?;
         let this = self.clone();
-        let work = async move { Box::pin(this.restore_content(scope, &act)).await };
+        let work = async move { this.restore_content(scope, &act).await };
         // This continues if the client disconnects.
         let back = self.scope.run("restore a project", work).await.map_err(InternalError::from).and_then(|back| back);
         let (back, found_any) = back.map_err(|fault| MetaError::Engine(fault.to_string()))?;

@@ -80,7 +80,7 @@ impl Lifecycle {
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalError> {
         let (mut along, mut left, mut needed, mut deleted) = (Along::new(), None, None, 0);
-        let Some(placed) = Box::pin(self.placement.untagged_placed(repository)).await else {
+        let Some(placed) = self.placement.untagged_placed(repository).await else {
             tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
             return Ok(0);
         };
@@ -109,7 +109,7 @@ impl Lifecycle {
                     goes = goes && !self.is_kept(repository, digest, &placed, None);
                     goes = goes && !self.waits_for_subject(repository, digest, late)?;
                     if goes && needed.is_none() {
-                        match Box::pin(self.needed_at_sites(repository)).await {
+                        match self.needed_at_sites(repository).await {
                             Ok(found) => needed = Some(found),
                             Err(error) => {
                                 tracing::warn!(%repository, %error, "untagged manifests stay: sites may still serve them");

@@ -115,7 +115,7 @@ impl Placement {
                     };
                     ledger.number(scope, part);
                 }
-                let refusal = Box::pin(self.refusal(name, digest, &BTreeSet::new(), EvidenceSource::Local)).await?;
+                let refusal = self.refusal(name, digest, &BTreeSet::new(), EvidenceSource::Local).await?;
                 versions.push(Version { digest, written, parts, refusal: refusal.map(|it| it.kind) });
             }
         }

@@ -171,7 +171,7 @@ impl Placement {
             this.site.after_adoption(Box::pin(Arc::clone(&this).complete_pulled_images())).await
         });
         node.periodic("room on the disk", prune::room::PERIOD, self, async |this| {
-            base::workers::report("no room can be made on the disk", Box::pin(this.make_room()).await);
+            base::workers::report("no room can be made on the disk", this.make_room().await);
         });
         node.periodic("pulls", PULLS_PERIOD, self, async |this| this.save_pull_counts().await);
     }

@@ -140,8 +140,7 @@ impl MatrixPage<'_> {
                 if !forms.contains_key(&platforms) {
                     let form = self.ledger.add(service, (project.scope, name), image.digest, &platforms).await?;
                     forms.insert(platforms.clone(), form);
-                    let refusal =
-                        Box::pin(service.refusal(name, image.digest, &platforms, EvidenceSource::Local)).await?;
+                    let refusal = service.refusal(name, image.digest, &platforms, EvidenceSource::Local).await?;
                     refusals.extend(
                         refusal.filter(|it| it.kind != RefusalKind::Unchecked).map(|it| (platforms.clone(), it.reason)),
                     );
@@ -178,7 +177,7 @@ impl MatrixPage<'_> {
             let wrong = || ModelError::Invalid("after must be the next of an earlier page".into());
             let (name, order) = read_cursor(cursor).ok_or_else(wrong)?;
             if let Some(project) = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned())
-                && Box::pin(self.add(placement, (&project, &name), Some(order))).await?
+                && self.add(placement, (&project, &name), Some(order)).await?
             {
                 return Ok(true);
             }
@@ -187,7 +186,7 @@ impl MatrixPage<'_> {
         loop {
             let page = placement.covered_repositories(self.view, after.as_ref()).await?;
             for (project, name) in &page.items {
-                if Box::pin(self.add(placement, (project, name), None)).await? {
+                if self.add(placement, (project, name), None).await? {
                     return Ok(true);
                 }
             }

@@ -57,7 +57,7 @@ impl MetricSource for Placement {
         if out.is_for_operator() {
             // Only the leader of an authority collects the reports of other sites.
             let has_reports = self.site.administers() && !self.store.meta().is_follower();
-            each_site(&if has_reports { Box::pin(self.site_list()).await } else { Vec::new() }, out);
+            each_site(&if has_reports { self.site_list().await } else { Vec::new() }, out);
         }
     }
 }

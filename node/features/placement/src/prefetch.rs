@@ -62,9 +62,8 @@ impl JobKind for PrefetchJob {
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
         let (repository, reference) = self.image().ok_or(PrefetchError::NoImage)?;
-        let fetched = Box::pin(placement.prefetch_image(&repository, reference, self.paced, job))
-            .await?
-            .ok_or(PrefetchError::NoImage)?;
+        let fetched =
+            placement.prefetch_image(&repository, reference, self.paced, job).await?.ok_or(PrefetchError::NoImage)?;
         let Prefetched { blobs, bytes, here, .. } = fetched;
         job.progress(blobs + here, None, "blobs");
         job.log(format!("blobs fetched: {blobs} ({bytes} bytes), already here: {here}"));
@@ -152,7 +151,7 @@ impl Placement {
                 image.parts.omitted.iter().filter(|(it, role)| *role == PartRole::Attestation && asked.insert(*it));
             if let (Some(cache), omitted @ [_, ..]) = (&cache, &Vec::from_iter(omitted)[..]) {
                 for (attestation, _) in omitted {
-                    drop(Box::pin(self.cache.manifest(cache, &Reference::Digest(*attestation), false)).await);
+                    drop(self.cache.manifest(cache, &Reference::Digest(*attestation), false).await);
                 }
                 waiting.push(digest);
                 continue;
@@ -175,12 +174,12 @@ impl Placement {
                     _ if part.role == PartRole::Sibling => continue,
                     (true, Some(cache)) => {
                         // Reading what was cached already marks it as used.
-                        Box::pin(self.cache.manifest(cache, &Reference::Digest(part.digest), false)).await?;
+                        self.cache.manifest(cache, &Reference::Digest(part.digest), false).await?;
                         if digest == first {
-                            waiting.extend(Box::pin(self.cache.attachments(cache, &part.digest, true)).await);
+                            waiting.extend(self.cache.attachments(cache, &part.digest, true).await);
                         }
                     }
-                    (false, Some(cache)) if !is_new => _ = Box::pin(self.cache.fetch_blob(cache, &part.digest)).await?,
+                    (false, Some(cache)) if !is_new => _ = self.cache.fetch_blob(cache, &part.digest).await?,
                     _ => {}
                 }
                 match (part.is_manifest, is_new) {
@@ -205,7 +204,7 @@ impl Placement {
         };
         cache.check_included()?;
         Ok(Some(match reference {
-            Reference::Tag(tag) => Box::pin(self.cache.revalidate(cache, &tag)).await?,
+            Reference::Tag(tag) => self.cache.revalidate(cache, &tag).await?,
             Reference::Digest(digest) => digest,
         }))
     }

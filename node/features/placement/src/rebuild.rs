@@ -60,7 +60,7 @@ impl JobKind for RebuildJob {
         let mut repositories = RepositoryWalk::new(placement);
         while let Some((project, name)) = repositories.next().await? {
             if project.proxied.is_none() {
-                Box::pin(run.repository(&project, &name)).await?;
+                run.repository(&project, &name).await?;
             }
         }
         // No record lists the parts of a cached image: its policy's worker resolves the tag and fetches it.

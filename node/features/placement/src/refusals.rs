@@ -59,7 +59,7 @@ impl Placement {
                         EvidenceSource::Local
                     };
                     let image = &mut images[at];
-                    let kind = match Box::pin(self.refusal(name, image.digest, &BTreeSet::new(), source)).await {
+                    let kind = match self.refusal(name, image.digest, &BTreeSet::new(), source).await {
                         Err(ArtifactError::TooMany { .. }) => Some(RefusalKind::Unchecked),
                         refusal => refusal?.map(|refusal| refusal.kind),
                     };

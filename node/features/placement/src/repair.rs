@@ -27,7 +27,7 @@ impl Placement {
             due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, BACKOFF.first)))).collect();
             let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
             for (digest, (_, pause)) in ready {
-                if !Box::pin(self.repair_blob(&digest)).await {
+                if !self.repair_blob(&digest).await {
                     due.insert(digest, (self.clock.monotonic() + pause, BACKOFF.after(pause)));
                 }
             }

@@ -28,7 +28,7 @@ impl SharedDownloads for Placement {
             self.model.refresh().map_err(io::Error::other)?;
             let download = match &request.terms.supply {
                 Supply::Fetch(order) if self.transfers.may_serve(&peer, &request.scope, &order.repository) => {
-                    Box::pin(self.follow_order(peer, request, order)).await
+                    self.follow_order(peer, request, order).await
                 }
                 Supply::Arriving => self.transfers.download_for(&peer, request, false).ok_or(BlobArrival::None),
                 Supply::Fetch(_) | Supply::Stored => Err(BlobArrival::None),

@@ -82,7 +82,7 @@ impl ImageWalk {
         let all = placement.store.meta().artifacts(name, ArtifactOrder::Digest, all);
         let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
         let (unreached, mut images) = (all.map(|view| view.digest).collect(), VecDeque::new());
-        for image in Box::pin(placement.inventory(&PlacementRules::default(), name)).await?.images {
+        for image in placement.inventory(&PlacementRules::default(), name).await?.images {
             let reference = image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
             images.push_back((image.digest, format!("{name}{reference}")));
         }

@@ -21,14 +21,14 @@ impl Attempt<'_> {
             }
             self.count(depth)?;
             let [signature, other_tags @ ..] = SUFFIXES;
-            Box::pin(self.copy_cosign_tag(subject, signature, depth + 1)).await?;
-            let referrers = Box::pin(self.copy_referrers(subject, depth + 1)).await;
+            self.copy_cosign_tag(subject, signature, depth + 1).await?;
+            let referrers = self.copy_referrers(subject, depth + 1).await;
             let referrers = self.defer(&format!("the referrers of {subject}"), referrers)?.unwrap_or_default();
             for suffix in other_tags {
-                Box::pin(self.copy_cosign_tag(subject, suffix, depth + 1)).await?;
+                self.copy_cosign_tag(subject, suffix, depth + 1).await?;
             }
-            let children = Box::pin(self.children_of(subject)).await?;
-            Box::pin(self.widen(subject, &children, depth)).await?;
+            let children = self.children_of(subject).await?;
+            self.widen(subject, &children, depth).await?;
             let mut work = Vec::new();
             for digest in children.into_iter().chain(referrers) {
                 work.push(self.copy_attachments(digest, depth + 1));
@@ -73,7 +73,7 @@ impl Attempt<'_> {
 
     /// Returns the referrers that the destination has afterwards.
     async fn copy_referrers(&self, subject: Digest, depth: usize) -> Result<Vec<Digest>, TransferError> {
-        let mut referrers = Box::pin(self.source_referrers(&subject)).await?;
+        let mut referrers = self.source_referrers(&subject).await?;
         if referrers.is_empty() {
             return Ok(Vec::new());
         }
@@ -88,7 +88,7 @@ impl Attempt<'_> {
             }
             let kind = kind.as_ref().map_or("no type", MediaType::as_str);
             let what = format!("{digest} ({kind})");
-            match Box::pin(self.copy_referrer(subject, digest, depth)).await {
+            match self.copy_referrer(subject, digest, depth).await {
                 // Only a Portolan reads these reports, and a registry that limits artifact types never takes them.
                 Err(TransferError::Declined(400 | 415 | 422, why)) if kind == scanners::REPORT_MEDIA_TYPE => {
                     self.of.record(&format!("left out the scan report {what}: {why}"));
@@ -102,8 +102,8 @@ impl Attempt<'_> {
     async fn copy_referrer(&self, subject: Digest, digest: Digest, depth: usize) -> Result<(), TransferError> {
         let origin = self.origin_to_send(None)?;
         let (reference, from) = (Reference::Digest(digest), Provenance { origin: &origin, time: None });
-        if let Some(unlisted) = Box::pin(self.copy_manifest(digest, &reference, from, depth)).await? {
-            Box::pin(self.change_referrers_tag(&subject, digest, Some(&unlisted))).await?;
+        if let Some(unlisted) = self.copy_manifest(digest, &reference, from, depth).await? {
+            self.change_referrers_tag(&subject, digest, Some(&unlisted)).await?;
         }
         self.of.record(&format!("{} {digest}, which refers to {subject}", self.verb()));
         Ok(())

@@ -86,7 +86,7 @@ impl Attempt<'_> {
             }
             return Ok(());
         }
-        if of.run.rule.pulls { Box::pin(self.pull_blob(blob)).await } else { Box::pin(self.push_blob(blob)).await }
+        if of.run.rule.pulls { self.pull_blob(blob).await } else { self.push_blob(blob).await }
     }
 
     async fn push_blob(&self, blob: &Descriptor) -> Result<(), TransferError> {
@@ -103,14 +103,14 @@ impl Attempt<'_> {
             && upload.offset <= size
         {
             of.record(&format!("{digest}: going on at byte {} of {size}", upload.offset));
-            Box::pin(self.upload(blob, &there, upload)).await?;
+            self.upload(blob, &there, upload).await?;
             if there == of.there {
                 return Ok(());
             }
             holder = Some(there);
         }
-        match Box::pin(self.mount_or_begin(digest, holder)).await? {
-            Some(upload) => Box::pin(self.upload(blob, &of.there, upload)).await,
+        match self.mount_or_begin(digest, holder).await? {
+            Some(upload) => self.upload(blob, &of.there, upload).await,
             None => Ok(()),
         }
     }
@@ -123,8 +123,7 @@ impl Attempt<'_> {
     ) -> Result<(), TransferError> {
         let (of, replication, note) = (self.of, self.of.run.replication, upload_note(self.of, digest));
         let is_resumed = upload.offset > 0;
-        let mut source =
-            Outbound { of, blob: Box::pin(replication.registry.read_blob(&of.permit(&of.here), digest)).await? };
+        let mut source = Outbound { of, blob: replication.registry.read_blob(&of.permit(&of.here), digest).await? };
         if *size <= PIECE {
             let mut whole = Vec::new();
             while (whole.len() as u64) < *size {
@@ -134,7 +133,7 @@ impl Attempt<'_> {
         }
         // A registry keeps only whole chunks, and only a chunked upload can resume.
         let chunk = if of.run.rule.in_chunks || is_resumed { *of.run.chunk.lock() } else { u64::MAX };
-        let outcome = match Box::pin(self.send_rest(&mut upload, (*size, chunk), &mut source, (&note, there))).await {
+        let outcome = match self.send_rest(&mut upload, (*size, chunk), &mut source, (&note, there)).await {
             Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
             // After the first chunk, 416 means that the upload is lost.
             Err(TransferError::Declined(status @ (400 | 405 | 413 | 416), why))
@@ -235,7 +234,7 @@ impl Attempt<'_> {
             if at >= *size {
                 return Ok(());
             }
-            let stream = Box::pin(self.client.blob(&of.there, digest, Some(*size), at)).await?;
+            let stream = self.client.blob(&of.there, digest, Some(*size), at).await?;
             let mut stream =
                 stream.ok_or_else(|| TransferError::Lasting(format!("the source lacks the blob {digest}")))?;
             if stream.size() != *size {

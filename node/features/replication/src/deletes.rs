@@ -17,7 +17,7 @@ fn placeholder(tag: &Tag, replaced: Digest) -> Result<StoredManifest, TransferEr
 
 impl Attempt<'_> {
     async fn delete_there(&self, reference: &Reference, origin: &str) -> Result<(), TransferError> {
-        let outcome = Box::pin(self.client.delete_manifest((&self.of.there, reference), origin)).await;
+        let outcome = self.client.delete_manifest((&self.of.there, reference), origin).await;
         match outcome.map_err(TransferError::from) {
             Ok(RemoteChange::Done | RemoteChange::DoneAndListed) => Ok(()),
             Ok(RemoteChange::CameFromThere) => Err(TransferError::CameFromThere),
@@ -39,13 +39,13 @@ impl Attempt<'_> {
             of.record(&format!("{tag}: kept at the destination, where it names {present}, which it never named here"));
             return Ok(());
         };
-        if !Box::pin(self.is_selected_there(was)).await? {
+        if !self.is_selected_there(was).await? {
             return Ok(());
         }
         let origin = self.origin_to_send(registry::of_actor(&deleted.actor).as_deref())?;
         match self.delete_there(&reference, &origin).await {
             Err(TransferError::Declined(400 | 404 | 405, _)) if !self.client.deletes_by_vendor_api().await? => {
-                Box::pin(self.delete_by_placeholder(tag, was, &origin)).await?;
+                self.delete_by_placeholder(tag, was, &origin).await?;
             }
             outcome => outcome?,
         }
@@ -87,7 +87,7 @@ impl Attempt<'_> {
             // A record that is void, or of another project, can name any manifest.
             || self.of.run.replication.store.meta().deleted_manifest(&self.of.here, &digest)?.is_none()
             || self.at_destination(&reference).await?.is_none()
-            || !Box::pin(self.is_selected_there(digest)).await?
+            || !self.is_selected_there(digest).await?
         {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl Attempt<'_> {
         let manifest = self.manifest_there(&reference).await?;
         if let Some(subject) = manifest.and_then(|it| parsed(&it).ok()?.subject().map(|subject| subject.digest)) {
             let _alone = self.lock(Locked::ReferrersTag, subject).await;
-            Box::pin(self.change_referrers_tag(&subject, digest, None)).await?;
+            self.change_referrers_tag(&subject, digest, None).await?;
         }
         self.delete_there(&reference, &origin).await?;
         self.of.record(&format!("{digest}: deleted"));

@@ -140,9 +140,8 @@ impl Attempt<'_> {
         if self.of.run.rule.pulls {
             return Ok(Vec::from_iter(tags));
         }
-        let mut images = Box::pin(self.of.run.replication.placement.placed_images(&self.of.here))
-            .await
-            .map_err(TransferError::lasting)?;
+        let mut images =
+            self.of.run.replication.placement.placed_images(&self.of.here).await.map_err(TransferError::lasting)?;
         images.sort_unstable_by(PlacedImage::cmp_age);
         let ranks: BTreeMap<&str, usize> =
             images.iter().flat_map(|image| &image.tags).map(String::as_str).zip(0..).collect();
@@ -213,8 +212,8 @@ impl Attempt<'_> {
     }
 
     async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        match Box::pin(self.client.head(&self.of.there, reference)).await {
-            Err(error) => Box::pin(self.absent_or(reference, error)).await,
+        match self.client.head(&self.of.there, reference).await {
+            Err(error) => self.absent_or(reference, error).await,
             Ok(found) => Ok(found.map(|described| described.digest)),
         }
     }
@@ -225,7 +224,7 @@ impl Attempt<'_> {
         let UpstreamError::Denied { status, .. } = error else { return Err(error.into()) };
         let pushes = !self.of.run.rule.pulls;
         let list = || async {
-            match Box::pin(self.list_tags(true)).await {
+            match self.list_tags(true).await {
                 Err(TransferError::Upstream(UpstreamError::Denied { .. })) => Ok(None),
                 listed => listed,
             }
@@ -253,12 +252,12 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn manifest_there(&self, reference: &Reference) -> Result<Option<StoredManifest>, TransferError> {
-        match Box::pin(self.client.manifest(&self.of.there, reference, None)).await {
+        match self.client.manifest(&self.of.there, reference, None).await {
             Ok(ManifestAnswer::Here(it)) => {
                 Ok(Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes }))
             }
             Ok(ManifestAnswer::Absent | ManifestAnswer::NotModified) => Ok(None),
-            Err(error) => Box::pin(self.absent_or(reference, error)).await,
+            Err(error) => self.absent_or(reference, error).await,
         }
     }
 
@@ -303,7 +302,7 @@ impl Attempt<'_> {
     }
 
     async fn referrers_there(&self, subject: &Digest) -> Result<Vec<TypedReferrer>, TransferError> {
-        match Box::pin(self.client.referrers(&self.of.there, subject, None)).await {
+        match self.client.referrers(&self.of.there, subject, None).await {
             Err(UpstreamError::Denied { .. }) if self.of.run.order.dry_run => Ok(Vec::new()),
             listed => Ok(listed?.into_iter().map(|referrer| (referrer.digest, referrer.artifact_type)).collect()),
         }

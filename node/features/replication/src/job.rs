@@ -50,7 +50,7 @@ impl JobKind for ReplicationJob {
     };
 
     async fn run(&self, replication: &Replication, job: &JobHandle) -> Result<Replicated, TransferError> {
-        Box::pin(Run::open(replication, job, *self).await?.execute()).await
+        Run::open(replication, job, *self).await?.execute().await
     }
 
     fn check_names(&self, replication: &Replication) -> Result<(), String> {

@@ -20,14 +20,14 @@ impl Attempt<'_> {
         let all = if run.rule.pulls {
             self.images_there().await?
         } else {
-            Box::pin(placement.placed_images(&of.here)).await.map_err(TransferError::lasting)?
+            placement.placed_images(&of.here).await.map_err(TransferError::lasting)?
         };
         let mut images = Vec::new();
         for mut image in all {
             image.tags.retain(|tag| tag.parse().is_ok_and(|tag| run.selection.takes_tag(&tag)));
             if !image.tags.is_empty()
                 && run.selection.takes_labels(&of.labels_of(&image.digest))
-                && (!run.selection.only_images || Box::pin(self.is_image_at_source(image.digest)).await?)
+                && (!run.selection.only_images || self.is_image_at_source(image.digest).await?)
             {
                 images.push(image);
             }
@@ -52,7 +52,7 @@ impl Attempt<'_> {
         for tag in tags {
             let found = &found;
             work.push(Box::pin(async move {
-                if let Some(digest) = Box::pin(self.at_source(&Reference::Tag(tag.clone()))).await? {
+                if let Some(digest) = self.at_source(&Reference::Tag(tag.clone())).await? {
                     found.lock().entry(digest).or_default().push(tag.to_string());
                 }
                 Ok(())

@@ -89,7 +89,7 @@ impl<'a> Run<'a> {
         let (this, mut work) = (&self, Vec::<Work<'_, Result<(), TransferError>>>::new());
         for task in tasks {
             if !task.status.has_ended() {
-                work.push(Box::pin(async move { Box::pin(this.do_task(task)).await }));
+                work.push(Box::pin(async move { this.do_task(task).await }));
             }
         }
         side_by_side(TASKS_AT_ONCE, work).await?;
@@ -107,7 +107,7 @@ impl<'a> Run<'a> {
         }
         let mut tries = 0;
         let tasks = loop {
-            match Box::pin(self.plan()).await {
+            match self.plan().await {
                 Ok(tasks) => break tasks,
                 Err(error) => self.pause_after(error, &mut tries).await?,
             }
@@ -130,7 +130,7 @@ impl<'a> Run<'a> {
         self.save_task(&task).await?;
         let task = Mutex::new(task);
         let outcome = match Transfer::open(self, &task) {
-            Ok(transfer) => Box::pin(transfer.all()).await,
+            Ok(transfer) => transfer.all().await,
             Err(error) => Err(error),
         };
         let (mut task, now) = (task.into_inner(), self.replication.clock.now());

@@ -114,7 +114,7 @@ impl<'a> Transfer<'a> {
     pub(super) async fn all(&self) -> Result<(), TransferError> {
         let mut tries = 0;
         let changes = loop {
-            match Box::pin(self.prepare()).await {
+            match self.prepare().await {
                 Ok(changes) => break changes,
                 Err(error) => self.run.pause_after(error, &mut tries).await?,
             }
@@ -124,7 +124,7 @@ impl<'a> Transfer<'a> {
             let mut work = Vec::<Work<'_, Result<(), TransferError>>>::new();
             for change in &changes {
                 if change.reference.contains(':') == are_digests {
-                    work.push(Box::pin(async move { Box::pin(self.settle(change)).await }));
+                    work.push(Box::pin(async move { self.settle(change).await }));
                 }
             }
             side_by_side(TAGS_AT_ONCE, work).await?;
@@ -149,7 +149,7 @@ impl<'a> Transfer<'a> {
             (task.changes.clone(), task.source.clone(), task.only_deletes)
         };
         if self.run.rule.newest > 0 && self.newest.get().is_none() {
-            let tags = Box::pin(attempt.newest_tags()).await?;
+            let tags = attempt.newest_tags().await?;
             self.newest.get_or_init(|| tags);
         }
         let changes = match changes {
@@ -174,7 +174,7 @@ impl<'a> Transfer<'a> {
     async fn settle(&self, change: &Change) -> Result<(), TransferError> {
         let (mut tries, name) = (0, &change.reference);
         let outcome = loop {
-            let error = match Box::pin(self.try_once(change)).await {
+            let error = match self.try_once(change).await {
                 Ok(()) => break self.run.goes_on().await,
                 Err(TransferError::CameFromThere) => {
                     self.record(&format!("{name}: skipped, because this change came from there"));
@@ -236,7 +236,7 @@ impl<'a> Transfer<'a> {
         if !is_selected || is_too_old || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
             return Ok(());
         }
-        if self.run.selection.only_images && !Box::pin(attempt.is_image_at_source(digest)).await? {
+        if self.run.selection.only_images && !attempt.is_image_at_source(digest).await? {
             self.record(&format!("{tag}: left out, because the rule selects only images"));
             return Ok(());
         }
@@ -323,14 +323,14 @@ impl Attempt<'_> {
                     return Ok(());
                 }
                 if let Some(other) = present.filter(|_| subject_of(tag).is_some())
-                    && Box::pin(self.was_added_to(other, digest, &history)).await?
+                    && self.was_added_to(other, digest, &history).await?
                 {
                     of.record(&format!("{tag}: kept as {other} at the destination, which has added to it"));
                     return Ok(());
                 }
                 let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| registry::of_actor(&it.actor));
                 let origin = self.origin_to_send(first.as_deref())?;
-                let time = if subject_of(tag).is_some() { None } else { Box::pin(self.source_time(&digest)).await? };
+                let time = if subject_of(tag).is_some() { None } else { self.source_time(&digest).await? };
                 self.copy_manifest(digest, &reference, Provenance { origin: &origin, time }, depth).await?;
                 of.record(&format!("{tag}: {} {digest}", self.verb()));
             }
@@ -361,7 +361,7 @@ impl Attempt<'_> {
         depth: usize,
     ) -> Result<Option<StoredManifest>, TransferError> {
         self.count(depth)?;
-        let manifest = Box::pin(self.source_manifest(digest)).await?;
+        let manifest = self.source_manifest(digest).await?;
         let (parts, mut work) = (parsed(&manifest)?, Vec::<Work<'_, Result<(), TransferError>>>::new());
         let children = self.selected_children(&manifest)?;
         if children.is_empty() && !parts.children().is_empty() {
@@ -372,10 +372,10 @@ impl Attempt<'_> {
             work.push(self.copy_child(child, from, depth + 1));
         }
         for blob in parts.required_blobs() {
-            work.push(Box::pin(async move { Box::pin(self.copy_blob(blob)).await }));
+            work.push(Box::pin(async move { self.copy_blob(blob).await }));
         }
         side_by_side(BLOBS_AT_ONCE, work).await?;
-        let is_listed = Box::pin(self.put_manifest(&manifest, reference, from)).await?;
+        let is_listed = self.put_manifest(&manifest, reference, from).await?;
         Ok((!is_listed).then_some(manifest))
     }
 
@@ -413,7 +413,7 @@ impl Attempt<'_> {
         Box::pin(async move {
             let (_alone, reference) = (self.lock(Locked::Content, digest).await, Reference::Digest(digest));
             if self.at_destination(&reference).await?.is_none() {
-                Box::pin(self.copy_manifest(digest, &reference, from, depth)).await?;
+                self.copy_manifest(digest, &reference, from, depth).await?;
             }
             Ok(())
         })

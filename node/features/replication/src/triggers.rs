@@ -73,10 +73,7 @@ impl Replication {
     pub(crate) async fn start_due_replication(&self) {
         let mut rules = self.model.read(|snapshot| ReplicationRule::all(snapshot, None));
         rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
-        report(
-            "replication rules could not be followed; this is tried again",
-            Box::pin(self.follow_rules(&rules)).await,
-        );
+        report("replication rules could not be followed; this is tried again", self.follow_rules(&rules).await);
     }
 
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {
@@ -104,7 +101,7 @@ impl Replication {
             let outcome = match rule.trigger {
                 RuleTrigger::Manual => Ok(()),
                 RuleTrigger::Scheduled => self.follow_schedule(rule, state).await,
-                RuleTrigger::EventBased => Box::pin(self.follow_events(rule, state)).await,
+                RuleTrigger::EventBased => self.follow_events(rule, state).await,
             };
             if let Err(why) = outcome {
                 tracing::debug!(rule = rule.id, %why, "a replication rule could not start; this is tried again");

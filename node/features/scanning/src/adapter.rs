@@ -119,7 +119,7 @@ impl Scanning {
         log: &ScanLog,
     ) -> Result<ScanOutput, ScanFailure> {
         let name = &scanner.name;
-        Box::pin(self.run_adapter(scanner, (repository, digest), wants, log)).await.map_err(|error| match error {
+        self.run_adapter(scanner, (repository, digest), wants, log).await.map_err(|error| match error {
             AdapterError::Unusable(why) => ScanFailure(format!("the scanner {name} failed: {why}")),
             AdapterError::Unreachable(_) => {
                 tracing::warn!(scanner = %name, %error, "a scanner can't be reached");

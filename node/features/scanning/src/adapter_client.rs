@@ -245,7 +245,7 @@ impl AdapterClient {
             request = request.header(name, value);
         }
         let request = request.body(body.unwrap_or_default()).map_err(|error| unusable(error.to_string()))?;
-        match Box::pin(self.http.exchange(request, most)).await {
+        match self.http.exchange(request, most).await {
             Err(UpstreamError::Hostile { fault: fault @ UpstreamViolation::TooLarge(_), .. }) => {
                 Err(unusable(fault.to_string()))
             }

@@ -95,7 +95,7 @@ impl Scanning {
         if program.as_ref().is_none_or(|(_, until)| *until <= self.clock.monotonic()) {
             let found = match setup.config.trivy.as_str() {
                 "off" => Err("scan.trivy is off".to_owned()),
-                name => match Box::pin(Trivy::find(name, &setup.folder)).await {
+                name => match Trivy::find(name, &setup.folder).await {
                     Ok(found) => found.ok_or_else(|| format!("the program {name} is not found (scan.trivy)")),
                     Err(error) => Err(error.to_string()),
                 },
@@ -138,7 +138,7 @@ impl Scanning {
                 state.replace(kind, None);
                 continue;
             };
-            match Box::pin(self.fetch_database(trivy, kind, &repository, &tag)).await {
+            match self.fetch_database(trivy, kind, &repository, &tag).await {
                 Ok(None) => {}
                 Ok(Some(database)) => {
                     log(&format!("unpacked {repository}:{tag}, made at {}", database.made));

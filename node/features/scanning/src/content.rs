@@ -62,9 +62,9 @@ impl Scanning {
         repository: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<(StoredManifest, Manifest)>, ScanFailure> {
-        let mut found = Box::pin(self.content.pushed_manifest(repository, reference)).await.map_err(unread)?;
+        let mut found = self.content.pushed_manifest(repository, reference).await.map_err(unread)?;
         if let Some(proxied) = self.cache.proxied(repository).filter(|_| found.is_none()) {
-            found = match Box::pin(self.cache.manifest(&proxied, reference, false)).await.map(|served| served.found) {
+            found = match self.cache.manifest(&proxied, reference, false).await.map(|served| served.found) {
                 Ok(CachedManifest::Here(stored)) => Some(stored),
                 Ok(CachedManifest::Described { .. }) | Err(CacheError::Absent(_)) => None,
                 Err(error) => return Err(unread(error.into())),
@@ -83,7 +83,7 @@ impl Scanning {
         repository: &RepositoryName,
         blob: &Descriptor,
     ) -> Result<OpenBlob, ScanFailure> {
-        let open = Box::pin(self.whole_blob(repository, &blob.digest)).await;
+        let open = self.whole_blob(repository, &blob.digest).await;
         let open = open.inspect_err(|error| tracing::warn!(%repository, %error, "a blob can't be read for a scan"));
         match open.map_err(|error| failure(format!("the blob {} can't be read: {}", blob.digest, error.summary())))? {
             // The bounds were checked against the size in the manifest.

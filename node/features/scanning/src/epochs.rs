@@ -110,7 +110,7 @@ impl Scanning {
 
     /// Writes or deletes a verdict or an epoch.
     pub(super) async fn record_scan(&self, topic: Topic, value: Option<Value>) -> Result<(), ScanObstacle> {
-        match Box::pin(self.model.observe(topic, value.as_ref(), self.scan_context())).await {
+        match self.model.observe(topic, value.as_ref(), self.scan_context()).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ScanObstacle::NoRight),
             Err(error) => Err(ScanObstacle::Unrecorded(error.to_string())),

@@ -69,7 +69,7 @@ impl Scanning {
     pub(super) async fn fetch_evidence(&self, image: &ScanTarget) {
         let page = Page { after: None, limit: MAX_REFERRERS };
         if let Ok(all) = self.store.meta().referring(&image.repository, &image.digest, page) {
-            let _ = Box::pin(self.content.fetch_for_page(&image.repository, &all.items)).await;
+            let _ = self.content.fetch_for_page(&image.repository, &all.items).await;
         }
     }
 
@@ -111,7 +111,8 @@ impl Scanning {
         let publish =
             PublishManifest::of(&image.repository, digest, &parsed, bytes, self.store.due(), self.scan_context());
         let quota = self.projects.quota_of(&image.repository.project());
-        Box::pin(self.content.publish_here(PublishManifest { project: Some(image.scope), quota, ..publish }))
+        self.content
+            .publish_here(PublishManifest { project: Some(image.scope), quota, ..publish })
             .await
             .map_err(failure)?;
         Ok(digest)
@@ -166,7 +167,7 @@ impl Scanning {
         verdict: &ScanVerdict,
     ) -> Option<ScanReport> {
         self.model.read(|snapshot| snapshot.project(&repository.project()).filter(|it| it.scope == scope).map(drop))?;
-        let document = Box::pin(self.read_evidence(repository, verdict.report?, REPORT_MEDIA_TYPE)).await?;
+        let document = self.read_evidence(repository, verdict.report?, REPORT_MEDIA_TYPE).await?;
         self.scope.run_blocking("read a report", move || serde_json::from_slice(&document).ok()).await.ok()?
     }
 

@@ -85,8 +85,7 @@ impl Scanning {
         let (mut seen, mut commits) = (Follower::default(), self.store.meta().commits());
         loop {
             commits.mark_unchanged();
-            if report("the images that need a scan could not be found", Box::pin(self.look_for_scans(&mut seen)).await)
-                .is_none()
+            if report("the images that need a scan could not be found", self.look_for_scans(&mut seen).await).is_none()
             {
                 self.clock.sleep(REVIEW).await;
                 continue;
@@ -186,7 +185,7 @@ impl Scanning {
                     seen.databases = None;
                 }
                 if let Some(scan_settings) = seen.duties.get(&held.record.scope())
-                    && let Err(cause) = Box::pin(self.follow_record(scan_settings, held)).await
+                    && let Err(cause) = self.follow_record(scan_settings, held).await
                 {
                     tracing::warn!(%cause, "a change was not considered for scans; the next sweep will");
                 }
@@ -262,7 +261,7 @@ impl Scanning {
                 swept.due = swept.due.min(now + SWEEP_AGAIN);
             }
             if swept.due <= now {
-                let outcome = Box::pin(self.sweep(scan_settings)).await;
+                let outcome = self.sweep(scan_settings).await;
                 swept.due = now + if outcome.is_ok() { SWEEP } else { SWEEP_AGAIN };
                 drop(
                     outcome.inspect_err(

@@ -53,7 +53,7 @@ impl JobKind for RematchJob {
     };
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
-        Box::pin(scanning.rematch(job)).await
+        scanning.rematch(job).await
     }
 
     fn was_idle(report: &RematchReport) -> bool {
@@ -105,7 +105,7 @@ impl Scanning {
         };
         let (mut run, mut is_complete) = (Rematch { scanning: self, job, trivy, database, report, unused }, true);
         for scan_settings in &duties {
-            let of_project = Box::pin(run.project(scan_settings)).await.inspect_err(|cause| job.log(&cause.0));
+            let of_project = run.project(scan_settings).await.inspect_err(|cause| job.log(&cause.0));
             is_complete &= of_project.is_ok();
             outcome = outcome.and(of_project);
         }
@@ -141,7 +141,7 @@ impl Rematch<'_> {
                 unfinished.insert(old.author);
                 continue;
             }
-            match Box::pin(self.image(scan_settings, &image, old)).await {
+            match self.image(scan_settings, &image, old).await {
                 Ok(is_confirmed) => {
                     self.report.taken_over += u64::from(is_confirmed && old.author != me);
                     confirmed.extend(is_confirmed.then_some(image));
@@ -187,7 +187,7 @@ impl Rematch<'_> {
         };
         let Some(sbom) = sbom else {
             let order = ScanOrder { epoch_follows: true, ..ScanOrder::automatic(REPORT, Urgency::Background) };
-            let result = Box::pin(scanning.scan_now(image, scan_settings.clone(), engine, order, &log)).await?;
+            let result = scanning.scan_now(image, scan_settings.clone(), engine, order, &log).await?;
             let is_confirmed = scanning.keep_result(result.ok_or_else(|| failure("the image can't be had"))?).await?;
             self.report.scanned += 1;
             return Ok(is_confirmed);

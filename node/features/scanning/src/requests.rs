@@ -102,7 +102,7 @@ impl Scanning {
         let (mut found, mut seen, mut level) = (Vec::new(), BTreeSet::from([first]), vec![(first, None)]);
         while !level.is_empty() {
             let digests: Vec<_> = level.iter().map(|(digest, _)| *digest).collect();
-            Box::pin(self.content.fetch_for_page(name, &digests)).await?;
+            self.content.fetch_for_page(name, &digests).await?;
             for (digest, platform) in std::mem::take(&mut level) {
                 base::workers::yield_now().await;
                 let image = self.scan_target(permit.project().scope, name, &digest);

@@ -133,7 +133,7 @@ impl Scanning {
     /// Tries to store a referrer. The verdict does not depend on it.
     async fn try_to_store(&self, result: &ScanResult, scanner: &str, what: &str, new: NewEvidence) -> Option<Digest> {
         let (subject, _) = result.manifest.as_ref().filter(|_| !result.scan_settings.is_cache)?;
-        let added = Box::pin(self.add_evidence(&result.image, (subject, scanner), new)).await;
+        let added = self.add_evidence(&result.image, (subject, scanner), new).await;
         added.inspect_err(|cause| (result.log)(&format!("the {what} is not stored: {cause}"))).ok()
     }
 

@@ -69,7 +69,7 @@ impl JobKind for ScanAllJob {
                 epoch_follows: is_adapter,
             };
             let manifests = ManifestWalk::new(scanning, scan_settings.scope);
-            let scanned = Box::pin(scanning.scan_in_turn((manifests, counted), order, job, &mut tally)).await?;
+            let scanned = scanning.scan_in_turn((manifests, counted), order, job, &mut tally).await?;
             // Trivy's epochs are written by `rematch`.
             if is_adapter {
                 scanning.state_adapter_epoch(&scanned, began).await?;
@@ -116,7 +116,7 @@ impl Scanning {
             && let Some(image) = manifests.next().await.map_err(failure)?
         {
             if self.projects.check_region(&image.repository).is_ok()
-                && Box::pin(self.seems_an_image(&image)).await.map_err(failure)?
+                && self.seems_an_image(&image).await.map_err(failure)?
             {
                 return Ok(Some(image));
             }

@@ -80,10 +80,7 @@ impl Webhooks {
             self.clock.sleep(FAILED).await;
         }
         loop {
-            match report(
-                "events could not be queued for webhooks; this is tried again",
-                Box::pin(collector.round()).await,
-            ) {
+            match report("events could not be queued for webhooks; this is tried again", collector.round().await) {
                 Some(true) => base::workers::yield_now().await,
                 Some(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
                 None => {
@@ -104,7 +101,7 @@ impl Webhooks {
     /// Reads the next events. Sites send missed records newest first, so such a backlog is read to its end; otherwise a
     /// receiver would deploy the oldest push last.
     async fn read_backlog(&self, cursor: EventCursor) -> Result<EventBatch, MetaError> {
-        let (mut batch, mut seen, mut waits) = (Box::pin(self.read_events(cursor)).await?, 0, 0);
+        let (mut batch, mut seen, mut waits) = (self.read_events(cursor).await?, 0, 0);
         while batch.events.len() < BACKLOG.0 && batch.events.iter().any(|found| !found.is_own) {
             if batch.more {
                 base::workers::yield_now().await;
@@ -119,7 +116,7 @@ impl Webhooks {
                 (seen, waits) = (batch.events.len(), waits + 1);
                 self.clock.sleep(SETTLE).await;
             }
-            let next = Box::pin(self.read_events(batch.cursor)).await?;
+            let next = self.read_events(batch.cursor).await?;
             (batch.cursor, batch.more) = (next.cursor, next.more);
             batch.events.extend(next.events);
         }

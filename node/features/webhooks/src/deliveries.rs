@@ -215,7 +215,7 @@ impl Webhooks {
         let id = format!("{:032x}", u128::from_be_bytes(random));
         let event =
             payload::test_event(project.name.as_str(), &permit.actor().name, &self.site.name(), self.clock.now(), id);
-        let attempt = Box::pin(self.send_event((project.scope, hook), &event, self.clock.now(), &mut None)).await;
+        let attempt = self.send_event((project.scope, hook), &event, self.clock.now(), &mut None).await;
         if attempt.is_delivered {
             self.retry_webhook(hook.id);
         }

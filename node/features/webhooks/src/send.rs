@@ -239,7 +239,7 @@ impl Webhooks {
                 Err(error) => return DeliveryAttempt::unanswered(&error),
             },
         };
-        match Box::pin(open.post(headers, body.into())).await {
+        match open.post(headers, body.into()).await {
             Ok((status, pause)) => {
                 *client = Some((terms, open));
                 DeliveryAttempt::answered(status, pause)

@@ -124,7 +124,7 @@ impl Webhooks {
                 self.clock.sleep(BACKOFF.first).await;
                 continue;
             };
-            let sent = Box::pin(self.forward_after(confirmed, endpoint, &mut connection)).await;
+            let sent = self.forward_after(confirmed, endpoint, &mut connection).await;
             let sent =
                 sent.map_err(|error| error.source().map_or(error.to_string(), |cause| format!("{error}: {cause}")));
             if let Some(sent) = report(FAILURE, sent) {

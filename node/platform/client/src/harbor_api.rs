@@ -71,7 +71,7 @@ impl UpstreamClient {
         question.headers.extend(inner.tokens.password().await?.map(|shown| (AUTHORIZATION, shown)));
         question.headers.insert("x-is-resource-name", HeaderValue::from_static("true"));
         let place = RemoteUrl::new(inner.terms.origin.clone(), format!("/api/v2.0{path}"));
-        let answer = Box::pin(inner.pool.ask(&place, &question)).await.and_then(|answer| self.unless_failing(answer));
+        let answer = inner.pool.ask(&place, &question).await.and_then(|answer| self.unless_failing(answer));
         self.record_outcome(answer.as_ref().err());
         answer
     }

@@ -150,7 +150,7 @@ impl Pool {
             }
         }
         let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
-        let mut connection = Box::pin(self.dial.open(&to.origin)).await?;
+        let mut connection = self.dial.open(&to.origin).await?;
         let answer = self.answered(to, &mut connection, request, limit).await?.map_err(broken)?;
         self.begun(to, turn, connection, answer)
     }
@@ -165,7 +165,7 @@ impl Pool {
         let turn = self.turn(to, question.size).await?;
         let request = request(to, question)?.map(|_| body);
         let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
-        let mut connection = Box::pin(self.dial.open(&to.origin)).await?;
+        let mut connection = self.dial.open(&to.origin).await?;
         self.requests.fetch_add(1, Ordering::Relaxed);
         let answer = connection.send(request).await.map_err(broken)?;
         self.begun(to, turn, connection, answer)

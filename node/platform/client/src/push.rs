@@ -104,7 +104,7 @@ impl UpstreamClient {
             && let Some((ecr, signer)) = self.0.tokens.keyring.ecr().await?
         {
             answer.leave().await;
-            Box::pin(ecr.create_repository(&signer, repository)).await?;
+            ecr.create_repository(&signer, repository).await?;
             (answer, at) = self.write(&wanted, place, &question).await?;
         }
         let upload = match answer.status().as_u16() {
@@ -159,15 +159,15 @@ impl UpstreamClient {
         let (inner, end) = (&*self.0, upload.offset + length);
         let failed = |error: UpstreamError| S::Error::from(error.into());
         inner.may_ask(self.1).map_err(failed)?;
-        let _turn = Box::pin(inner.turn(self.1, Size::Large)).await.map_err(failed)?;
+        let _turn = inner.turn(self.1, Size::Large).await.map_err(failed)?;
         inner.keep_pace(self.1).await.map_err(failed)?;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS)]);
         let range = header(format_args!("{}-{}", upload.offset, end.saturating_sub(1))).filter(|_| !is_whole);
         headers.extend(range.map(|range| (CONTENT_RANGE, range)));
-        let shown = Box::pin(self.shown_at(&upload.place, &upload.scope)).await.map_err(failed)?;
+        let shown = self.shown_at(&upload.place, &upload.scope).await.map_err(failed)?;
         headers.extend(shown.map(|shown| (AUTHORIZATION, shown)));
         let question = Question { method: Method::PATCH, headers, body: Bytes::new(), size: Size::Large };
-        let answer = Box::pin(self.stream(&upload.place, &question, upload.offset..end, source)).await?;
+        let answer = self.stream(&upload.place, &question, upload.offset..end, source).await?;
         let answer = answer.and_then(|answer| self.unless_failing(answer));
         self.record_outcome(answer.as_ref().err());
         let answer = answer.map_err(failed)?;
@@ -286,12 +286,12 @@ impl UpstreamClient {
         origin: &str,
     ) -> Result<RemoteChange, UpstreamWriteError> {
         if let Some((ecr, signer)) = self.0.tokens.keyring.ecr().await? {
-            return Box::pin(ecr.delete_image(&signer, (repository, reference))).await.map(|()| RemoteChange::Done);
+            return ecr.delete_image(&signer, (repository, reference)).await.map(|()| RemoteChange::Done);
         }
         if let Reference::Tag(tag) = reference
             && self.is_docker_hub()
         {
-            return Box::pin(self.delete_hub_tag(repository, tag)).await.map(|()| RemoteChange::Done);
+            return self.delete_hub_tag(repository, tag).await.map(|()| RemoteChange::Done);
         }
         let mut question = bare(Method::DELETE);
         question.headers.extend(header(origin).map(|origin| (REPLICATED_FROM, origin)));

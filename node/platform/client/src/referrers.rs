@@ -48,7 +48,7 @@ impl UpstreamClient {
         let listed = match self.by_api(repository, digest, artifact_type).await {
             Ok(Some(listed)) => listed,
             // Some refuse a path that they don't know.
-            Ok(None) | Err(UpstreamError::Denied { .. }) => Box::pin(self.by_tag(repository, digest)).await?,
+            Ok(None) | Err(UpstreamError::Denied { .. }) => self.by_tag(repository, digest).await?,
             Err(error) => return Err(error),
         };
         // Upstreams are not required to filter.
@@ -116,10 +116,10 @@ impl UpstreamClient {
         let tag = format!("{}-{hash}", digest.algorithm());
         let tag =
             tag.parse().map(Reference::Tag).map_err(|_| hostile(origin, UpstreamViolation::Unreadable("digest")))?;
-        let found = match Box::pin(self.parsed(repository, &tag)).await {
+        let found = match self.parsed(repository, &tag).await {
             // Artifactory can answer so for a missing tag. A login that is refused can't read the subject either.
             Err(denied @ UpstreamError::Denied { status: 403, .. }) => {
-                Box::pin(self.head(repository, &Reference::Digest(*digest))).await?.ok_or(denied)?;
+                self.head(repository, &Reference::Digest(*digest)).await?.ok_or(denied)?;
                 None
             }
             found => found?,
@@ -132,7 +132,7 @@ impl UpstreamClient {
             listed.iter_mut().filter(|one| one.artifact_type.as_ref().is_some_and(|it| it.as_str() == OCI_EMPTY));
         let untyped: Vec<&mut Descriptor> = untyped.take(MAX_RETYPED).collect();
         for one in untyped {
-            match Box::pin(self.parsed(repository, &Reference::Digest(one.digest))).await {
+            match self.parsed(repository, &Reference::Digest(one.digest)).await {
                 Ok(Some((_, manifest))) => one.artifact_type = manifest.artifact_type().cloned(),
                 Err(error) if error.is_passing() => return Err(error),
                 Ok(None) | Err(_) => {}

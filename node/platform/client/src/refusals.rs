@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::workers::slots::Tenant;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{HeaderMap, Method};
 
 use crate::ping::check_registry;
@@ -48,16 +49,22 @@ impl Inner {
     }
 
     /// Makes one attempt, and checks a refusal.
-    pub(super) async fn checked(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
-        if !self.terms.checks_refusals {
-            return self.once(tenant, ask).await;
-        }
-        self.check_login(false).await?;
-        let outcome = self.once(tenant, ask).await;
-        if matches!(outcome, Err(UpstreamError::Denied { .. })) {
-            self.check_login(true).await?;
-        }
-        outcome
+    pub(super) fn checked<'a>(
+        &'a self,
+        tenant: Tenant,
+        ask: &'a UpstreamRequest<'_>,
+    ) -> BoxFuture<'a, Result<Answer, UpstreamError>> {
+        Box::pin(async move {
+            if !self.terms.checks_refusals {
+                return self.once(tenant, ask).await;
+            }
+            self.check_login(false).await?;
+            let outcome = self.once(tenant, ask).await;
+            if matches!(outcome, Err(UpstreamError::Denied { .. })) {
+                self.check_login(true).await?;
+            }
+            outcome
+        })
     }
 
     /// Ends a 404. Fails unless it is the registry's word: it has the registry's header or error, or the registry is there.
@@ -89,12 +96,10 @@ impl Inner {
         let login = self.tokens.keyring.login(&self.terms.origin, true).await?;
         if !is_current || login != rejected {
             let is_rejected = login.is_some()
-                && match Box::pin(self.ping()).await {
+                && match self.ping().await {
                     Err(UpstreamError::Denied { status: 401, .. }) => true,
                     // GHCR's token service says 403. From a registry, that may only close its base endpoint.
-                    Err(UpstreamError::Denied { .. }) => {
-                        Box::pin(self.tokens.authorization(&self.pool, "", None)).await.is_err()
-                    }
+                    Err(UpstreamError::Denied { .. }) => self.tokens.authorization(&self.pool, "", None).await.is_err(),
                     _ => false,
                 };
             *last = Some(LoginCheck {

@@ -43,7 +43,7 @@ impl Inner {
         loop {
             self.may_ask(tenant)?;
             let turn = Box::pin(self.turn(tenant, ask.size)).await?;
-            let error = match Box::pin(self.checked(tenant, ask)).await {
+            let error = match self.checked(tenant, ask).await {
                 Ok(mut answer) => {
                     answer.body.tenant_turn = Some(turn);
                     self.health.lock().answered();

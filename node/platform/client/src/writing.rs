@@ -105,8 +105,8 @@ impl UpstreamClient {
         question: &Question,
     ) -> Result<(Answer, RemoteUrl), UpstreamError> {
         self.0.may_ask(self.1)?;
-        let _turn = Box::pin(self.0.turn(self.1, question.size)).await?;
-        let outcome = Box::pin(self.follow_write(scope, place, question)).await;
+        let _turn = self.0.turn(self.1, question.size).await?;
+        let outcome = self.follow_write(scope, place, question).await;
         self.record_outcome(outcome.as_ref().err());
         outcome
     }

@@ -54,8 +54,7 @@ impl Node {
             self.clock.sleep(TICK).await;
             if requests.is_open(RecoveryRequest::Compare) {
                 let (scope, path) = (TaskScope::new(), self.files.data.join("meta.compared"));
-                let answer: Comparison =
-                    Box::pin(self.compare(&meta, &path, &scope)).await.map_err(|error| error.to_string());
+                let answer: Comparison = self.compare(&meta, &path, &scope).await.map_err(|error| error.to_string());
                 scope.stop(LONG).await;
                 drop(self.files.fs.remove_file(&path));
                 report("the comparison can't be saved", requests.answer(&answer));

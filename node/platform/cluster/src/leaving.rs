@@ -38,7 +38,7 @@ pub async fn leave(key: Option<&Path>, files: IdentityFiles, clock: Arc<dyn Cloc
     if !matches!(files.fs.file_len(&path), Ok(Some(1..))) {
         return Ok(());
     }
-    match Box::pin(close_log(key, files, clock)).await {
+    match close_log(key, files, clock).await {
         Ok(true) | Err(ClusterError::NoLog) => Ok(()),
         Ok(false) => Err(ClusterError::Refused(
             "cluster.database is not set, but another node has led the site since this one stopped: start this node \

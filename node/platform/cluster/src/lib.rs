@@ -186,7 +186,7 @@ impl Cluster {
         }
         let mut connection = node.database.connection();
         loop {
-            match Box::pin(node.prepare(&mut connection, may_found)).await {
+            match node.prepare(&mut connection, may_found).await {
                 Err(
                     error @ (ClusterError::Database(_)
                     | ClusterError::NoLog
@@ -214,7 +214,7 @@ impl Cluster {
         if has_joined {
             // Both are repeated, and their failures reported, by the tasks below.
             let _ = node.sync_files(&meta).await;
-            let _ = Box::pin(node.heartbeat(&mut connection, &meta)).await;
+            let _ = node.heartbeat(&mut connection, &meta).await;
         }
         node.spawn("read barrier", Arc::clone(node).serve_barrier());
         node.spawn("heartbeats", Arc::clone(node).send_heartbeats(connection, meta.clone()));

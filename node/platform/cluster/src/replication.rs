@@ -81,7 +81,7 @@ impl Replication {
 
     /// Catches up, and tries to lead. Returns the term if this node is the leader now.
     pub(crate) async fn step(&mut self) -> Result<Option<u64>, ClusterError> {
-        let outcome = Box::pin(self.follow()).await;
+        let outcome = self.follow().await;
         self.node.report(outcome.as_ref().err());
         outcome
     }
@@ -89,7 +89,7 @@ impl Replication {
     async fn follow(&mut self) -> Result<Option<u64>, ClusterError> {
         let node = Arc::clone(&self.node);
         if !self.has_joined {
-            Box::pin(node.join(&mut self.connection, &self.meta)).await?;
+            node.join(&mut self.connection, &self.meta).await?;
             self.has_joined = true;
         }
         let site = node.read_site(&mut self.connection).await?;

@@ -159,7 +159,7 @@ impl Scrub {
     /// Checks one row. Returns `false` if the scope stops.
     async fn row(&mut self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         if row.quarantined.is_some() {
-            if Box::pin(self.has_object_returned(digest)).await? {
+            if self.has_object_returned(digest).await? {
                 self.report.blobs += 1;
                 return Ok(true);
             }
@@ -184,9 +184,9 @@ impl Scrub {
             Outcome::Damaged(damage) if is_in_bucket => {
                 self.report = before.0;
                 self.quarantine_blob(digest, row, damage).await?;
-                return Box::pin(self.read_object(digest)).await;
+                return self.read_object(digest).await;
             }
-            Outcome::Absent if is_in_bucket => return Box::pin(self.read_object(digest)).await,
+            Outcome::Absent if is_in_bucket => return self.read_object(digest).await,
             Outcome::Damaged(damage) => {
                 self.report.quarantined += u64::from(self.quarantine_blob(digest, row, damage).await?);
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::TaskScope;
+use futures::future::BoxFuture;
 use protocol::io::Clock;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
@@ -357,28 +358,30 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
-    pub async fn commit_within(
-        &self,
+    pub fn commit_within<'a>(
+        &'a self,
         staged: StagedBlob,
-        (repository, project): (&RepositoryName, Option<ScopeId>),
+        (repository, project): (&'a RepositoryName, Option<ScopeId>),
         quota: Option<u64>,
         act: AuditContext,
-    ) -> Result<bool, StoreError> {
-        self.commit(staged, (repository, project), (self.lease_end(), quota), act).await
+    ) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move { self.commit(staged, (repository, project), (self.lease_end(), quota), act).await })
     }
 
     /// Commits a blob that this site fetched itself. No client was promised that it outlives its references.
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
-    pub async fn commit_fetched(
-        &self,
+    pub fn commit_fetched<'a>(
+        &'a self,
         staged: StagedBlob,
-        (repository, project): (&RepositoryName, Option<ScopeId>),
+        (repository, project): (&'a RepositoryName, Option<ScopeId>),
         act: AuditContext,
-    ) -> Result<bool, StoreError> {
-        let lease = self.lease_of_fetched(repository, staged.digest())?;
-        self.commit(staged, (repository, project), (lease, None), act).await
+    ) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let lease = self.lease_of_fetched(repository, staged.digest())?;
+            self.commit(staged, (repository, project), (lease, None), act).await
+        })
     }
 
     /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
@@ -448,7 +451,7 @@ impl Store {
         let vouched = self.meta().held(staged.digest())?.is_some_and(|row| row.quarantined.is_none());
         let Some(objects) = &self.objects else { return Ok(self.engines.blobs.commit(staged, !vouched).await?) };
         let (digest, size, file) = (*staged.digest(), staged.size(), staged.open().map_err(BlobStoreError::from)?);
-        Box::pin(objects.upload_rest(digest, OpenBlob { file, size }, !vouched, staged.early.take())).await?;
+        objects.upload_rest(digest, OpenBlob { file, size }, !vouched, staged.early.take()).await?;
         self.engines.blobs.commit(staged, !vouched).await?;
         objects.track(digest, size);
         Ok(())
@@ -458,34 +461,38 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`]; then nothing is promised.
-    pub async fn publish(&self, publish: PublishManifest) -> Result<PublishOutcome, StoreError> {
-        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
-        let digest = publish.digest;
-        let _lock = self.locks.lock(&digest).await;
-        self.place(staged).await?;
-        let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
-        let published = self.meta().publish_manifest(publish).await;
-        if matches!(published, Ok(PublishOutcome::Done { .. })) {
-            blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
-        }
-        if nothing_written(&published, |published| matches!(published, PublishOutcome::Done { .. })) {
-            self.leave_none(&digest).await;
-        }
-        Ok(published?)
+    pub fn publish(&self, publish: PublishManifest) -> BoxFuture<'_, Result<PublishOutcome, StoreError>> {
+        Box::pin(async move {
+            let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+            let digest = publish.digest;
+            let _lock = self.locks.lock(&digest).await;
+            self.place(staged).await?;
+            let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
+            let published = self.meta().publish_manifest(publish).await;
+            if matches!(published, Ok(PublishOutcome::Done { .. })) {
+                blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
+            }
+            if nothing_written(&published, |published| matches!(published, PublishOutcome::Done { .. })) {
+                self.leave_none(&digest).await;
+            }
+            Ok(published?)
+        })
     }
 
     /// Stores a manifest that another site published. Returns `false` if it is not alive. See
     /// [`MetaStore::receive_manifest`].
-    pub async fn receive(&self, publish: PublishManifest) -> Result<bool, StoreError> {
-        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
-        let digest = publish.digest;
-        let _lock = self.locks.lock(&digest).await;
-        self.place(staged).await?;
-        let received = self.meta().receive_manifest(publish).await;
-        if nothing_written(&received, |received| *received) {
-            self.leave_none(&digest).await;
-        }
-        Ok(received?)
+    pub fn receive(&self, publish: PublishManifest) -> BoxFuture<'_, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+            let digest = publish.digest;
+            let _lock = self.locks.lock(&digest).await;
+            self.place(staged).await?;
+            let received = self.meta().receive_manifest(publish).await;
+            if nothing_written(&received, |received| *received) {
+                self.leave_none(&digest).await;
+            }
+            Ok(received?)
+        })
     }
 
     /// Links stored bytes into another repository. Returns `false` if they or the intended project are gone. The caller

@@ -82,7 +82,7 @@ async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
         // Rights may have changed during the wait.
         query.reader = reader()?;
     }
-    let (found, next) = Box::pin(admin.fleet_audit(&query, cursor, limit)).await.map_err(failed)?;
+    let (found, next) = admin.fleet_audit(&query, cursor, limit).await.map_err(failed)?;
     let (is_admin, changes) =
         (req.call.authorizer().is_administrator(req.principal()), AuditFilter::default().only_changes());
     let show = |SiteEntry { site, is_suspect, entry }| FleetAuditEntry {

@@ -230,7 +230,7 @@ async fn with_scans(
     let report_type = report_type(req);
     let scan = flag(req, "with_scan_overview", false)? && report_type.is_some();
     let parts = OverviewParts { scan, sbom: flag(req, "with_sbom_overview", false)? };
-    let scans = Box::pin(req.call.services().scanning.scan_overviews(permit, &artifacts, parts)).await?;
+    let scans = req.call.services().scanning.scan_overviews(permit, &artifacts, parts).await?;
     let (both, report_type) = (artifacts.into_iter().zip(scans), report_type.unwrap_or_default());
     Ok(req.visible(|model| both.map(|(one, scans)| show::artifact(model, one, scans, report_type)).collect()))
 }
@@ -298,7 +298,7 @@ pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference);
     let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
     let turn = crate::forwarding::turn_to_ask_all(req.call).await?;
-    let mut holders = Box::pin(services.placement.holders(&image, turn)).await?;
+    let mut holders = services.placement.holders(&image, turn).await?;
     if let Ok(permit) = req.call.authorizer().permit_administration(&req.call.principal) {
         holders.sites.extend(services.placement.sites_without_right(&permit, &image).await);
     }
@@ -308,7 +308,7 @@ pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
 /// Deletes an artifact with all its tags.
 pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (name, reference) = (repository(req)?, reference(req)?);
-    Box::pin(req.call.services().artifacts.delete_artifact(req.project()?, &name, &reference, &req.call.id)).await?;
+    req.call.services().artifacts.delete_artifact(req.project()?, &name, &reference, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
@@ -340,8 +340,7 @@ pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let source = req.permit_repository(PULL, &from)?;
     let to = repository(req)?;
     let source = CopySource { permit: &source, repository: &from, reference: &wanted };
-    let taken =
-        Box::pin(req.call.services().artifacts.copy_artifact(req.project()?, &to, source, &req.call.id)).await?;
+    let taken = req.call.services().artifacts.copy_artifact(req.project()?, &to, source, &req.call.id).await?;
     let warning = (!taken.is_empty()).then(|| {
         let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
         let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
@@ -402,11 +401,11 @@ pub(crate) async fn addition(req: &ApiRequest<'_>) -> Result<Response, Error> {
     }
     if addition == "vulnerabilities" {
         // Reports by their media types. An artifact that was never scanned has none.
-        let report = Box::pin(services.scanning.vulnerability_report(permit, &name, &reference)).await?;
+        let report = services.scanning.vulnerability_report(permit, &name, &reference).await?;
         return ApiRequest::json(&report_type(req).zip(report).into_iter().collect::<BTreeMap<_, _>>());
     }
     if addition == "sbom" {
-        let document = Box::pin(services.scanning.sbom_document(permit, &name, &reference)).await?;
+        let document = services.scanning.sbom_document(permit, &name, &reference).await?;
         let mut response = Response::new(Body::full(document.ok_or_else(|| error::not_found("SBOM"))?));
         // Whoever may push can have written these bytes, so a browser must neither show nor run them.
         let headers = [

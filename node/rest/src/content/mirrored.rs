@@ -74,8 +74,8 @@ pub(crate) async fn not_cached(
 
 pub(crate) async fn why(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = req.project()?;
-    let outage = Box::pin(req.call.services().admin.outage(permit, req.logged_in().is_ok())).await;
-    Box::pin(explain(req, outage.clone())).await.map_err(|Error(error)| Error(error.absent_because(outage)))
+    let outage = req.call.services().admin.outage(permit, req.logged_in().is_ok()).await;
+    explain(req, outage.clone()).await.map_err(|Error(error)| Error(error.absent_because(outage)))
 }
 
 async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Response, Error> {
@@ -109,7 +109,7 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
             let image = services.placement.readable_image((permit, pull), repository.clone(), reference);
             let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
             let turn = if names_sites { Some(crate::forwarding::turn_to_ask_all(req.call).await?) } else { None };
-            Box::pin(services.placement.why_from_sites(&image, turn)).await?
+            services.placement.why_from_sites(&image, turn).await?
         }
     };
     match why.plan.as_ref().and_then(|plan| plan.detour.as_deref()) {

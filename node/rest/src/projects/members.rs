@@ -79,9 +79,9 @@ pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> 
     let (services, auth) = (req.call.services(), req.call.authenticator());
     let is_of_provider = asked.member_group.is_some_and(|group| group.group_type == Some(model::OIDC_GROUP.into()));
     let who = if let (MemberSelector::GroupNamed(name), true) = (&who, is_of_provider) {
-        Box::pin(services.accounts.onboard_provider_group(req.project()?, (name.clone(), role), &req.call.id)).await?
+        services.accounts.onboard_provider_group(req.project()?, (name.clone(), role), &req.call.id).await?
     } else {
-        Box::pin(services.accounts.onboard_member(req.project()?, auth, (who, role), &req.call.id)).await?
+        services.accounts.onboard_member(req.project()?, auth, (who, role), &req.call.id).await?
     };
     let made = services.accounts.add_member(req.project()?, &who, None, role, &req.call.id).await?;
     let project = req.matched.param("project_name_or_id").unwrap_or_default();

@@ -423,14 +423,14 @@ pub(crate) async fn undelete(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name) = (req.administrator()?, named(req)?);
     let id = req.call.query()?.one("id")?.map(str::to_owned);
     ApiRequest::json(
-        &Box::pin(req.call.services().lifecycle.undelete_project(permit, (&name, id.as_deref()), &req.call.id)).await?,
+        &req.call.services().lifecycle.undelete_project(permit, (&name, id.as_deref()), &req.call.id).await?,
     )
 }
 
 pub(crate) async fn discard(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name) = (req.administrator()?, named(req)?);
     let id = req.call.query()?.one("id")?.map(str::to_owned).ok_or_else(|| error::bad_request("id is missing"))?;
-    Box::pin(req.call.services().lifecycle.discard_project(permit, (&name, &id), &req.call.id)).await?;
+    req.call.services().lifecycle.discard_project(permit, (&name, &id), &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 

@@ -28,7 +28,7 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
         && permission == permission_of(RepositoryAction::Pull)
         && let Some(permit) = req.call.may::<PullRight>(repository)
     {
-        Box::pin(req.call.services().gates.explain_gates(&permit, &reference, &mut found)).await?;
+        req.call.services().gates.explain_gates(&permit, &reference, &mut found).await?;
     }
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
     ApiRequest::json(&Why {

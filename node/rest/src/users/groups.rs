@@ -93,6 +93,6 @@ pub(crate) fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
 pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: UserGroupReq = req.read().await?;
     let (services, auth) = (req.call.services(), req.call.authenticator());
-    let id = Box::pin(services.accounts.create_any_group(req.system()?, auth, &asked, &req.call.id)).await?;
+    let id = services.accounts.create_any_group(req.system()?, auth, &asked, &req.call.id).await?;
     Ok(req.created(&format!("/api/v2.0/usergroups/{id}")))
 }

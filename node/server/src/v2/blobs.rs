@@ -30,7 +30,7 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     // A refusal is answered and logged below.
     if call.registry().redirects()
         && !matches_if_none_match(call, digest)
-        && let Ok(Some(url)) = Box::pin(call.registry().blob_url(&permit, digest)).await
+        && let Ok(Some(url)) = call.registry().blob_url(&permit, digest).await
     {
         return Ok(redirect(call, digest, url));
     }
@@ -38,7 +38,7 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     if matches!(&found, Ok(ReadableBlob::Local(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
         && call.header(RANGE).is_none()
         && call.client.address.is_some_and(|client| call.registry().is_repeated_download(client, digest))
-        && Box::pin(call.registry().is_found_damaged(*digest)).await
+        && call.registry().is_found_damaged(*digest).await
     {
         found = Box::pin(call.registry().read_blob(&permit, digest)).await;
     }

@@ -79,7 +79,7 @@ impl Authenticator {
             }
             Some((user, Credential::KeptPassword))
         };
-        let nearby = Box::pin(self.ask_own_directory(login, password, tenant)).await;
+        let nearby = self.ask_own_directory(login, password, tenant).await;
         let by_nearby = match &nearby {
             Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
             // A rejection of the stored password is passed on to an authority, which revokes it everywhere.

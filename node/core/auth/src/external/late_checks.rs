@@ -47,7 +47,7 @@ impl Authenticator {
         loop {
             let next = reach.late_checks.waiting().pop_front();
             match next {
-                Some((_, evidence, tenant)) => drop(Box::pin(self.present(&evidence, tenant, FIRST_PATIENCE)).await),
+                Some((_, evidence, tenant)) => drop(self.present(&evidence, tenant, FIRST_PATIENCE).await),
                 None => reach.late_checks.added.notified().await,
             }
         }

@@ -113,7 +113,7 @@ impl Authenticator {
         limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
         let Evidence::Password { directory: model, login, password } = evidence;
-        Box::pin(self.check_with_directory(*model, login, &ClientSecret::new(password), tenant, limit)).await
+        self.check_with_directory(*model, login, &ClientSecret::new(password), tenant, limit).await
     }
 
     /// Creates or updates the account of a user whom their source accepts now.

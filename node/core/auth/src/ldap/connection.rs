@@ -149,7 +149,7 @@ impl LdapConnection {
         most: i32,
     ) -> Result<SearchResult, LdapFailure> {
         if self.must_rebind {
-            Box::pin(self.bind_searcher(access)).await?;
+            self.bind_searcher(access).await?;
         }
         let scope = match scope {
             LdapScope::Subtree => Scope::Subtree,

@@ -126,13 +126,13 @@ impl Registry {
                         digests.push(overridden);
                     } else if let Some(newest) = self.newest_version(name, tag)? {
                         digests.push(newest);
-                        digests.extend(Box::pin(self.fallback_for(name, tag, newest)).await?.map(|it| it.digest));
+                        digests.extend(self.fallback_for(name, tag, newest).await?.map(|it| it.digest));
                     }
                 }
             }
             let mut versions = Vec::new();
             for digest in digests {
-                let parts = Box::pin(self.parts_for_gates(name, digest, platforms, source)).await?;
+                let parts = self.parts_for_gates(name, digest, platforms, source).await?;
                 let refusal = self.gates.refusal_of(name, &parts, source).await?;
                 let obstacle = self.gravest_obstacle(&parts, refusal.clone(), platforms.len());
                 versions.push(LocalVersion { digest, parts, obstacle, refusal });

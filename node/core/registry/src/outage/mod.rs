@@ -79,7 +79,7 @@ impl Registry {
             let has_entries = self.start_due_completions(&fetcher);
             if self.clock.monotonic() >= next_review {
                 self.expire_watches();
-                Box::pin(self.review_fallbacks(None)).await;
+                self.review_fallbacks(None).await;
                 next_review = self.clock.monotonic() + REVIEW;
             }
             let wait = if has_entries { TICK } else { next_review.saturating_sub(self.clock.monotonic()) };

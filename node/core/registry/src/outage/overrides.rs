@@ -102,7 +102,7 @@ impl Registry {
     /// The version that this site would serve without an override and without the uplink, if it has any.
     async fn ordinary_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let Some(newest) = self.newest_version(name, tag)? else { return Ok(None) };
-        Ok(Some(Box::pin(self.fallback_for(name, tag, newest)).await?.map_or(newest, |it| it.digest)))
+        Ok(Some(self.fallback_for(name, tag, newest).await?.map_or(newest, |it| it.digest)))
     }
 
     /// The version that a pull gets because of an override; `None` if the tag is served as usual.
@@ -167,7 +167,7 @@ impl Registry {
         tags.retain(|(_, name, _)| only.is_none_or(|only| only == name));
         for (scope, name, tag) in tags {
             let key = key(scope, &name, &tag);
-            match Box::pin(self.next_changeover((scope, &name, &tag), known.get(&key))).await {
+            match self.next_changeover((scope, &name, &tag), known.get(&key)).await {
                 Ok(next) if next.as_ref() == known.get(&key) => {}
                 Ok(next) => rows.push(next.map_or_else(|| CHANGEOVERS.removal(&key), |it| CHANGEOVERS.row(&key, &it))),
                 Err(error) => outcome = Err(error),

@@ -93,7 +93,7 @@ impl Registry {
             let mut is_whole = image.is_whole();
             for (at, (index, platform)) in self.indexes_of(name, &digest).await?.into_iter().enumerate() {
                 if at == 0 {
-                    self.record_platform(name, &platform).await.map_err(InternalError::from)?;
+                    self.record_platform(name, &platform).map_err(InternalError::from)?;
                 }
                 is_whole &= self.parts_to_complete(name, index, &[platform].into()).await?.is_whole();
             }
@@ -147,7 +147,7 @@ impl Registry {
             let mut platforms = BTreeSet::new();
             if at == 0 {
                 platforms = self.platforms_in_use(name).map_err(InternalError::from)?;
-                self.record_platform(name, &platform).await.map_err(InternalError::from)?;
+                self.record_platform(name, &platform).map_err(InternalError::from)?;
             }
             platforms.insert(platform);
             if self.parts_to_complete(name, index, &platforms).await?.missing().any(|it| !own.contains(&it.digest)) {
@@ -164,7 +164,7 @@ impl Registry {
         if meta.manifest(name, &reference).map_err(InternalError::from)?.is_none() {
             return Ok(meta.absent_manifest(name, &reference).map_err(InternalError::from)?.is_some());
         }
-        let platforms = Box::pin(self.platforms_here(name)).await?;
+        let platforms = self.platforms_here(name).await?;
         let lacks_parts = self.content.pull_parts(name, digest, &platforms).await?.missing().next().is_some();
         if !lacks_parts {
             self.outage.settled.insert(key);

@@ -64,7 +64,7 @@ impl Site {
                 || has_left(self.store.meta()).unwrap_or(false);
             let ends = is_over && recovery.is_pending;
             if (ends || now != reconciled)
-                && let Some(files) = report("files can't be adopted", Box::pin(self.store.adopt_files(scope)).await)
+                && let Some(files) = report("files can't be adopted", self.store.adopt_files(scope).await)
             {
                 tracing::info!(files, "adopted the files whose records have returned");
                 if ends {

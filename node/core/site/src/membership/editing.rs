@@ -41,7 +41,7 @@ impl Site {
         let node = self.node_of(&trust, site)?;
         if trust.lasting(&node).is_some_and(|last| trust.path(&last).len() == 1) {
             drop(turn);
-            let labels = Box::pin(self.edit_by_root(site, node, edit)).await?;
+            let labels = self.edit_by_root(site, node, edit).await?;
             self.log_root_edits(&trust, act).await?;
             return Ok(labels);
         }

@@ -20,7 +20,7 @@ impl Site {
             PortMapping::Mapped(addresses) => Some(PortMappingStatus { addresses: texts(&addresses), error: None }),
             PortMapping::Failed(cause) => Some(PortMappingStatus { addresses: Vec::new(), error: Some(cause.into()) }),
         };
-        let result = Box::pin(member.reachability()).await;
+        let result = member.reachability().await;
         let (state, addresses) = match &result {
             Reachability::Reachable(addresses) => (ReachabilityState::Reachable, texts(addresses)),
             Reachability::Unreachable => (ReachabilityState::Unreachable, Vec::new()),

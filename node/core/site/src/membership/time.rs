@@ -125,7 +125,7 @@ impl Site {
 
     /// The same, but asks the connected sites first.
     pub(super) async fn is_clock_confirmed(&self) -> bool {
-        if self.check_clock().is_err() && Box::pin(self.compare_clocks()).await == OwnClock::Right {
+        if self.check_clock().is_err() && self.compare_clocks().await == OwnClock::Right {
             self.time.is_right();
         }
         self.check_clock().is_ok()
@@ -142,9 +142,9 @@ impl Site {
         if !self.time.is_set() {
             return Err(MeshError::Invalid("the clock of this machine is not set: set it first".into()));
         }
-        Box::pin(self.write_again()).await;
-        Box::pin(self.see_to_grant()).await?;
-        Box::pin(self.see_to_certified()).await;
+        self.write_again().await;
+        self.see_to_grant().await?;
+        self.see_to_certified().await;
         Ok(self.clock.now())
     }
 

@@ -85,7 +85,7 @@ impl Site {
             if self.is_catching_up() {
                 return Err(JoinRefusal::NotNow);
             }
-            return Box::pin(self.admit_founder(founders, position, newcomer, reads)).await.map_err(not_now);
+            return self.admit_founder(founders, position, newcomer, reads).await.map_err(not_now);
         }
         let mut invitations = self.invitations().map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {

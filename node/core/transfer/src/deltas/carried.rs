@@ -46,10 +46,8 @@ impl Transfers {
         let (target, name) = (Target { project, repository: repository.clone(), digest, size }, repository.clone());
         let candidates =
             self.candidates(&target, move |it| it.repository == name && held.contains(&it.digest)).await.ok()?;
-        let bases = Box::pin(self.choose_bases(&target, format, candidates, METERED))
-            .await
-            .ok()
-            .filter(|bases| !bases.is_empty())?;
+        let bases =
+            self.choose_bases(&target, format, candidates, METERED).await.ok().filter(|bases| !bases.is_empty())?;
         let recipe = self.open_recipe(&target, format, &bases, row.root, Stage::Making).await.ok()?;
         let bases = recipe.bases.clone();
         let bytes = OpenBlob { file: Arc::clone(&recipe.file), size: recipe.beyond(u64::MAX).await };

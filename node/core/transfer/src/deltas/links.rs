@@ -143,7 +143,7 @@ impl Measured {
                 node.set_link_rate(site, Some(rate));
             }
             if let Some(wanted) = self.wanted.take() {
-                let bases = Box::pin(self.peers.bases(&wanted, self.from + self.bytes)).await;
+                let bases = self.peers.bases(&wanted, self.from + self.bytes).await;
                 if self.peers.delta_terms(&wanted, Some(&self.link), bases, &self.trail).is_some() {
                     self.peers.history().has_another = true;
                     return Err(SourceError::Broken("the link is slow, so a delta is tried".into()));

@@ -137,7 +137,7 @@ impl Transfers {
         } else if is_agreed {
             Some(candidates).filter(|bases| tags(bases) == request.bases).ok_or(NoDelta::NoBase)
         } else {
-            Box::pin(self.choose_bases(&target, format, candidates, request.rate)).await
+            self.choose_bases(&target, format, candidates, request.rate).await
         };
         match chosen {
             Ok(bases) => match self.open_recipe(&target, format, &bases, root, Stage::Making).await {

@@ -119,7 +119,7 @@ impl Accounts {
         if directory.disabled {
             return Err(ModelError::Invalid(format!("ldap/{} is disabled", directory.name)).into());
         }
-        match Box::pin(auth.refresh_directory(&directory)).await {
+        match auth.refresh_directory(&directory).await {
             Ok(RefreshOutcome { read, changed, refused, failed }) => {
                 Ok(DirectoryRefreshResp { read, changed, refused, failed })
             }

@@ -40,7 +40,7 @@ impl Accounts {
     pub async fn ping_issuer(&self, _: &AdminPermit, asked: &OidcPingReq) -> Result<(), String> {
         check_issuer_url(&asked.url, !asked.verify_cert).map_err(|why| why.to_string())?;
         let client = IssuerClient::new(&asked.url, "", !asked.verify_cert);
-        Box::pin(client.discover(self)).await.map(drop).map_err(|why| why.to_string())
+        client.discover(self).await.map(drop).map_err(|why| why.to_string())
     }
 
     /// Runs the tests that need no browser, and reports the known data of the user `name`.
@@ -51,7 +51,7 @@ impl Accounts {
         if provider.disabled {
             test.record::<()>("source", Err("the provider is disabled, so nobody logs in through it"));
         }
-        if Box::pin(self.test_client(&provider, &mut test)).await.is_some()
+        if self.test_client(&provider, &mut test).await.is_some()
             && let Some(name) = name
         {
             self.test_user(&provider, name, &mut test);

@@ -80,7 +80,7 @@ impl Accounts {
 
     pub(super) async fn describe_provider(&self, provider: &OidcProvider) -> Result<Arc<Described>, IssuerError> {
         let http = IssuerClient::new(&provider.issuer, &provider.certificates, provider.insecure);
-        let (discovery, keys) = self.oidc.noted(provider.id, Box::pin(http.discover(self)).await)?;
+        let (discovery, keys) = self.oidc.noted(provider.id, http.discover(self).await)?;
         let described =
             Arc::new(Described { provider: provider.clone(), at: self.clock.monotonic(), http, discovery, keys });
         self.oidc.described.lock().insert(provider.id, Arc::clone(&described));

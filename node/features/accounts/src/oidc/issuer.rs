@@ -185,7 +185,7 @@ impl IssuerClient {
         }
         let request = request.body(Bytes::from(form.unwrap_or_default()));
         let request = request.map_err(|error| IssuerError(format!("no request can be made of it: {error}")))?;
-        let exchange = async { Box::pin(self.client(accounts, &origin)?.exchange(request, MAX_ANSWER)).await };
+        let exchange = async { self.client(accounts, &origin)?.exchange(request, MAX_ANSWER).await };
         let late = || IssuerError(format!("{origin} did not answer within {} s", PATIENCE.as_secs()));
         let answer = accounts.clock.within(PATIENCE, Box::pin(exchange)).await.ok_or_else(late)??;
         Ok((answer.status(), serde_json::from_slice(answer.body()).unwrap_or_default()))

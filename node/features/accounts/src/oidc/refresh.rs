@@ -156,7 +156,7 @@ impl Accounts {
             let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else {
                 continue;
             };
-            let Err(error) = Box::pin(self.refresh_user(&provider, user)).await else {
+            let Err(error) = self.refresh_user(&provider, user).await else {
                 failures.remove(&id);
                 continue;
             };
@@ -284,7 +284,7 @@ impl ProviderClient<'_> {
         let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, accounts.clock.now());
         accounts.keep_grant(provider, user, &renewed).await?;
         drop(renewals);
-        let person = Box::pin(self.renewed_user(kept, &granted)).await?;
+        let person = self.renewed_user(kept, &granted).await?;
         let _renewals = accounts.oidc.renewals.lock().await;
         let is_same_account =
             accounts.model.read(|snapshot| snapshot.user_of(source, &kept.subject).is_some_and(|it| it.is.id == user));

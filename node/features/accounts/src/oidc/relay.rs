@@ -36,7 +36,7 @@ impl Accounts {
         let slot = self.oidc.steps.take(tenant).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
         let turn = LoginTurn { place: Arc::new(slot), tasks: self.scope.clone(), patience: PATIENCE };
         let here = self.site.records().present().me();
-        let mut lacking = match Box::pin(self.step_here(provider, step, here)).await {
+        let mut lacking = match self.step_here(provider, step, here).await {
             Err(error @ OidcError::NoSecret(_)) => self.model.may_govern().then_some(error),
             outcome => return outcome,
         };
@@ -64,7 +64,7 @@ impl Accounts {
             // A site is limited like one client address.
             let tenant = Tenant::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
             Ok(match this.oidc.steps.take(tenant).await {
-                Ok(_slot) => Box::pin(this.step_here(provider, &step, peer)).await,
+                Ok(_slot) => this.step_here(provider, &step, peer).await,
                 Err(full) => Err(OidcError::Unavailable(full.to_string())),
             })
         });

@@ -98,14 +98,14 @@ impl ProviderClient<'_> {
                 ];
                 let granted = self.grant(&pairs).await?.map_err(Denial::into_error)?;
                 let (nonce, key) = (derived("nonce", seed.reveal()), needs_key.then_some(CONSOLE));
-                Box::pin(self.admit(&granted, Some(&nonce), key, asker)).await
+                self.admit(&granted, Some(&nonce), key, asker).await
             }
-            LoginStep::BeginDevice => Box::pin(self.begin_device()).await.map(StepOutcome::Device),
+            LoginStep::BeginDevice => self.begin_device().await.map(StepOutcome::Device),
             LoginStep::PollDevice { ticket } => {
                 let mut pairs = vec![("grant_type", "urn:ietf:params:oauth:grant-type:device_code")];
                 pairs.extend(["device_code", "code_verifier"].into_iter().zip(ticket.reveal().split('\n')));
                 match self.grant(&pairs).await? {
-                    Ok(granted) => Box::pin(self.admit(&granted, None, Some(COMMAND_LINE), asker)).await,
+                    Ok(granted) => self.admit(&granted, None, Some(COMMAND_LINE), asker).await,
                     Err(denial) if matches!(denial.code.as_str(), "authorization_pending" | "slow_down") => {
                         Ok(StepOutcome::Pending { slow_down: denial.code == "slow_down" })
                     }
@@ -187,7 +187,7 @@ impl ProviderClient<'_> {
                 "the provider left out a person's groups: they are too many"
             );
         }
-        let (accounts, user) = (self.accounts, Box::pin(self.take_login(&described.person, granted)).await?);
+        let (accounts, user) = (self.accounts, self.take_login(&described.person, granted).await?);
         let roster = accounts.site.records().present();
         if user.is.disabled {
             return Err(refused("this account is disabled here: ask an administrator"));

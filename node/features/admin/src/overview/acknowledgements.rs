@@ -125,7 +125,7 @@ impl Admin {
     ) -> Result<Vec<String>, AcknowledgeError> {
         self.check_names(&asked.problems)?;
         let entry = self.new_entry(permit, asked.until, asked.note)?;
-        let (found, mut chosen) = (Box::pin(self.find_problems()).await?, BTreeMap::new());
+        let (found, mut chosen) = (self.find_problems().await?, BTreeMap::new());
         let is_other_site = |name: &str| found.mesh.sites.iter().any(|site| site.site == name && !site.here);
         for name in &asked.problems {
             let mut present = found.problems.iter().filter(|problem| selects(name, &problem.id)).peekable();

@@ -106,10 +106,7 @@ impl Admin {
             if stored != watch.announced && ANNOUNCED.put(self.store.meta(), "", &watch.announced).await.is_ok() {
                 stored.clone_from(&watch.announced);
             }
-            report(
-                "problems could not be followed; this is tried again",
-                Box::pin(self.look_at_problems(&mut watch)).await,
-            );
+            report("problems could not be followed; this is tried again", self.look_at_problems(&mut watch).await);
         }
     }
 

@@ -169,7 +169,7 @@ impl Artifacts {
     pub async fn search(&self, visibility: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
         let deadline = self.clock.monotonic() + LONGEST;
         let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, deadline };
-        if !Box::pin(self.search_by_tag(visibility, search, &mut progress)).await? {
+        if !self.search_by_tag(visibility, search, &mut progress).await? {
             self.search_repositories(visibility, search, &mut progress).await?;
         }
         let mut found = progress.found;
@@ -208,7 +208,7 @@ impl Artifacts {
                     }
                 } else if seen.has(&view.name) {
                     if progress.goes_on(self.clock.monotonic()) {
-                        Box::pin(self.search_repository(&view.name, &open, progress)).await?;
+                        self.search_repository(&view.name, &open, progress).await?;
                     } else if !finds_repositories {
                         return Ok(());
                     }

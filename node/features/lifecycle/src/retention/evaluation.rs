@@ -8,6 +8,7 @@ use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
 use content::{ArtifactError, KeepReason, PlacementView};
+use futures::future::BoxFuture;
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use placement::MANUAL;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
@@ -213,8 +214,8 @@ impl RetentionSurvey {
         if self.asked.is_some_and(|at| self.lifecycle.clock.monotonic() < at + PULLS_STALE) {
             return Ok(());
         }
-        self.pulls = Box::pin(self.lifecycle.pulls_at_all_sites(&self.project, self.rules.pull_horizon())).await?;
-        self.in_use = Arc::new(Box::pin(self.lifecycle.placement.kept_at_sites(&self.project)).await?.0);
+        self.pulls = self.lifecycle.pulls_at_all_sites(&self.project, self.rules.pull_horizon()).await?;
+        self.in_use = Arc::new(self.lifecycle.placement.kept_at_sites(&self.project).await?.0);
         self.asked = Some(self.lifecycle.clock.monotonic());
         if !self.pulls.awaited.is_empty() {
             let sites = listed(&self.pulls.awaited);
@@ -252,12 +253,12 @@ impl RetentionSurvey {
     pub(super) async fn evaluate(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
         let view = self.lifecycle.content.placement_view().await;
-        let mut images = Box::pin(self.images(&view, name)).await?;
+        let mut images = self.images(&view, name).await?;
         let (placement, pulls) = (&self.lifecycle.placement, self.pulls.last.remove(name).unwrap_or_default());
         let counted = |images: &[PlacedImage]| self.rules.counted(name.path(), images, &pulls, self.began);
         let unchecked = placement.mark_refused(name, &mut images, &counted).await?;
         let is_shared = view.sites_for(&self.project).nth(1).is_some();
-        let fallbacks = if is_shared { Box::pin(placement.fallbacks_at_sites(name)).await? } else { BTreeSet::new() };
+        let fallbacks = if is_shared { placement.fallbacks_at_sites(name).await? } else { BTreeSet::new() };
 
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
@@ -450,32 +451,34 @@ impl RepositoryJudging {
 
 impl Lifecycle {
     /// Previews a run. It writes nothing, and works at every site.
-    pub async fn preview_retention(
-        &self,
-        permit: &ProjectPermit,
-        query: PreviewQuery<'_>,
-    ) -> Result<RetentionPreview, RetentionError> {
-        permitted(permit, Resource::TagRetention, Verb::Read)?;
-        let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
-        survey.read_conflicts().await?;
-        let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
-        for name in survey.repositories().await? {
-            if query.repository.is_some_and(|only| only != name.as_str()) {
-                continue;
-            }
-            let verdicts = survey.evaluate(&name).await?;
-            survey.count(&verdicts);
-            for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
-                if skip > 0 {
-                    skip -= 1;
-                } else if preview.verdicts.len() < query.slice.limit {
-                    preview.verdicts.push(verdict);
-                } else {
-                    preview.more = true;
+    pub fn preview_retention<'a>(
+        &'a self,
+        permit: &'a ProjectPermit,
+        query: PreviewQuery<'a>,
+    ) -> BoxFuture<'a, Result<RetentionPreview, RetentionError>> {
+        Box::pin(async move {
+            permitted(permit, Resource::TagRetention, Verb::Read)?;
+            let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
+            survey.read_conflicts().await?;
+            let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
+            for name in survey.repositories().await? {
+                if query.repository.is_some_and(|only| only != name.as_str()) {
+                    continue;
+                }
+                let verdicts = survey.evaluate(&name).await?;
+                survey.count(&verdicts);
+                for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
+                    if skip > 0 {
+                        skip -= 1;
+                    } else if preview.verdicts.len() < query.slice.limit {
+                        preview.verdicts.push(verdict);
+                    } else {
+                        preview.more = true;
+                    }
                 }
             }
-        }
-        survey.finish(true);
-        Ok(RetentionPreview { totals: survey.totals, ..preview })
+            survey.finish(true);
+            Ok(RetentionPreview { totals: survey.totals, ..preview })
+        })
     }
 }

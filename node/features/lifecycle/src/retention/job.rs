@@ -93,7 +93,7 @@ impl JobKind for RetentionJob {
         }
         let mut survey = RetentionSurvey::new(lifecycle, project, job.created());
         let mut report = RunReport::new(job.info().number, self.dry_run);
-        let outcome = Box::pin(self.run_all(lifecycle, job, &mut survey, &mut report)).await;
+        let outcome = self.run_all(lifecycle, job, &mut survey, &mut report).await;
         survey.finish(self.dry_run);
         let RetentionTotals { images, deleted_images, deleted_tags, warnings } = &survey.totals;
         warnings.iter().for_each(|warning| job.log(warning));
@@ -114,7 +114,7 @@ impl JobKind for RetentionJob {
 
     /// Several projects may be due at once, so their jobs are started here.
     async fn needed(lifecycle: &Lifecycle) -> Option<Self> {
-        if let Err(error) = Box::pin(lifecycle.start_due_retention()).await {
+        if let Err(error) = lifecycle.start_due_retention().await {
             tracing::warn!(%error, "scheduled retention did not start");
         }
         None

@@ -125,7 +125,7 @@ impl Lifecycle {
         if let Some(site) = unknown.iter().find(|site| without.is_empty() || !roster.is_one_of(site, &without)) {
             return Err(format!("{} has images in use, and does not answer", self.site.name_of(site)));
         }
-        needed.extend(Box::pin(self.placement.fallbacks_at_sites(name)).await.map_err(|error| error.to_string())?);
+        needed.extend(self.placement.fallbacks_at_sites(name).await.map_err(|error| error.to_string())?);
         Ok(needed)
     }
 

@@ -62,10 +62,10 @@ impl Placement {
         act: AuditContext,
     ) -> Result<BundleReport, BundleError> {
         let (mut left, statement) = (LeftOut::default(), received.statement.clone());
-        received.new.records = Box::pin(self.take_all_records(&received, &mut left)).await?;
+        received.new.records = self.take_all_records(&received, &mut left).await?;
         self.model.refresh().map_err(std::io::Error::other)?;
         let mut incomplete = self.take_content(&mut received, &act, &mut left).await?;
-        incomplete.extend(Box::pin(self.take_cached(&mut received)).await?);
+        incomplete.extend(self.take_cached(&mut received).await?);
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
         let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
         let mut ledger = Ledger::load(meta, &statement.exporter.key)?;
@@ -191,7 +191,7 @@ impl Placement {
         for (digest, places) in blobs {
             let names = || places.iter().map(|(name, _)| name);
             if let Some(delta) = deltas.get(&digest)
-                && let Err(why) = Box::pin(self.rebuild_layer(received, delta, names().collect())).await?
+                && let Err(why) = self.rebuild_layer(received, delta, names().collect()).await?
             {
                 let why = format!("a layer can't be rebuilt from its delta ({why}). Import a bundle made with --full");
                 left.repositories.extend(names().map(|name| (name.clone(), why.clone())));

@@ -173,8 +173,8 @@ impl Placement {
     ) -> Result<(BundleStream, Unconfirmed), BundleError> {
         let placement = self.clone();
         let work = move || async move {
-            let order = Box::pin(placement.order(request, is_dry_run)).await?;
-            Box::pin(placement.prepare(&order)).await
+            let order = placement.order(request, is_dry_run).await?;
+            placement.prepare(&order).await
         };
         self.scope.drive("plan a bundle", work).await?
     }
@@ -226,7 +226,7 @@ impl Placement {
         }
         chosen.inventory.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
         chosen.inventory.manifests = std::mem::take(&mut content.whole);
-        let (deltas, recipes) = Box::pin(self.choose_deltas(order, &mut content)).await?;
+        let (deltas, recipes) = self.choose_deltas(order, &mut content).await?;
         let (inventory, index) = (canonical::encode(&chosen.inventory), content.index());
         let blobs = content.blobs.iter().filter(|(digest, _)| !content.manifests.contains_key(*digest));
         let statement = Statement {

@@ -159,7 +159,7 @@ impl Placement {
         for (image, platforms) in &wanted {
             content.selected += 1;
             let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
-            Box::pin(self.add_image(order, &image, content)).await?;
+            self.add_image(order, &image, content).await?;
         }
         Ok(())
     }

@@ -174,7 +174,7 @@ impl BundleImport {
     /// # Errors
     /// [`BundleError`]; nothing has changed then.
     pub async fn feed(&mut self, input: Bytes) -> Result<(), BundleError> {
-        let outcome = Box::pin(self.read(input)).await;
+        let outcome = self.read(input).await;
         self.audited(outcome)
     }
 
@@ -183,7 +183,7 @@ impl BundleImport {
     /// # Errors
     /// [`BundleError`]. After a rejection nothing has changed; after an internal error the import can be retried.
     pub async fn finish(mut self, _: &AdminPermit) -> Result<BundleReport, BundleError> {
-        let outcome = Box::pin(self.store()).await;
+        let outcome = self.store().await;
         self.audited(outcome)
     }
 
@@ -211,7 +211,7 @@ impl BundleImport {
             // The upload may have taken hours.
             placement.refuse_replay(&received)?;
             placement.check_sites(&mut received).await?;
-            let report = Box::pin(placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1))).await?;
+            let report = placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1)).await?;
             placement.record_bundle((&by.0, &by.1), Operation::Update, &report);
             Ok(report)
         };

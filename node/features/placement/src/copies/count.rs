@@ -52,7 +52,7 @@ impl Placement {
             if last.as_ref().is_some_and(|(before, at)| *before == inputs && self.clock.monotonic() < *at + REFRESH) {
                 continue;
             }
-            let counts = Box::pin(self.count_copies(&inputs.offline)).await;
+            let counts = self.count_copies(&inputs.offline).await;
             let counts = report("the copies of images can't be counted", counts);
             let rest = counts.as_ref().map_or(REFRESH, |counts| {
                 REST_PER_IMAGE.saturating_mul(u32::try_from(total(counts).min(MAX_IMAGES)).unwrap_or(u32::MAX))
@@ -93,7 +93,7 @@ impl Placement {
                 continue;
             }
             let mut images = ImageWalk::open(self, project.scope, &name).await?;
-            while let Some(batch) = Box::pin(images.next(self)).await? {
+            while let Some(batch) = images.next(self).await? {
                 // Other sites deny having bytes that may not enter this region.
                 if total(&counts) >= MAX_IMAGES || self.projects.check_region(&name).is_err() {
                     counts.uncounted += batch.images.len() as u64;
@@ -108,7 +108,7 @@ impl Placement {
 
 async fn count_batch(survey: &mut CopySurvey<'_>, batch: ImageBatch, counts: &mut CopyCounts) {
     let mut copies: BTreeMap<_, _> = batch.parts().map(|it| (it.digest, usize::from(it.is_here))).collect();
-    Box::pin(survey.add_copies(&batch, &mut copies, 2)).await;
+    survey.add_copies(&batch, &mut copies, 2).await;
     let holders = survey.holders(&batch.scope, &batch.repository);
     let is_certain = !holders.iter().any(|peer| survey.offline.contains(peer));
     for image in batch.images {

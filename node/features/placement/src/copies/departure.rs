@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use api_types::copies::{LastCopies, LastCopy, first_of};
 use auth::policy::AdminPermit;
 use content::ArtifactError;
+use futures::future::BoxFuture;
 use jobs::JobHandle;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -107,14 +108,14 @@ impl Placement {
     /// # Errors
     /// [`MeshError`], also if this site could not remove that site, or could not leave.
     pub async fn last_copies(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
-        Ok(Box::pin(self.check_departure(self.departing_node(site)?, None)).await?.report())
+        Ok(self.check_departure(self.departing_node(site)?, None).await?.report())
     }
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
     /// to have no last copy.
     pub async fn leave_mesh(&self, permit: &AdminPermit, force: bool, request: &Arc<str>) -> Result<String, MeshError> {
         let (act, me) = (self.audit.act(permit.actor(), request), self.store.meta().author());
-        let by = Box::pin(self.site.leave(act, || self.allow_departure(me, force))).await?;
+        let by = self.site.leave(act, || self.allow_departure(me, force)).await?;
         if force {
             self.audit.log_site_change(permit, &self.site.name(), json!({ "forced": true }), request);
         }
@@ -134,9 +135,9 @@ impl Placement {
         if force {
             return Ok(());
         }
-        let mut found = Box::pin(self.check_departure(node, None)).await?.report();
-        if found.refusal.is_none() && found.verifies_copies && Box::pin(self.read_other_copies(node)).await? {
-            found = Box::pin(self.check_departure(node, None)).await?.report();
+        let mut found = self.check_departure(node, None).await?.report();
+        if found.refusal.is_none() && found.verifies_copies && self.read_other_copies(node).await? {
+            found = self.check_departure(node, None).await?.report();
         }
         let advice = if found.reachable { "Run the job hand-over" } else { "Bring it online" };
         found.refusal.map_or(Ok(()), |cause| {
@@ -144,46 +145,50 @@ impl Placement {
         })
     }
 
-    pub(super) async fn check_departure(
-        &self,
+    pub(super) fn check_departure<'a>(
+        &'a self,
         node: NodeKey,
-        job: Option<&JobHandle>,
-    ) -> Result<DepartureCheck, MeshError> {
-        let (site, checked_by) = (self.site.name_of(&node), self.site.name());
-        let summary = LastCopies {
-            site,
-            checked_by,
-            reachable: true,
-            dependents: self.dependents_of(node),
-            ..LastCopies::default()
-        };
-        let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
-        let is_removed = self.site.records().trust().lasting(&node).is_none();
-        if is_here && (is_removed || taken_out(&self.site.shown().await).is_some()) {
-            return Ok(found);
-        }
-        let mut survey = CopySurvey::new(self, Some(node)).await;
-        if is_removed || !is_here && !Box::pin(self.site.await_records_of(node)).await? {
-            survey.offline.insert(node);
-        }
-        self.model.refresh().map_err(|error| MetaError::Engine(error.to_string()))?;
-        let walked = Box::pin(self.find_endangered(&mut survey, node, job, &mut found)).await;
-        walked.map_err(|error| MetaError::Engine(error.to_string()))?;
-        if is_removed {
-            // The loss has happened, so it refuses nothing.
-            let (total, lost) = (std::mem::take(&mut found.summary.total), std::mem::take(&mut found.images));
-            let names = Vec::from_iter(lost.into_iter().take(MAX_NAMED).map(|image| image.shown.image));
-            found.summary.bytes = 0;
-            found.summary.dependents.extend(
-                (total > 0).then(|| format!("no site that answers has all of {}: push again", first_of(&names, total))),
-            );
-            return Ok(found);
-        }
-        found.summary.reachable = !survey.offline.remove(&node);
-        found.summary.verifies_copies = found.summary.reachable;
+        job: Option<&'a JobHandle>,
+    ) -> BoxFuture<'a, Result<DepartureCheck, MeshError>> {
+        Box::pin(async move {
+            let (site, checked_by) = (self.site.name_of(&node), self.site.name());
+            let summary = LastCopies {
+                site,
+                checked_by,
+                reachable: true,
+                dependents: self.dependents_of(node),
+                ..LastCopies::default()
+            };
+            let (mut found, is_here) =
+                (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
+            let is_removed = self.site.records().trust().lasting(&node).is_none();
+            if is_here && (is_removed || taken_out(&self.site.shown().await).is_some()) {
+                return Ok(found);
+            }
+            let mut survey = CopySurvey::new(self, Some(node)).await;
+            if is_removed || !is_here && !self.site.await_records_of(node).await? {
+                survey.offline.insert(node);
+            }
+            self.model.refresh().map_err(|error| MetaError::Engine(error.to_string()))?;
+            let walked = self.find_endangered(&mut survey, node, job, &mut found).await;
+            walked.map_err(|error| MetaError::Engine(error.to_string()))?;
+            if is_removed {
+                // The loss has happened, so it refuses nothing.
+                let (total, lost) = (std::mem::take(&mut found.summary.total), std::mem::take(&mut found.images));
+                let names = Vec::from_iter(lost.into_iter().take(MAX_NAMED).map(|image| image.shown.image));
+                found.summary.bytes = 0;
+                found.summary.dependents.extend(
+                    (total > 0)
+                        .then(|| format!("no site that answers has all of {}: push again", first_of(&names, total))),
+                );
+                return Ok(found);
+            }
+            found.summary.reachable = !survey.offline.remove(&node);
+            found.summary.verifies_copies = found.summary.reachable;
 
-        found.summary.offline = survey.offline_names();
-        Ok(found)
+            found.summary.offline = survey.offline_names();
+            Ok(found)
+        })
     }
 
     async fn find_endangered(
@@ -202,11 +207,11 @@ impl Placement {
                 continue;
             }
             let mut images = ImageWalk::open(self, project.scope, &name).await?;
-            while let Some(batch) = Box::pin(images.next(self)).await? {
+            while let Some(batch) = images.next(self).await? {
                 let only = if self.projects.check_region(&name).is_ok() {
-                    Box::pin(parts_only_at(survey, &batch, node)).await
+                    parts_only_at(survey, &batch, node).await
                 } else {
-                    Box::pin(self.unconfirmed_parts(survey, &batch, is_leaving, &mut unable)).await
+                    self.unconfirmed_parts(survey, &batch, is_leaving, &mut unable).await
                 };
                 checked += batch.images.len() as u64;
                 if let Some(job) = job {

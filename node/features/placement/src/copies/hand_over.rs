@@ -59,10 +59,10 @@ impl JobKind for HandOverJob {
         let source = placement.departing_node(self.site.as_deref())?;
         let mut run = HandOver::new(placement, Some(job), source);
         let mut problems = BTreeMap::new();
-        let short = Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        let short = run.secure_copies().await.map_err(|error| MetaError::Engine(error.to_string()))?;
         let unread = run.refusal();
         run.silent.clear();
-        let mut check = Box::pin(placement.check_departure(source, Some(job))).await?;
+        let mut check = placement.check_departure(source, Some(job)).await?;
         for _ in 0..ROUNDS + check.extra_rounds() {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
             if open.is_empty() || !check.is_reachable() {
@@ -70,7 +70,7 @@ impl JobKind for HandOverJob {
             }
             for (done, image) in open.iter().enumerate() {
                 let name = &image.shown.image;
-                match Box::pin(run.image(image, (done as u64, open.len() as u64))).await {
+                match run.image(image, (done as u64, open.len() as u64)).await {
                     Ok(receiver) => {
                         job.log(format!("{name} is whole at {receiver}"));
                         run.receivers.insert(receiver);
@@ -83,7 +83,7 @@ impl JobKind for HandOverJob {
                 }
             }
             job.progress(open.len() as u64, Some(open.len() as u64), "images");
-            check = Box::pin(placement.check_departure(source, Some(job))).await?;
+            check = placement.check_departure(source, Some(job)).await?;
         }
         let mut remaining = check.report();
         remaining.dependents.extend(
@@ -125,7 +125,7 @@ impl Placement {
             return Ok(false);
         }
         let mut run = HandOver::new(self, None, source);
-        Box::pin(run.secure_copies()).await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        run.secure_copies().await.map_err(|error| MetaError::Engine(error.to_string()))?;
         run.refusal().map_or(Ok(true), |cause| {
             Err(MeshError::LastCopies(format!("{cause}. Try again, or accept the risk with force")))
         })
@@ -163,7 +163,7 @@ impl<'a> HandOver<'a> {
             }
             let (mut images, needed) =
                 (ImageWalk::open(placement, project.scope, &name).await?, projects::push_copies(&project.settings));
-            while let Some(batch) = Box::pin(images.next(placement)).await? {
+            while let Some(batch) = images.next(placement).await? {
                 let blobs = || batch.parts().filter(|part| !part.is_manifest);
                 let here: BTreeSet<_> = blobs().filter(|part| part.is_here).map(|part| part.digest).collect();
                 let (leaving, staying) = if self.source == me {
@@ -174,13 +174,13 @@ impl<'a> HandOver<'a> {
                     (held.into_iter().flat_map(|(_, held)| held).collect(), here)
                 };
                 let mut copies = leaving.iter().map(|blob| (*blob, usize::from(staying.contains(blob)))).collect();
-                let others = Box::pin(survey.add_copies(&batch, &mut copies, needed)).await;
+                let others = survey.add_copies(&batch, &mut copies, needed).await;
                 let keepers: Vec<_> = [(me, staying)].into_iter().chain(others).collect();
                 for image in
                     batch.images.iter().filter(|image| image.parts.iter().any(|part| leaving.contains(&part.digest)))
                 {
                     self.progress(done, None, "images read at other sites");
-                    let is_secured = Box::pin(self.secure_image(&batch, image, &keepers, (needed, done))).await;
+                    let is_secured = self.secure_image(&batch, image, &keepers, (needed, done)).await;
                     (done, short) = (done + 1, short + u64::from(!is_secured));
                 }
             }
@@ -299,7 +299,7 @@ impl<'a> HandOver<'a> {
         let (placement, received) = (self.placement, Arc::new(AtomicU64::new(0)));
         let mut offer = Box::pin(async {
             if site == placement.store.meta().author() {
-                Some(Box::pin(placement.receive_image(request.clone(), Arc::clone(&received))).await)
+                Some(placement.receive_image(request.clone(), Arc::clone(&received)).await)
             } else {
                 placement.site.ask_to_take(site, request, &received).await
             }

@@ -107,7 +107,7 @@ impl<'a> CopySurvey<'a> {
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
         let subject = Some((batch.repository.clone(), self.offline.len()));
         if self.placed_for != subject {
-            self.placed = Box::pin(self.placed_sites(&batch.repository)).await.unwrap_or_default();
+            self.placed = self.placed_sites(&batch.repository).await.unwrap_or_default();
             self.placed_for = subject;
         }
         for image in &batch.images {

@@ -89,7 +89,7 @@ impl Placement {
     }
 
     async fn attempt_fetch(&self, target: Target) {
-        let outcome = Box::pin(self.fetch_target(&target)).await;
+        let outcome = self.fetch_target(&target).await;
         if self.in_use.fetches.lock().settle(&target, outcome, self.clock.monotonic()) {
             self.in_use.review.notify_one();
         }
@@ -106,17 +106,17 @@ impl Placement {
         let cache = self.cache.proxied(name).map(ProxiedRepository::uncounted);
         if let (Some(cache), Version::Tag(tag)) = (&cache, version) {
             let reference = Reference::Tag(tag.clone());
-            Box::pin(self.cache.manifest(cache, &reference, false)).await.map_err(|error| error.summary())?;
+            self.cache.manifest(cache, &reference, false).await.map_err(|error| error.summary())?;
         }
         for LocalVersion { digest, .. } in self.availability(target).await.map_err(|error| summary(&error))?.versions {
             match &cache {
                 _ if self.gates.is_denied(&digest) => continue,
-                Some(cache) => Box::pin(self.fetch_into_cache(cache, digest, target)).await?,
-                None => Box::pin(self.fetch_pulled_image(name, digest, platforms)).await?,
+                Some(cache) => self.fetch_into_cache(cache, digest, target).await?,
+                None => self.fetch_pulled_image(name, digest, platforms).await?,
             }
             for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
                 if part.is_manifest && part.is_judged() {
-                    let prepared = Box::pin(self.gates.prepare_pull(*scope, name, &part.digest)).await;
+                    let prepared = self.gates.prepare_pull(*scope, name, &part.digest).await;
                     prepared.map_err(|error| error.summary())?;
                 }
             }

@@ -18,7 +18,7 @@ impl Placement {
         let (mut model, mut commits, mut kept) = (self.model.changes(), self.store.meta().commits(), Vec::new());
         loop {
             let began = self.clock.monotonic();
-            report("tag overrides can't be followed", Box::pin(self.review_overrides(&mut kept)).await);
+            report("tag overrides can't be followed", self.review_overrides(&mut kept).await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 20).min(REVIEW)).await;
             let has_any = self.model.read(|snapshot| snapshot.tag_overrides().all().next().is_some());
             tokio::select! {

@@ -187,8 +187,7 @@ impl Placement {
         let saved = saved.filter(|at| now.since(*at) < SAVE_EVERY);
         let (reporter, kept) = (permit.actor().name.to_string(), old.map(|old| old.kept.clone()).unwrap_or_default());
         let mut set =
-            Box::pin(self.review(StoredSet { robot, reporter, reported: now, report, kept, saved, is_damaged: false }))
-                .await;
+            self.review(StoredSet { robot, reporter, reported: now, report, kept, saved, is_damaged: false }).await;
         self.save_set(name, &mut set.stored).await?;
         if old.is_none_or(|old| old.robot != robot) {
             self.log_set(permit, Operation::Create, name, request);
@@ -271,7 +270,7 @@ impl Placement {
         if !is_loaded() {
             let _turn = self.in_use.turn.lock().await;
             if !is_loaded() {
-                self.publish_sets(Box::pin(self.read_sets()).await?);
+                self.publish_sets(self.read_sets().await?);
             }
         }
         Ok(self.in_use.sets())
@@ -290,7 +289,7 @@ impl Placement {
             stored.extend(copy);
         }
         for (name, set) in stored {
-            sets.insert(name, Arc::new(Box::pin(self.review(set)).await));
+            sets.insert(name, Arc::new(self.review(set).await));
         }
         Ok(sets)
     }
@@ -319,7 +318,7 @@ impl Placement {
         let (mut sets, mut chosen) = (self.in_use.sets(), Sets::new());
         for (name, set) in &mut sets {
             if is_chosen(name, &set.stored) {
-                let mut reviewed = Box::pin(self.review(set.stored.clone())).await;
+                let mut reviewed = self.review(set.stored.clone()).await;
                 if let Err(error) = self.save_set(name, &mut reviewed.stored).await {
                     tracing::debug!(%name, %error, "the versions of a set are stored at its next review");
                 }

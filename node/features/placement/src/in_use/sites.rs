@@ -16,6 +16,7 @@ use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{AdminPermit, ProjectPermit};
 use base::backoff::Backoff;
 use base::workers::report;
+use futures::future::BoxFuture;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;
@@ -151,7 +152,7 @@ impl Placement {
         let mut sites: Vec<_> = self.content.placement_view().await.sites_for(project).map(|site| site.key).collect();
         let request = Request::Kept(project.scope);
         let own = self.use_here(&request, &|_| true).await?;
-        let mut answers = Box::pin(self.ask_about_use(sites.clone(), &request)).await;
+        let mut answers = self.ask_about_use(sites.clone(), &request).await;
         let remembered = self.remember_kept(project.scope, &sites, &answers).await?;
         answers.insert(self.site.records().present().me(), own);
         let reporters: BTreeSet<_> = answers.values().flat_map(|answer| &answer.reporters).collect();
@@ -202,7 +203,7 @@ impl Placement {
         let has_sent = |site: &NodeKey| received.contains_key(&site.to_string());
         let may_have_sets = |site: &NodeKey| has_sent(site) || !self.site.administers();
         let asked = sites.iter().map(|site| site.key).filter(may_have_sets).collect();
-        let mut answers = Box::pin(self.ask_about_use(asked, &request)).await;
+        let mut answers = self.ask_about_use(asked, &request).await;
         let own = self.use_here(&request, &|_| true).await?;
         answers.insert(self.site.records().present().me(), own);
         let mut usage = ImageUsage::default();
@@ -234,8 +235,8 @@ impl Placement {
         let (mut sent, mut announced) = (BTreeMap::new(), BTreeMap::new());
         loop {
             self.clock.within(REPEAT, self.in_use.send.notified()).await;
-            report("the figures of images in use were not sent", Box::pin(self.send_due_figures(&mut sent)).await);
-            report("the images in use were not announced", Box::pin(self.announce_kept(&mut announced)).await);
+            report("the figures of images in use were not sent", self.send_due_figures(&mut sent).await);
+            report("the images in use were not announced", self.announce_kept(&mut announced).await);
             self.clock.sleep(PAUSE).await;
         }
     }
@@ -314,7 +315,7 @@ impl Placement {
             true if figures.is_some() => (REPEAT_METERED, RETRY_METERED),
             true | false => (REPEAT, Duration::ZERO),
         };
-        let answers = Box::pin(self.ask_about_use(due.clone(), &request)).await;
+        let answers = self.ask_about_use(due.clone(), &request).await;
         if figures.is_none() && answers.len() == due.len() {
             HAS_SENT.remove(meta, "").await?;
         }
@@ -335,11 +336,18 @@ impl Placement {
     }
 
     /// Their complete answers.
-    async fn ask_about_use(&self, sites: Vec<NodeKey>, request: &Request) -> BTreeMap<NodeKey, Answer> {
-        let (sites, total) = (self.reachable(sites).await, AtomicUsize::new(0));
-        let responses =
-            ROUND.call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total))).await;
-        responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
+    fn ask_about_use<'a>(
+        &'a self,
+        sites: Vec<NodeKey>,
+        request: &'a Request,
+    ) -> BoxFuture<'a, BTreeMap<NodeKey, Answer>> {
+        Box::pin(async move {
+            let (sites, total) = (self.reachable(sites).await, AtomicUsize::new(0));
+            let responses = ROUND
+                .call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total)))
+                .await;
+            responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
+        })
     }
 
     /// `total` counts the digests of all answers.
@@ -414,7 +422,7 @@ impl Placement {
             self.audit.announce(ChangeTopic::Mesh);
         } else if let Request::Changed(projects) = &request {
             for project in projects.iter().take(MAX_CHANGED) {
-                Box::pin(self.fetch_kept(peer, *project)).await?;
+                self.fetch_kept(peer, *project).await?;
             }
         }
         let roster = self.site.records().present();

@@ -82,8 +82,8 @@ impl PlanJob {
             warnings,
             plan: PolicyPlan::default(),
         };
-        Box::pin(planner.walk()).await?;
-        Ok(Box::pin(planner.finish(self.offline)).await)
+        planner.walk().await?;
+        Ok(planner.finish(self.offline).await)
     }
 }
 
@@ -126,12 +126,12 @@ impl Planner<'_> {
         names.retain(|name| placement.rules_of(name.path()).any(|rule| self.is_about(rule)));
         for name in &names {
             if !self.is_late() {
-                Box::pin(self.add_wanted(project, &placement, name)).await?;
+                self.add_wanted(project, &placement, name).await?;
             }
         }
         for name in &names {
             if placement.rules_of(name.path()).any(|rule| rule.policy().prune) && !self.is_late() {
-                Box::pin(self.add_unwanted(project, &placement, name)).await?;
+                self.add_unwanted(project, &placement, name).await?;
             }
         }
         self.end_batch().await?;
@@ -265,7 +265,7 @@ impl Planner<'_> {
             let mut questions = BTreeMap::from_iter(known.map(|(site, at)| (*site, batch.question(*at))));
             questions.retain(|_, parts| !parts.is_empty());
             let (began, asked) = (clock.monotonic(), questions.keys().copied().collect());
-            let mut held = Box::pin(batch.ledger.ask(self.placement, asked, |site| questions[site].clone())).await?;
+            let mut held = batch.ledger.ask(self.placement, asked, |site| questions[site].clone()).await?;
             self.waited += clock.monotonic().saturating_sub(began);
             for (site, at) in some {
                 self.tally.sites[*at].is_unknown |= questions.contains_key(site) && !held.contains_key(site);

@@ -32,7 +32,7 @@ impl Placement {
             let (grant, mut delay) = (self.site.await_leaving_projects().await, RETRY.first);
             // The first wait lets the neighbours hear of the grant too.
             while self.clock.within(delay, Box::pin(self.site.await_grant_after(grant))).await.is_none() {
-                report("leaving projects can't be handed over", Box::pin(self.hand_over_projects(grant)).await);
+                report("leaving projects can't be handed over", self.hand_over_projects(grant).await);
                 delay = RETRY.after(delay);
             }
         }
@@ -43,7 +43,7 @@ impl Placement {
         self.site.records().refreshed();
         while let Some((project, name)) = repositories.next().await? {
             if self.site.check_carried(&name).is_err() {
-                let why = Box::pin(self.hand_over_repository(&project, &name, &mut silent)).await?;
+                let why = self.hand_over_repository(&project, &name, &mut silent).await?;
                 obstacle = obstacle.or(why.map(|why| format!("{name}: {why}")));
             }
         }
@@ -79,7 +79,7 @@ impl Placement {
         let policy = "projects of the site".to_owned();
         let (manifests, used) = (self.stored_blobs(name, None).await?, [].into());
         let unwanted = UnwantedBlobs { scope, repository: name.clone(), policy, copies, manifests, used };
-        Box::pin(self.drop_unwanted(&view, unwanted, None, &mut PruneTally::default())).await?;
+        self.drop_unwanted(&view, unwanted, None, &mut PruneTally::default()).await?;
 
         let mut left = self.manifests_only_here(scope, name, &receivers).await?;
         left.extend(self.stored_blobs(name, None).await?.into_keys());

@@ -109,10 +109,8 @@ impl JobKind for PruneJob {
                 }
                 let (remover, log) =
                     ((unwanted::Remover::Policy, unused_for), |line| job.log(format!("{name}: {line}")));
-                match Box::pin(placement.unwanted_in(&view, project, name, remover, &log)).await {
-                    Ok(Some(unwanted)) => {
-                        Box::pin(placement.drop_unwanted(&view, unwanted, Some(job), &mut tally)).await?
-                    }
+                match placement.unwanted_in(&view, project, name, remover, &log).await {
+                    Ok(Some(unwanted)) => placement.drop_unwanted(&view, unwanted, Some(job), &mut tally).await?,
                     Ok(None) => {}
                     Err(why @ ArtifactError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),
                     Err(error) => return Err(error),

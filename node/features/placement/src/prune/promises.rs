@@ -116,7 +116,7 @@ impl Placement {
         if meta.scope(&name.project())? != Some(request.scope) || self.projects.check_region(name).is_err() {
             return Ok(vec![false; request.manifests.len()]);
         }
-        let sound = Box::pin(self.sound_blobs(&request)).await?;
+        let sound = self.sound_blobs(&request).await?;
         let (mut ledger, mut given, mut rows) = (self.keep_ledger().await?, Vec::new(), Vec::new());
         for (manifest, blobs) in &request.manifests {
             // Check the marks first: once a mark is gone, the store reflects the blobs dropped under it.
@@ -174,8 +174,7 @@ impl Placement {
         }
         let scrub =
             Scrub::new(Arc::clone(&self.store), Arc::clone(&self.clock), self.scope.clone(), self.pruning.read_rate);
-        let is_sound =
-            Box::pin(scrub.check(&blob)).await.is_ok_and(|it| it.blobs > 0 && it.quarantined + it.missing == 0);
+        let is_sound = scrub.check(&blob).await.is_ok_and(|it| it.blobs > 0 && it.quarantined + it.missing == 0);
         verified.extend(is_sound.then(|| (blob, self.clock.monotonic())));
         is_sound
     }

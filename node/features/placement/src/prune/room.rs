@@ -84,7 +84,7 @@ impl Placement {
         let within_reach = available().saturating_add(self.cache.totals().held + deleted);
         // Nothing is given up for an image that would not fit anyway.
         if goal > margin && goal > within_reach {
-            let sizes = &found.insert(Box::pin(self.spare_copies(&view)).await?).sizes;
+            let sizes = &found.insert(self.spare_copies(&view).await?).sizes;
             goal = if goal - within_reach > sizes.values().sum() { margin } else { goal };
         }
         let short = || goal.saturating_sub(available());
@@ -94,8 +94,8 @@ impl Placement {
         }
         let Some(attempted) = attempted else { return Ok(()) };
         if short() > 0 {
-            let copies = if let Some(copies) = found { copies } else { Box::pin(self.spare_copies(&view)).await? };
-            Box::pin(self.drop_spare_copies(&view, &copies, &short)).await?;
+            let copies = if let Some(copies) = found { copies } else { self.spare_copies(&view).await? };
+            self.drop_spare_copies(&view, &copies, &short).await?;
         }
         // Replication stops before the disk is tight, so it would otherwise wait for the recycle bin's 30 days.
         if needs_deleted() {
@@ -180,7 +180,7 @@ impl Placement {
             by_repository.retain(|repository, _| grown.contains(repository));
             for (repository, manifests) in by_repository {
                 let unwanted = UnwantedBlobs { manifests, ..found.repositories[repository].clone() };
-                Box::pin(self.drop_unwanted(view, unwanted, None, &mut tally)).await?;
+                self.drop_unwanted(view, unwanted, None, &mut tally).await?;
             }
             self.store.purge_pruned().await?;
         }

@@ -111,7 +111,7 @@ impl Placement {
         let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
         let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalError::from)?;
         if !is_forbidden && !manifests.is_empty() {
-            let mut reasons = Box::pin(self.keep_reasons(view, &placement, name, (remover, unused_for))).await?;
+            let mut reasons = self.keep_reasons(view, &placement, name, (remover, unused_for)).await?;
             let in_sets = self
                 .kept_versions(project.scope)
                 .await
@@ -202,7 +202,7 @@ impl Placement {
         self.record_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
         let wanted = self.rules_wanting_here(view, placement, name, &inventory)?;
-        let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted, remover)).await?;
+        let forerunners = self.forerunners(name, &inventory, &wanted, remover).await?;
         let mut reasons = Vec::new();
         for (at, (image, details)) in inventory.images.iter().zip(&inventory.details).enumerate() {
             let own = [
@@ -224,11 +224,9 @@ impl Placement {
                 if remover.respects(reason)
                     && let Ok(tag) = tag.parse()
                 {
-                    let mut earlier =
-                        Box::pin(self.registry.fallback_for(name, &tag, image.digest)).await?.map(|it| it.digest);
+                    let mut earlier = self.registry.fallback_for(name, &tag, image.digest).await?.map(|it| it.digest);
                     if let Some(rule) = wanted.get(&at).and_then(|rules| rules.first()).filter(|_| earlier.is_none()) {
-                        earlier =
-                            Box::pin(self.before_refused(name, &tag, image.digest, &rule.policy().platforms)).await?;
+                        earlier = self.before_refused(name, &tag, image.digest, &rule.policy().platforms).await?;
                     }
                     reasons.extend(earlier.map(|digest| (digest, reason)));
                 }
@@ -246,7 +244,7 @@ impl Placement {
         newest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<Option<Digest>, ArtifactError> {
-        if Box::pin(self.refusal(name, newest, platforms, EvidenceSource::Local)).await?.is_some() {
+        if self.refusal(name, newest, platforms, EvidenceSource::Local).await?.is_some() {
             for (digest, _) in self.registry.valid_versions(name, tag)?.into_iter().take(MAX_FORERUNNERS) {
                 if self.registry.availability(name, &Reference::Digest(digest), platforms).await?.offline.is_ok() {
                     return Ok(Some(digest));
@@ -292,7 +290,8 @@ impl Placement {
             // An image of small blobs alone stays anyway, and must not take the place of another.
             if parts.iter().all(|part| part.is_here)
                 && parts.iter().any(|part| part.size > SMALL_BLOB)
-                && Box::pin(self.refusal(name, digest, platforms, EvidenceSource::Local))
+                && self
+                    .refusal(name, digest, platforms, EvidenceSource::Local)
                     .await?
                     .is_none_or(|it| it.kind == RefusalKind::Unchecked)
             {

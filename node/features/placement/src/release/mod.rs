@@ -84,7 +84,7 @@ impl Placement {
             return Err(invalid(format!("{at} matches no site that carries {name}")).into());
         }
         let mut overrides = self.registry.overrides_of(name, tag);
-        let mut plan = Box::pin(self.plan_tag(command, &overrides)).await?;
+        let mut plan = self.plan_tag(command, &overrides).await?;
         if at.is_some() {
             // The sites may be under overrides with other selectors.
             let mut versions = sites.iter().filter_map(|site| override_at(&overrides, site)?.digest);
@@ -95,16 +95,16 @@ impl Placement {
         }
         let mut pending = false;
         if let Some(to) = plan.to.filter(|_| at.is_none() && plan.to != plan.from) {
-            pending = Box::pin(self.gates.would_hold(name, &to)).await?;
+            pending = self.gates.would_hold(name, &to).await?;
             if !command.dry_run {
-                Box::pin(artifacts.set_tag(permit, name, to, tag.clone(), request)).await?;
+                artifacts.set_tag(permit, name, to, tag.clone(), request).await?;
             }
         }
         plan.ended.retain(|_| !pending);
         if let Some(admin) =
             admin.as_ref().filter(|_| !command.dry_run && (plan.saved.is_some() || !plan.ended.is_empty()))
         {
-            Box::pin(self.write_overrides(admin, scope, &plan, request)).await?;
+            self.write_overrides(admin, scope, &plan, request).await?;
         }
         overrides.retain(|it| plan.ended.iter().chain(&plan.saved).all(|other| other.id != it.id));
         overrides.extend(plan.saved.clone());

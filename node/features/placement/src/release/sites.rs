@@ -73,7 +73,7 @@ impl Placement {
             {
                 return Err(io::ErrorKind::PermissionDenied.into());
             }
-            Box::pin(this.served_here(&name, &tag)).await.map_err(io::Error::other)
+            this.served_here(&name, &tag).await.map_err(io::Error::other)
         });
     }
 
@@ -81,7 +81,7 @@ impl Placement {
         let registry = &self.registry;
         // What a site reports as served has to outlast a restart, and a later block.
         if registry.override_here(name, tag).is_some() {
-            Box::pin(registry.review_changeovers(Some(name))).await.ok();
+            registry.review_changeovers(Some(name)).await.ok();
         }
         let expected =
             registry.override_here(name, tag).and_then(|it| it.digest).or(registry.newest_version(name, tag)?);
@@ -128,7 +128,7 @@ impl Placement {
             (sites.iter().map(|site| site.key).filter(is_asked).collect(), (project.scope, name.clone(), tag.clone()));
         let mut answers =
             ROUND.call_many(&*self.clock, asked, |site| self.site.call(&SERVED_TAG, site, &request)).await;
-        answers.insert(self.site.records().present().me(), Ok(Box::pin(self.served_here(name, tag)).await?));
+        answers.insert(self.site.records().present().me(), Ok(self.served_here(name, tag).await?));
         let rows = sites.into_iter().map(|site| {
             let (winner, overview, answer) =
                 (override_at(&overrides, &site), overviews.get(&site.key), answers.remove(&site.key));
@@ -180,8 +180,8 @@ impl Placement {
         if digest.is_none() && overrides.is_empty() {
             return Err(ArtifactError::UnknownArtifact);
         }
-        let previous = Box::pin(self.previous_version(name, tag)).await?;
-        let mut sites = Box::pin(self.served_at_sites(permit.project(), (name, tag), metered, filter)).await?;
+        let previous = self.previous_version(name, tag).await?;
+        let mut sites = self.served_at_sites(permit.project(), (name, tag), metered, filter).await?;
         let (usage, project) = (Permission::new(Resource::Log, Verb::List), AccessTarget::Project(permit.name()));
         if !self.model.read(|snapshot| rights::allows(snapshot, permit.holder(), usage, project)) {
             sites.iter_mut().for_each(|it| (it.in_use, it.in_use_stale) = (None, false));

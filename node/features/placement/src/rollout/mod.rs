@@ -74,7 +74,7 @@ impl Placement {
     ) -> Result<Rollout, ArtifactError> {
         proven(permit, permission, name)?;
         let (view, project) = (self.content.placement_view().await, permit.project());
-        let release = Box::pin(self.find_release(&view, project, name, reference)).await?;
+        let release = self.find_release(&view, project, name, reference).await?;
         // The name may have passed to another project while this was queued.
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
@@ -88,12 +88,12 @@ impl Placement {
         }
         let reach = if metered { Reach::All } else { Reach::Unmetered };
         let survey = Survey::new(self, &view, reach, options.map(|options| &options.permit)).await;
-        let rollout = Box::pin(survey.rollout(project, &release, options.and_then(|it| it.sites.as_ref()))).await?;
+        let rollout = survey.rollout(project, &release, options.and_then(|it| it.sites.as_ref())).await?;
         Ok(match reference {
             Reference::Tag(tag) => {
                 let (rollout, filter) =
                     (Rollout { tag: Some(tag.to_string()), ..rollout }, options.and_then(|it| it.sites.as_ref()));
-                Box::pin(self.with_overrides(rollout, project, (name, tag), (metered, filter))).await?
+                self.with_overrides(rollout, project, (name, tag), (metered, filter)).await?
             }
             Reference::Digest(_) => rollout,
         })
@@ -119,14 +119,14 @@ impl Placement {
                 continue;
             };
             let only = self.newest_selected(name);
-            let releases = Box::pin(self.releases(&view, &project, name, only.as_deref())).await?;
+            let releases = self.releases(&view, &project, name, only.as_deref()).await?;
             newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
         }
         let (survey, mut rollouts) = (Survey::new(self, &view, Reach::Here, Some(permit)).await, Vec::new());
         for (project, release) in &newest {
-            let mut rollout = Box::pin(survey.rollout(project, release, query.sites)).await?;
+            let mut rollout = survey.rollout(project, release, query.sites).await?;
             rollout.sites.retain(|site| site.state != RolloutState::Stored);
             rollout.sites.truncate(NAMED);
             rollouts.extend(rollout.targeted.then_some(rollout));

@@ -148,7 +148,7 @@ impl Placement {
         if is_current || self.site.background_paused_until().is_some() {
             return;
         }
-        let failure = Box::pin(self.resolve_tag(&proxied, tag, platforms)).await.err();
+        let failure = self.resolve_tag(&proxied, tag, platforms).await.err();
         let digest = self.cache.newest(&proxied, tag).ok().flatten();
         let failures = if failure.is_some() { last.failures.saturating_add(1) } else { 0 };
         let counts = |it: &CacheError| {

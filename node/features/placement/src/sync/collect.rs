@@ -68,10 +68,10 @@ impl Placement {
             let is_authority = roster.administers(&self.store.meta().author());
             if (is_watched || is_authority && roster.count() > 1) && !policies.is_empty() {
                 let again = if is_watched { ASK_AGAIN_WATCHED } else { ASK_AGAIN };
-                Box::pin(self.ask_sites(policies, None, Asked::Outdated(again), None)).await;
+                self.ask_sites(policies, None, Asked::Outdated(again), None).await;
             }
             if is_authority && roster.count() > 1 {
-                Box::pin(self.collect_versions(&mut asked, is_watched)).await;
+                self.collect_versions(&mut asked, is_watched).await;
             }
             self.sync.collected.send_replace(Some(self.clock.monotonic()));
             self.clock.sleep(PAUSE).await;

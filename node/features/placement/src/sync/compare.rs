@@ -58,7 +58,7 @@ impl Placement {
                 shares.push(((is_own.then_some(scope), rule.policy().id), rule, Share::new(scope)));
             }
             if !shares.is_empty()
-                && let Err(error) = Box::pin(self.fill_shares(view, &project, name, recheck, &mut shares)).await
+                && let Err(error) = self.fill_shares(view, &project, name, recheck, &mut shares).await
             {
                 tracing::warn!(repository = %name, %error, "a repository could not be compared with its policies");
                 shares.iter_mut().for_each(|(_, _, share)| share.error = Some(format!("{name}: {error}")));
@@ -127,7 +127,7 @@ impl Placement {
                     share.held.insert(image.digest, image.pushed);
                 }
             }
-            Box::pin(self.judge_newest(name, images, rule, share)).await?;
+            self.judge_newest(name, images, rule, share).await?;
             if is_cache && rule.is_active() && view.site(view.me()).is_some_and(|here| rule.selects_site(here)) {
                 self.note_unresolved_tags(name, rule, share);
             }

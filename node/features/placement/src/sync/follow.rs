@@ -79,7 +79,7 @@ impl Placement {
             let is_asked = ticket > *self.sync.answered.borrow();
             match report(
                 "replication policies could not be evaluated; this is tried again",
-                Box::pin(self.round(&mut follower, is_asked)).await,
+                self.round(&mut follower, is_asked).await,
             ) {
                 Some(true) => drop(self.sync.answered.send_replace(ticket)),
                 Some(false) => {}

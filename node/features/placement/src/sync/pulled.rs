@@ -40,7 +40,7 @@ impl Placement {
         digest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<(), String> {
-        Box::pin(self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0))).await
+        self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0)).await
     }
 
     /// The same, with the bytes so far in `received`.

@@ -61,7 +61,7 @@ impl Placement {
         let mut cached = self.sync.totals.lock().await;
         let began = self.clock.monotonic();
         if began >= cached.1 {
-            let (totals, now) = (Box::pin(self.sum_reports()).await, self.clock.monotonic());
+            let (totals, now) = (self.sum_reports().await, self.clock.monotonic());
             *cached = (totals, now + now.saturating_sub(began) * REST);
         }
         cached.0.clone()

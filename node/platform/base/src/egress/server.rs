@@ -95,9 +95,7 @@ impl ProxyServer {
     /// A [`ProxyFailure`].
     pub async fn enter(&self, socket: impl Duplex + 'static, to: EgressTarget<'_>) -> io::Result<Box<dyn Duplex>> {
         let mut stream: Box<dyn Duplex> = if self.secure {
-            Box::pin(self.handshake(socket))
-                .await
-                .map_err(|why| self.failure(format!("failed the TLS handshake: {why}")))?
+            self.handshake(socket).await.map_err(|why| self.failure(format!("failed the TLS handshake: {why}")))?
         } else {
             Box::new(socket)
         };

@@ -91,7 +91,7 @@ impl Store {
         self.end_holds(haste, doubt, &mut report, &stop).await?;
         if let Some(objects) = self.objects.as_ref().filter(|_| !dry_run) {
             let ttl = (!is_ordered).then_some(self.leases.trash);
-            let (count, bytes) = Box::pin(objects.empty_trash(ttl, &stop)).await?;
+            let (count, bytes) = objects.empty_trash(ttl, &stop).await?;
             report.trash_removed += count;
             report.trash_bytes += bytes;
         }

@@ -57,9 +57,8 @@ impl Store {
             for location in [ManifestLocation::Remote, ManifestLocation::Stored] {
                 let mut manifests = self.meta().walk_manifests(name, location);
                 while let Some(page) = manifests.next_page().await? {
-                    let adopt = |digest| async move {
-                        (digest, Box::pin(self.adopt_files_of(name, digest, location, scope)).await)
-                    };
+                    let adopt =
+                        |digest| async move { (digest, self.adopt_files_of(name, digest, location, scope).await) };
                     let mut outcomes = stream::iter(page).map(adopt).buffer_unordered(AT_ONCE);
                     while let Some((digest, outcome)) = outcomes.next().await {
                         match outcome {

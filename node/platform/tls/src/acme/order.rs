@@ -43,7 +43,7 @@ impl AcmeClient {
 
     async fn place(&self, transport: &Transport) -> Result<Order, Failure> {
         let names: Vec<_> = self.settings.subject.names.iter().cloned().map(Identifier::Dns).collect();
-        let account = Box::pin(self.account(transport)).await?;
+        let account = self.account(transport).await?;
         Ok(account.new_order(&NewOrder::new(&names)).await?)
     }
 

@@ -115,7 +115,7 @@ impl BucketBlobs {
 
     /// Runs a download. Dropping `progress` tells its readers that it has ended.
     async fn run_download(&self, digest: Digest, object: StoredObject, progress: watch::Sender<ObjectProgress>) {
-        match Box::pin(self.download(&digest, &object, &progress)).await {
+        match self.download(&digest, &object, &progress).await {
             Ok(Some(blob)) => drop(progress.send_replace(ObjectProgress::Stored(blob))),
             Ok(None) => {
                 let is_marked = self.mark_lost(digest, object).await;
@@ -166,7 +166,7 @@ impl BucketBlobs {
             }
         }
         if !writer.agrees(digest).await? {
-            let is_sound = Box::pin(self.verify(digest, object, u64::MAX)).await?;
+            let is_sound = self.verify(digest, object, u64::MAX).await?;
             return if is_sound { Err(failure("a blob was damaged on its way from the bucket")) } else { Ok(None) };
         }
         self.downloads.total.fetch_add(1, Ordering::Relaxed);

@@ -20,6 +20,7 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::workers::TaskScope;
 use bucket::{Bucket, BucketError};
+use futures::future::BoxFuture;
 use protocol::Digest;
 use protocol::io::{Clock, Entropy};
 use tokio::sync::OnceCell;
@@ -139,8 +140,13 @@ impl BucketBlobs {
 
     /// Puts verified bytes into the bucket. An existing object is kept unless `replace` is set. The caller holds the
     /// digest's lock.
-    pub(super) async fn upload(&self, digest: Digest, blob: OpenBlob, replace: bool) -> Result<(), StoreError> {
-        self.upload_rest(digest, blob, replace, None).await
+    pub(super) fn upload(
+        &self,
+        digest: Digest,
+        blob: OpenBlob,
+        replace: bool,
+    ) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move { self.upload_rest(digest, blob, replace, None).await })
     }
 
     fn new_object(&self, size: u64) -> StoredObject {
@@ -175,8 +181,8 @@ impl BucketBlobs {
         let record = async { Ok::<_, StoreError>(meta.add_unused(vec![upload]).await?) };
         let put = async {
             match early {
-                Some(early) => Box::pin(early.parts.complete()).await,
-                None => Box::pin(bucket.put_file(&key, blob.file, blob.size)).await,
+                Some(early) => early.parts.complete().await,
+                None => bucket.put_file(&key, blob.file, blob.size).await,
             }
         };
         let (recorded, put) = tokio::join!(record, put);
@@ -184,7 +190,7 @@ impl BucketBlobs {
         if recorded.is_ok() && meta.commit_object(upload).await? {
             return Ok(());
         }
-        Box::pin(bucket.delete(&[key])).await?;
+        bucket.delete(&[key]).await?;
         recorded?;
         if meta.is_leaving_bucket()? { Ok(()) } else { Err(failure("the upload to the bucket has expired: try again")) }
     }
@@ -213,10 +219,10 @@ impl BucketBlobs {
         loop {
             if self.clock.monotonic() >= due || bucket.status().failure.is_some() || self.needs_owner_check() {
                 // The outcomes are in the status.
-                if Box::pin(self.check_place()).await.is_ok() {
-                    drop(Box::pin(bucket.probe()).await);
+                if self.check_place().await.is_ok() {
+                    drop(bucket.probe().await);
                     if !self.engines.meta.is_follower() {
-                        drop(Box::pin(self.check_owner(ownership::Occasion::Probe)).await);
+                        drop(self.check_owner(ownership::Occasion::Probe).await);
                     }
                 }
                 due = self.clock.monotonic() + PROBE_EVERY;
@@ -254,17 +260,25 @@ impl Store {
 
     /// Sends the bytes of an upload to the bucket as they arrive, and slows the client to its pace. So the answer follows
     /// the last byte closely. `rest` is the length of the request's body.
-    pub async fn upload_early(&self, writer: &mut Writer, digest: Digest, rest: u64) -> Result<(), StagingError> {
-        let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy()) else {
-            return Ok(());
-        };
-        if matches!(self.object(&digest), Ok(None)) && objects.options.bucket.status().failure.is_none() {
-            let object = objects.new_object(writer.info().offset.saturating_add(rest));
-            let parts =
-                objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
-            writer.early = parts.ok().map(|parts| Box::new(EarlyUpload { digest, object, parts }));
-        }
-        Ok(())
+    pub fn upload_early<'a>(
+        &'a self,
+        writer: &'a mut Writer,
+        digest: Digest,
+        rest: u64,
+    ) -> BoxFuture<'a, Result<(), StagingError>> {
+        Box::pin(async move {
+            let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy())
+            else {
+                return Ok(());
+            };
+            if matches!(self.object(&digest), Ok(None)) && objects.options.bucket.status().failure.is_none() {
+                let object = objects.new_object(writer.info().offset.saturating_add(rest));
+                let parts =
+                    objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
+                writer.early = parts.ok().map(|parts| Box::new(EarlyUpload { digest, object, parts }));
+            }
+            Ok(())
+        })
     }
 
     /// The bucket, if one is configured.
@@ -331,7 +345,7 @@ impl Store {
     /// Like [`Store::stored_size`], but asks the bucket whether the object is there.
     pub async fn confirmed_size(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
         match self.object(digest)? {
-            Some((objects, object)) => Ok(Box::pin(objects.has(digest, &object)).await?.then_some(object.size)),
+            Some((objects, object)) => Ok(objects.has(digest, &object).await?.then_some(object.size)),
             None => self.stored_size(digest),
         }
     }
@@ -342,7 +356,7 @@ impl Store {
         let Some(file) = self.engines.blobs.open(digest)? else { return Ok(()) };
         self.check_ownership().await?;
         let size = file.size;
-        Box::pin(objects.upload(*digest, file, false)).await?;
+        objects.upload(*digest, file, false).await?;
         objects.track(*digest, size);
         Ok(())
     }

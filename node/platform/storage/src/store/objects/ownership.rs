@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bucket::BucketError;
+use futures::future::BoxFuture;
 use protocol::{Digest, canonical};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -140,7 +141,7 @@ impl BucketBlobs {
     /// Waits for the outcome of this instance's claim, if it has to make one. Returns `false` if `stop` comes first.
     pub(super) async fn await_succession(&self, stop: &(dyn Fn() -> bool + Send + Sync)) -> Result<bool, StoreError> {
         while !stop() {
-            Box::pin(self.check_owner(Occasion::Probe)).await?;
+            self.check_owner(Occasion::Probe).await?;
             if self.succession.lock().standing == Standing::Writer {
                 return Ok(true);
             }
@@ -161,53 +162,55 @@ impl BucketBlobs {
     }
 
     /// Fails unless this metadata owns the bucket. Then no row promises an object that the site has deleted.
-    pub(super) async fn check_owner(&self, occasion: Occasion) -> Result<(), StoreError> {
-        let turn = timeout(TURN_WAIT, self.ownership.turn.lock()).await;
-        let _turn = turn.map_err(|_| failure("the bucket is being compared with the metadata: try again"))?;
-        if occasion == Occasion::Push && !self.needs_owner_check() {
-            return Ok(());
-        }
-        let (meta, tenure) = (&self.engines.meta, self.tenure());
-        let (found, row) = (self.read_owner().await?, self.read_owner_row()?);
-        let log = meta.replica_state().borrow().position.map(|position| position.log);
-        let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
-        let id = log.or(kept).unwrap_or_else(|| self.random_id());
-        let (objection, requests) = (objection(found, row, id), meta.requests());
-        let is_overruled = requests.is_open(RecoveryRequest::OverruleBucket);
-        match (objection, occasion) {
-            (None, _) | (_, Occasion::Rebuild) | (Some(Verdict::Older), Occasion::Healing) => {}
-            (Some(Verdict::Older), _) if is_overruled => {}
-            (Some(verdict), _) => return self.conclude(verdict),
-        }
-        Box::pin(self.check_writer(found.is_none_or(|found| found.id != id))).await?;
-        let (standing, batch) =
-            (self.succession.lock().standing, found.filter(|_| objection.is_none()).map(|found| found.batch));
-        match standing {
-            Standing::Writer => {}
-            Standing::SecondCopy => return self.conclude(Verdict::SecondCopy),
-            // New objects have names of their own, so pushes need not wait.
-            _ if batch.is_some() && occasion != Occasion::Batch => return self.conclude(Verdict::Owned(tenure)),
-            Standing::Unknown | Standing::Claiming(_) => {
-                return Err(failure("another copy of this site may be running: try again in two minutes"));
+    pub(super) fn check_owner(&self, occasion: Occasion) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let turn = timeout(TURN_WAIT, self.ownership.turn.lock()).await;
+            let _turn = turn.map_err(|_| failure("the bucket is being compared with the metadata: try again"))?;
+            if occasion == Occasion::Push && !self.needs_owner_check() {
+                return Ok(());
             }
-        }
-        if batch.is_none() {
-            self.conclude(Verdict::Unknown)?;
-            Box::pin(self.find_deleted_objects()).await?;
-        }
-        let batch = batch.filter(|_| occasion != Occasion::Batch).unwrap_or_else(|| self.random_id());
-        let owner = Owner { id, batch };
-        if found != Some(owner) || row.map(|row| row.owner) != found {
-            let row = OwnerRow { owner, previous: found, is_cluster: log.is_some() };
-            meta.put_setting(OWNER_SETTING, canonical::encode(&row)).await?;
-            Box::pin(self.options.bucket.put(&self.owner_key(), canonical::encode(&owner).into())).await?;
-        }
-        self.conclude(Verdict::Owned(tenure))
+            let (meta, tenure) = (&self.engines.meta, self.tenure());
+            let (found, row) = (self.read_owner().await?, self.read_owner_row()?);
+            let log = meta.replica_state().borrow().position.map(|position| position.log);
+            let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
+            let id = log.or(kept).unwrap_or_else(|| self.random_id());
+            let (objection, requests) = (objection(found, row, id), meta.requests());
+            let is_overruled = requests.is_open(RecoveryRequest::OverruleBucket);
+            match (objection, occasion) {
+                (None, _) | (_, Occasion::Rebuild) | (Some(Verdict::Older), Occasion::Healing) => {}
+                (Some(Verdict::Older), _) if is_overruled => {}
+                (Some(verdict), _) => return self.conclude(verdict),
+            }
+            self.check_writer(found.is_none_or(|found| found.id != id)).await?;
+            let (standing, batch) =
+                (self.succession.lock().standing, found.filter(|_| objection.is_none()).map(|found| found.batch));
+            match standing {
+                Standing::Writer => {}
+                Standing::SecondCopy => return self.conclude(Verdict::SecondCopy),
+                // New objects have names of their own, so pushes need not wait.
+                _ if batch.is_some() && occasion != Occasion::Batch => return self.conclude(Verdict::Owned(tenure)),
+                Standing::Unknown | Standing::Claiming(_) => {
+                    return Err(failure("another copy of this site may be running: try again in two minutes"));
+                }
+            }
+            if batch.is_none() {
+                self.conclude(Verdict::Unknown)?;
+                self.find_deleted_objects().await?;
+            }
+            let batch = batch.filter(|_| occasion != Occasion::Batch).unwrap_or_else(|| self.random_id());
+            let owner = Owner { id, batch };
+            if found != Some(owner) || row.map(|row| row.owner) != found {
+                let row = OwnerRow { owner, previous: found, is_cluster: log.is_some() };
+                meta.put_setting(OWNER_SETTING, canonical::encode(&row)).await?;
+                self.options.bucket.put(&self.owner_key(), canonical::encode(&owner).into()).await?;
+            }
+            self.conclude(Verdict::Owned(tenure))
+        })
     }
 
     async fn read_owner(&self) -> Result<Option<Owner>, StoreError> {
         let key = self.owner_key();
-        let bytes = match Box::pin(self.options.bucket.get(&key, MAX_LEN)).await {
+        let bytes = match self.options.bucket.get(&key, MAX_LEN).await {
             Err(BucketError::NotFound(_)) => return Ok(None),
             found => found?,
         };
@@ -250,7 +253,7 @@ impl BucketBlobs {
         // The lock's holder may be waiting for this check. Without the lock, an object at worst outlasts its blob.
         let lock = self.locks.try_lock(&digest);
         if let Some(file) = self.sound_file(&digest).await? {
-            return Box::pin(self.upload(digest, file, false)).await;
+            return self.upload(digest, file, false).await;
         }
         if self.mark_lost(digest, object).await {
             if lock.is_some() {
@@ -267,7 +270,7 @@ impl Store {
     /// Fails unless a push may rely on the rows and the bucket. Sends requests only once after a start or a promotion.
     pub async fn check_ownership(&self) -> Result<(), StoreError> {
         match self.objects.as_ref().filter(|objects| objects.needs_owner_check() && self.is_working_copy()) {
-            Some(objects) => Box::pin(objects.check_owner(Occasion::Push)).await,
+            Some(objects) => objects.check_owner(Occasion::Push).await,
             None => Ok(()),
         }
     }
@@ -276,7 +279,7 @@ impl Store {
     pub(crate) async fn confirm_ownership(&self, has_changed: bool) -> Result<(), StoreError> {
         let Some(objects) = &self.objects else { return Ok(()) };
         objects.await_succession(&|| false).await?;
-        if has_changed { Box::pin(objects.check_owner(Occasion::Batch)).await } else { Ok(()) }
+        if has_changed { objects.check_owner(Occasion::Batch).await } else { Ok(()) }
     }
 
     /// Keeps a restored or older disk from starting on its original's prefix. If the bucket is away, the later checks decide.

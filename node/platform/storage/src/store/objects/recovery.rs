@@ -31,7 +31,7 @@ impl Store {
         self.check_bucket().await?;
         let Some(objects) = &self.objects else { return Ok(0) };
         let (meta, site, mut listing) = (self.meta(), objects.site(), objects.options.bucket.list(FOLDER));
-        Box::pin(objects.check_place()).await?;
+        objects.check_place().await?;
         let (mut confirmed, mut unknown) = (HashSet::new(), Vec::new());
         while let Some(listed) = listing.next().await? {
             let Some((digest, object)) = StoredObject::parse(&listed.name, listed.size) else { continue };
@@ -52,7 +52,7 @@ impl Store {
         }
         let occasion = if replaces_owner { Occasion::Rebuild } else { Occasion::Healing };
         // A damaged copy of a running site must not take its bucket.
-        while let Err(error) = Box::pin(objects.check_owner(occasion)).await {
+        while let Err(error) = objects.check_owner(occasion).await {
             let now = objects.clock.monotonic();
             if !matches!(objects.succession.lock().standing, Standing::Claiming(since) if now < since + 4 * CLAIM_WAIT)
             {

@@ -68,8 +68,8 @@ impl BucketBlobs {
 
     async fn delete(&self, batch: &[UnusedObject]) -> Result<(), StoreError> {
         let keys: Vec<_> = batch.iter().map(|unused| unused.object.key(&unused.digest)).collect();
-        Box::pin(self.check_owner(Occasion::Batch)).await?;
-        Box::pin(self.options.bucket.delete(&keys)).await?;
+        self.check_owner(Occasion::Batch).await?;
+        self.options.bucket.delete(&keys).await?;
         let gone = batch.iter().map(|unused| (unused.digest, unused.object)).collect();
         Ok(self.engines.meta.remove_objects(gone).await?)
     }

@@ -154,7 +154,7 @@ impl BucketBlobs {
                 *reserved + bytes
             };
             if needed <= self.room() {
-                Box::pin(self.evict(needed)).await?;
+                self.evict(needed).await?;
             }
             self.clock.sleep(ROOM_POLL).await;
         }
@@ -187,7 +187,7 @@ impl BucketBlobs {
                 if !meta.is_follower()
                     && let Some(file) = self.sound_file(&digest).await?
                 {
-                    return Box::pin(self.upload(digest, file, false)).await;
+                    return self.upload(digest, file, false).await;
                 }
                 true
             }
