@@ -185,3 +185,15 @@ fn randomness_has_one_source() {
         }
     }
 }
+
+#[test]
+fn middleware_compares_no_operation_names() {
+    let mut files = Vec::new();
+    sources(&root().join("node/rest/src"), &mut files);
+    for file in files.iter().filter(|file| !file.to_string_lossy().ends_with("tests.rs")) {
+        let text = fs::read_to_string(file).expect("a source");
+        for line in text.lines().take_while(|line| *line != "mod tests {").filter(|it| it.contains("route.operation")) {
+            assert!(line.contains("format!") || line.contains("\": route"), "{}: {line}", file.display());
+        }
+    }
+}

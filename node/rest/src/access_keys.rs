@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::request::{ApiRequest, refused_by_system};
 use crate::route::Need::Handler;
 use crate::route::{NO_PROJECT, PREFIX, Route, delete, get, of, post, routes};
+use crate::rules::Effect;
 use crate::users::{id, user};
 use crate::{error, forwarding};
 
@@ -21,10 +22,10 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/users/{user_id}/keys", "user", Handler, "The access keys of an account: the caller's own, or any for an administrator.")
             .gives(of::<Vec<AccessKeyInfo>>);
     "createAccessKey" => create(req).await,
-        post("/mesh/users/{user_id}/keys", "user", Handler, "Creates an access key for the caller's own account; its secret is shown this once. A key can't create keys.")
+        post(Effect::Change, "/mesh/users/{user_id}/keys", "user", Handler, "Creates an access key for the caller's own account; its secret is shown this once. A key can't create keys.")
             .takes(of::<AccessKeyReq>, NO_PROJECT).gives(of::<AccessKeyCreated>).creates().of_all_sites();
     "deleteAccessKey" => remove(req).await,
-        delete("/mesh/users/{user_id}/keys/{key_id}", "user", Handler, "Deletes an access key: the caller's own, or any for an administrator.")
+        delete(Effect::Change, "/mesh/users/{user_id}/keys/{key_id}", "user", Handler, "Deletes an access key: the caller's own, or any for an administrator.")
             .of_all_sites();
 };
 

@@ -18,21 +18,22 @@ use crate::error::Error;
 use crate::request::{ApiRequest, refused_by_system};
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Param, Route, of, post, routes};
+use crate::rules::Effect;
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "planBundle" => plan(req).await,
-        post("/mesh/bundles/plan", "mesh", Administrator, "What a bundle would hold, and its size.")
+        post(Effect::Query, "/mesh/bundles/plan", "mesh", Administrator, "What a bundle would hold, and its size.")
             .takes(of::<BundleExportReq>, &["images/*"]).gives(of::<BundleReport>);
     "exportBundle" => export(req).await,
-        post("/mesh/bundles/export", "mesh", Administrator, "A signed bundle of records and images, as a tar.")
+        post(Effect::Query, "/mesh/bundles/export", "mesh", Administrator, "A signed bundle of records and images, as a tar.")
             .takes(of::<BundleExportReq>, &["images/*"]).file();
     "confirmBundle" => confirm(req).await,
-        post("/mesh/bundles/written", "mesh", Administrator, "Confirms that a bundle was stored, so that later ones leave its content out.")
-            .takes(of::<BundleWrittenReq>, NO_PROJECT).gives(of::<BundleReport>);
+        post(Effect::Maintenance, "/mesh/bundles/written", "mesh", Administrator, "Confirms that a bundle was stored, so that later ones leave its content out.")
+            .takes(of::<BundleWrittenReq>, NO_PROJECT).gives(of::<BundleReport>).audited();
     "importBundle" => import(req).await,
-        post("/mesh/bundles/import", "mesh", Administrator, "Verifies and imports the bundle that is the body of the request.")
-            .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>);
+        post(Effect::Change, "/mesh/bundles/import", "mesh", Administrator, "Verifies and imports the bundle that is the body of the request.")
+            .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>).takes_file();
 };
 
 /// Rejects forwarded requests, because sites exchange only small, complete responses.

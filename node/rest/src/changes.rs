@@ -13,6 +13,7 @@ use crate::error;
 use crate::error::{Error, MAX_BODY};
 use crate::request::ApiRequest;
 use crate::route::{Matched, Route};
+use crate::rules::Queue;
 
 /// A party waits only for its own changes.
 const TURNS: WorkLimits = WorkLimits { slots: usize::MAX, slots_each: 8, waiting: 2048, waiting_each: 512 };
@@ -38,13 +39,11 @@ pub(super) async fn answer(call: &ApiContext, matched: Matched, body: &mut Recei
     if matches!(route.tag, "artifact" | "scan") {
         return run_on_own_thread(call, matched, body).await;
     }
-    // A prefetch takes minutes, and has its own queue.
-    if route.operation == "prefetch" || call.authorizer().is_administrator(&call.principal) {
+    if route.rules.queue == Queue::Own || call.authorizer().is_administrator(&call.principal) {
         return run(call, matched, body).await;
     }
     let _turn = shares.turns.take(tenant).await.map_err(busy)?;
-    // Anybody may register, and a new name is compared with all others.
-    if route.operation == "createUser" && !matches!(tenant, Tenant::Robot(_)) {
+    if route.rules.queue == Queue::Registrations && !matches!(tenant, Tenant::Robot(_)) {
         return run_on_own_thread(call, matched, body).await;
     }
     run(call, matched, body).await

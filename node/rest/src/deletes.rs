@@ -14,6 +14,7 @@ use crate::forwarded_api::repeated;
 use crate::forwarding;
 use crate::forwarding::CHANGE;
 use crate::route::{Matched, ProjectKey};
+use crate::rules::Deletes;
 
 /// Whether a request is a delete of a tag or manifest by `/v2`, the only one there that sites forward.
 pub(crate) fn is_of_client(method: &str, target: &str) -> bool {
@@ -45,11 +46,9 @@ pub(crate) async fn of_client(
 
 /// The content that a request of the administration API deletes, if any.
 pub(super) fn target(matched: &Matched) -> Option<(RepositoryName, Option<Reference>)> {
-    let reference = match matched.route.operation {
-        "deleteRepository" => None,
-        "deleteArtifact" => Some(matched.param("reference")?.parse().ok()?),
-        "deleteTag" => Some(matched.param("tag_name")?.parse().ok()?),
-        _ => return None,
+    let reference = match matched.route.rules.deletes? {
+        Deletes::Repository => None,
+        Deletes::Reference(segment) => Some(matched.param(segment)?.parse().ok()?),
     };
     let name = format!("{}/{}", matched.param("project_name")?, matched.param("repository_name")?);
     Some((name.parse().ok()?, reference))

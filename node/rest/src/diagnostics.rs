@@ -10,6 +10,7 @@ use crate::node::{count, flag};
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::rules::Effect;
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
@@ -23,7 +24,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/node/checks", "mesh", Administrator, "The checks of `portolan doctor`, run by this node on its machine.")
             .gives(of::<NodeChecks>);
     "configureSites" => configure_sites(req).await,
-        post("/mesh/site-configuration", "mesh", Administrator, "Set or remove configuration keys for a selector of sites. They apply without a restart.")
+        post(Effect::Maintenance, "/mesh/site-configuration", "mesh", Administrator, "Set or remove configuration keys for a selector of sites. They apply without a restart.")
             .takes(of::<ConfigureSitesReq>, NO_PROJECT).gives(of::<ConfiguredSites>);
 };
 

@@ -39,7 +39,7 @@ async fn admit(
 ) -> Result<RoutedResponse, Error> {
     let call = &mut current.call;
     call.audit_resource = Some(audit_resource(matched.route.tag));
-    if let Some(error) = read_only::refusal(call, Some(matched.route.operation)) {
+    if let Some(error) = read_only::refusal(call, matched.route.works_when_read_only()) {
         current.label = "read-only";
         return Err(error.into());
     }

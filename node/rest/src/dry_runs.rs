@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use auth::PrincipalKind;
 use base::cost::Mutex;
-use features::GOVERNED_KINDS;
 use http::StatusCode;
 use model::DryRun;
 use schemars::JsonSchema;
@@ -24,6 +23,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::LoggedIn;
 use crate::route::{Matched, NO_PROJECT, Route, of, post, routes};
+use crate::rules::Effect;
 use crate::{error, paths};
 
 /// The time after which a dry run ends by itself.
@@ -31,25 +31,15 @@ const LIFETIME: Duration = Duration::from_secs(600);
 /// The most open dry runs of all administrators, and of all other accounts.
 const MAX_OPEN: usize = 12;
 
-/// The operations that a dry run takes, besides those of governed kinds. Their handlers stay in their task, and have no
-/// effect outside the model without asking [`model::is_dry_run`].
-const OPERATIONS: &str = "updateConfigurations getConfigurations putSystemCVEAllowlist getSystemCVEAllowlist
-    labelSite setSiteProjects setJobSchedule getJobSchedule resetJobSchedule
-    getCurrentUserInfo getUser createUser updateUserProfile setUserSysAdmin setUserDisabled setUserLoginAt deleteUser
-    listUsers listUserGroups createUserGroup setGroupMembers linkGroup deleteUserGroup
-    getProject createProject updateProject deleteProjectMetadata setScannerOfProject deleteProject
-    listProjectMembers createProjectMember updateProjectMember deleteProjectMember listGrants createGrant deleteGrant
-    ListRobot CreateRobot UpdateRobot DeleteRobot";
-
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "startDryRun" => start(req).await,
-        post("/mesh/dry-runs", "mesh", LoggedIn, "Starts a dry run: a private copy of projects, accounts, rules and settings, for ten minutes. Only at an authority.")
+        post(Effect::Query, "/mesh/dry-runs", "mesh", LoggedIn, "Starts a dry run: a private copy of projects, accounts, rules and settings, for ten minutes. Only at an authority.")
             .takes(of::<DryRunId>, NO_PROJECT);
     "tryRequest" => try_request(req).await,
-        post("/mesh/dry-runs/requests", "mesh", LoggedIn, "Runs a request in a dry run, with the caller's permissions. The answer or error is that of the request. Changes nothing.")
-            .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>);
+        post(Effect::Query, "/mesh/dry-runs/requests", "mesh", LoggedIn, "Runs a request in a dry run, with the caller's permissions. The answer or error is that of the request. Changes nothing.")
+            .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>).of_accounts();
     "endDryRun" => end(req).await,
-        post("/mesh/dry-runs/end", "mesh", LoggedIn, "Ends a dry run.")
+        post(Effect::Query, "/mesh/dry-runs/end", "mesh", LoggedIn, "Ends a dry run.")
             .takes(of::<DryRunId>, NO_PROJECT);
 };
 
@@ -173,7 +163,7 @@ async fn try_request(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     call.head.method = method.parse().map_err(|_| error::bad_request("method must be an HTTP method"))?;
     call.head.uri = path.parse().map_err(|_| error::bad_request("path must be a path of this API"))?;
     let matched = paths::find(call.method(), call.path())?;
-    if !has_dry_run(matched.route.operation) {
+    if !matched.route.rules.has_dry_run {
         return Err(error::bad_request(format!("{} has no dry run", matched.route.operation)));
     }
     let body = body.map(|body| body.to_string()).unwrap_or_default();
@@ -183,26 +173,10 @@ async fn try_request(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
 }
 
 async fn answer(call: ApiContext, matched: Matched, body: String) -> Result<Response, Error> {
-    if let Some(refusal) = read_only::refusal(&call, Some(matched.route.operation)) {
+    if let Some(refusal) = read_only::refusal(&call, matched.route.works_when_read_only()) {
         return Err(refusal.into());
     }
     call.confirm_caller(Challenge::administration)?;
     let mut body = Receiving::new(Source::Memory(body.into()), call.app.parts.settings.idle);
     ApiRequest::open(&call, matched, &mut body)?.handle().await
-}
-
-fn has_dry_run(operation: &str) -> bool {
-    let of_kinds = GOVERNED_KINDS.iter().map(|kind| &kind.routes);
-    let of_kinds = of_kinds.flat_map(|it| [Some(it.list), Some(it.get), it.create, Some(it.update), it.delete]);
-    of_kinds.flatten().map(|(id, _)| id).chain(OPERATIONS.split_whitespace()).any(|id| id == operation)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_listed_operation_exists() {
-        for operation in super::OPERATIONS.split_whitespace() {
-            assert!(crate::table::all().iter().any(|route| route.operation == operation), "{operation}");
-        }
-    }
 }

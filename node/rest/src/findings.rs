@@ -22,6 +22,7 @@ use crate::q::Filter;
 use crate::request::ApiRequest;
 use crate::route::Need::{Handler, LoggedIn};
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
+use crate::rules::{Effect, Quotes};
 
 const SUMMARY: [Param; 3] =
     [Param::flag("with_dangerous_cve"), Param::flag("with_dangerous_artifact"), Param::text("q", Names::Nothing)];
@@ -30,18 +31,18 @@ const SEARCH: [Param; 2] = [Param::flag("with_tag"), Param::flag("tune_count")];
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getSecuritySummary" => summary(req, everything(req)?).await,
         get("/security/summary", "securityhub", on_system(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
-            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
+            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries().quoting(Quotes::AnyProject);
     "ListVulnerabilities" => search(req, everything(req)?).await,
         get("/security/vul", "securityhub", on_system(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
-            .lists(of::<VulnerabilityItem>).with(&SEARCH);
+            .lists(of::<VulnerabilityItem>).with(&SEARCH).quoting(Quotes::AnyProject);
     "getProjectSecuritySummary" => summary(req, of_project(req)?).await,
         get("/mesh/projects/{project_name_or_id}/findings/summary", "mesh", Handler, "As `/security/summary`, for the repositories of a project in which the caller has `artifact-addition:read`.")
-            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
+            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries().quoting(Quotes::Project);
     "listProjectFindings" => search(req, of_project(req)?).await,
         get("/mesh/projects/{project_name_or_id}/findings", "mesh", Handler, "As `/security/vul`, for the repositories of a project in which the caller has `artifact-addition:read`.")
-            .lists(of::<VulnerabilityItem>).with(&SEARCH);
+            .lists(of::<VulnerabilityItem>).with(&SEARCH).quoting(Quotes::Project);
     "exportScanData" => export::create(req).await,
-        post("/export/cve", "scan data export", Handler, "Prepares an export of one project's findings. Needs `export-cve:create` there.")
+        post(Effect::Change, "/export/cve", "scan data export", Handler, "Prepares an export of one project's findings. Needs `export-cve:create` there.")
             .takes(of::<ScanDataExportRequest>, &["projects/*"]).gives(of::<ScanDataExportJob>);
     "getScanDataExportExecutionList" => export::list(req),
         get("/export/cve/executions", "scan data export", LoggedIn, "The caller's exports at this site.")
@@ -51,13 +52,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .gives(of::<ScanDataExportExecution>);
     "downloadScanData" => export::download(req).await,
         get("/export/cve/download/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports as CSV.")
-            .file().list_queries();
+            .file().list_queries().quoting(Quotes::AnyProject);
     "getSystemCVEAllowlist" => allowlist::get(req),
         get("/system/CVEAllowlist", "SystemCVEAllowlist", LoggedIn, "The vulnerabilities that `prevent_vul` ignores in projects without a list of their own.")
-            .gives(of::<CveAllowlist>);
+            .gives(of::<CveAllowlist>).dry_run();
     "putSystemCVEAllowlist" => allowlist::set(req).await,
-        put("/system/CVEAllowlist", "SystemCVEAllowlist", on_system(Resource::Configuration, Update), "Replaces the system's list of ignored vulnerabilities.")
-            .takes(of::<CveAllowlist>, NO_PROJECT);
+        put(Effect::Change, "/system/CVEAllowlist", "SystemCVEAllowlist", on_system(Resource::Configuration, Update), "Replaces the system's list of ignored vulnerabilities.")
+            .takes(of::<CveAllowlist>, NO_PROJECT).dry_run();
 };
 
 fn everything(req: &ApiRequest<'_>) -> Result<FindingScope, Error> {

@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::{Administrator, Handler};
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::rules::Effect;
 use crate::{error, forwarding};
 
 #[rustfmt::skip]
@@ -31,11 +32,11 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
             .gives(of::<SiteList>).list_queries();
     "renameSite" => rename(req).await,
-        post("/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
+        post(Effect::Membership, "/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
             .takes(of::<RenameSiteReq>, NO_PROJECT).gives(of::<NamedSite>);
     "setSiteProjects" => set_projects(req).await,
-        post("/mesh/site-projects", "mesh", Administrator, "Changes the projects that a site carries, also while it is offline.")
-            .takes(of::<SiteProjectsReq>, NO_PROJECT).gives(of::<CarriedProjects>);
+        post(Effect::Membership, "/mesh/site-projects", "mesh", Administrator, "Changes the projects that a site carries, also while it is offline.")
+            .takes(of::<SiteProjectsReq>, NO_PROJECT).gives(of::<CarriedProjects>).dry_run();
 };
 
 /// A pipeline's robot has this permission, and seldom that to read artifacts.

@@ -31,6 +31,7 @@ use crate::error;
 use crate::error::Error;
 use crate::forwarded_api::{PORTOLAN_SITE, TOLD, repeated};
 use crate::route::{Answer, Holds, Matched, Names, Param, ProjectKey, Reach};
+use crate::rules::Effect;
 
 /// The timeout for a request's wait for a forwarding slot.
 const TURN: Duration = Duration::from_secs(20);
@@ -59,26 +60,10 @@ const SECRETS_OF_AUTHORITIES: [&str; 8] = [
     "ldap_search_password",
 ];
 
-/// The operations that change which sites are in the mesh, or their grants.
-const MEMBERSHIP: [&str; 12] = [
-    "inviteSite",
-    "inviteSites",
-    "enrolSites",
-    "approveSite",
-    "denySite",
-    "endSite",
-    "labelSite",
-    "renameSite",
-    "setSiteProjects",
-    "suspendSite",
-    "leaveMesh",
-    "askRoot",
-];
-
 /// Refuses a membership decision that a suspended authority forwards: this site would sign it in its place.
 pub(super) fn check_suspension(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     if let Some(through) = call.through()
-        && MEMBERSHIP.contains(&matched.route.operation)
+        && matched.route.rules.effect == Effect::Membership
         && call.services().site.records().trust().is_suspended(&through.caller.node)
     {
         return Err(error::denied("the forwarding site is suspended: connect to this site directly"));
@@ -142,8 +127,7 @@ pub(super) async fn by_name(
 /// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
 /// but only after reading them.
 fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) -> Result<(), Error> {
-    let is_of_account =
-        matches!(matched.route.tag, "user" | "robot") || matches!(matched.route.operation, "linkUser" | "tryRequest");
+    let is_of_account = matches!(matched.route.tag, "user" | "robot") || matched.route.rules.is_of_accounts;
     if crate::request::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }

@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::q::Field;
 use crate::request::ApiRequest;
 use crate::route::{NO_PROJECT, Route, get, of, on_system, post, put, routes};
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 /// Harbor's name for this job type.
@@ -34,16 +35,16 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/system/gc/schedule", "gc", on_system(Gc, Read), "The schedule of garbage collection at this site.")
             .gives(of::<ExecHistory>);
     "createGCSchedule" => order(req, true).await,
-        post("/system/gc/schedule", "gc", on_system(Gc, Create), "Schedules garbage collection, or starts one now.")
+        post(Effect::Change, "/system/gc/schedule", "gc", on_system(Gc, Create), "Schedules garbage collection, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
     "updateGCSchedule" => order(req, false).await,
-        put("/system/gc/schedule", "gc", on_system(Gc, Update), "Changes the schedule of garbage collection.")
+        put(Effect::Change, "/system/gc/schedule", "gc", on_system(Gc, Update), "Changes the schedule of garbage collection.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
     "getGC" => ApiRequest::json(&shown(&run(req)?.0)),
         get("/system/gc/{gc_id}", "gc", on_system(Gc, Read), "One garbage collection.")
             .gives(of::<ExecHistory>);
     "stopGC" => { req.call.services().admin.stop_gc(req.system()?, number(req)?, &req.call.id).await?; Ok(ApiRequest::done()) },
-        put("/system/gc/{gc_id}", "gc", on_system(Gc, Stop), "Stops a garbage collection.");
+        put(Effect::Stop, "/system/gc/{gc_id}", "gc", on_system(Gc, Stop), "Stops a garbage collection.");
     "getGCLog" => Ok(crate::job_service::log_text(&run(req)?.1)),
         get("/system/gc/{gc_id}/log", "gc", on_system(Gc, Read), "The log of one garbage collection.")
             .text();

@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
+use crate::rules::Effect;
 use crate::users::{asker, id};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
@@ -23,25 +24,25 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/identity/sources", "identity", Administrator, "All directories and providers, with what this site knows about reaching them.")
             .gives(of::<Vec<IdentitySourceResp>>);
     "testIdentity" => test(req).await,
-        post("/identity/test", "identity", Administrator, "Goes through a log-in with a source step by step, and changes nothing.")
+        post(Effect::Query, "/identity/test", "identity", Administrator, "Goes through a log-in with a source step by step, and changes nothing.")
             .takes(of::<IdentityTestReq>, NO_PROJECT).gives(of::<IdentityTest>);
     "refreshDirectory" => refresh(req).await,
-        post("/identity/directories/{directory_id}/refresh", "identity", Administrator, "Reads all known people of a directory now.")
-            .gives(of::<DirectoryRefreshResp>);
+        post(Effect::Change, "/identity/directories/{directory_id}/refresh", "identity", Administrator, "Reads all known people of a directory now.")
+            .gives(of::<DirectoryRefreshResp>).audited();
     "linkUser" => link_user(req).await,
-        put("/identity/users/{user_id}", "identity", Administrator, "Moves an account to a source, or makes it local. It keeps its roles.")
-            .takes(of::<UserLinkReq>, NO_PROJECT).of_all_sites();
+        put(Effect::Change, "/identity/users/{user_id}", "identity", Administrator, "Moves an account to a source, or makes it local. It keeps its roles.")
+            .takes(of::<UserLinkReq>, NO_PROJECT).of_all_sites().of_accounts();
     "linkGroup" => link_group(req).await,
-        put("/identity/groups/{group_id}", "identity", Administrator, "Maps a group to a group of a source, or makes it local. It keeps its roles.")
-            .takes(of::<GroupLinkReq>, NO_PROJECT).of_all_sites();
+        put(Effect::Change, "/identity/groups/{group_id}", "identity", Administrator, "Maps a group to a group of a source, or makes it local. It keeps its roles.")
+            .takes(of::<GroupLinkReq>, NO_PROJECT).of_all_sites().dry_run();
     "pingLdap" => ping(req).await,
-        post("/ldap/ping", "ldap", on_system(R::Configuration, Update), "Tries the settings of a directory.")
-            .takes(of::<LdapConf>, NO_PROJECT).gives(of::<LdapPingResult>);
+        post(Effect::Query, "/ldap/ping", "ldap", on_system(R::Configuration, Update), "Tries the settings of a directory.")
+            .takes(of::<LdapConf>, NO_PROJECT).gives(of::<LdapPingResult>).lenient();
     "searchLdapUser" => search_users(req).await,
         get("/ldap/users/search", "ldap", on_system(R::LdapUser, List), "Finds people in the directories by part of their name.")
             .with(&[Param::text("username", Names::Nothing)]).gives(of::<Vec<LdapUser>>);
     "importLdapUser" => import(req).await,
-        post("/ldap/users/import", "ldap", on_system(R::LdapUser, Create), "Creates the accounts of people in a directory. 404 lists those who got none.")
+        post(Effect::Change, "/ldap/users/import", "ldap", on_system(R::LdapUser, Create), "Creates the accounts of people in a directory. 404 lists those who got none.")
             .takes(of::<LdapImportUsers>, NO_PROJECT).of_all_sites();
     "searchLdapGroup" => search_groups(req).await,
         get("/ldap/groups/search", "ldap", on_system(R::LdapUser, List), "Finds groups in the directories by part of their name, or by their distinguished name.")

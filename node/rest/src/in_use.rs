@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::forwarding;
 use crate::request::ApiRequest;
 use crate::route::{NO_PROJECT, Need, Route, delete, get, of, on_project, on_system, put, routes};
+use crate::rules::Effect;
 
 /// A set takes disk space at a site, so the right to pull is not enough. Harbor calls the target of a prefetch an instance.
 const REPORTER: Need = on_system(Resource::PreheatInstance, Verb::Update);
@@ -25,10 +26,10 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "The images of a set, and whether each can be pulled without the uplink.")
             .gives(of::<ImageSet>);
     "replaceImageSet" => replace(req).await,
-        put("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
+        put(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
             .takes(of::<ImageSetReq>, NO_PROJECT).gives(of::<ImageSet>);
     "deleteImageSet" => remove(req).await,
-        delete("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
+        delete(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
     "getImageUsage" => usage(req).await,
         get("/mesh/image-usage", "mesh", Need::Administrator, "The sites at which images are in use.")
             .gives(of::<ImageUsage>);

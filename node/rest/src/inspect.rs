@@ -24,6 +24,7 @@ use crate::paged::Paged;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{Names, Param, Route, get, of, on_project, on_system, routes};
+use crate::rules::Quotes;
 
 const LIMIT: Param = Param::number("limit", Names::Nothing);
 
@@ -39,7 +40,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .lists(of::<RepositoryTag>).with(&[Param::flag("with_status")]);
     "getRepositoryTagHistory" => tag_history(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/history", "mesh", on_project(Resource::Tag, List), "The versions of a tag, newest first. Actors and deleted tags are for callers who may list the members; sites are for accounts.")
-            .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).list_queries();
+            .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).list_queries().quoting(Quotes::Nothing);
     "listTransfers" => transfers(req).await,
         get("/mesh/node/transfers", "mesh", Administrator, "This node's recent downloads, and why each came from where it did.")
             .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).list_queries();

@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Route, get, of, on_system, put, routes};
+use crate::rules::Effect;
 
 const NO_QUEUES: &str = "scans of single images and webhook deliveries go on, because they have no job queue; the \
     setting notification_enable switches webhooks off";
@@ -27,7 +28,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/jobservice/pools/{pool_id}/workers", "jobservice", on_system(Monitor, List), "The running jobs. The pool is the name of this site, or `all`.")
             .gives(of::<Vec<JobWorker>>);
     "stopRunningJob" => { req.call.services().admin.stop_running(req.system()?, named(req, "job_id"), &req.call.id).await?; Ok(ApiRequest::done()) },
-        put("/jobservice/jobs/{job_id}", "jobservice", on_system(Monitor, Stop), "Stops a job, or with `all` every running one.");
+        put(Effect::Stop, "/jobservice/jobs/{job_id}", "jobservice", on_system(Monitor, Stop), "Stops a job, or with `all` every running one.");
     "actionGetJobLog" => Ok(log_text(&req.call.services().admin.jobs(req.administrator()?).log(named(req, "job_id"))?)),
         get("/jobservice/jobs/{job_id}/log", "jobservice", Administrator, "The log of a job.")
             .text();
@@ -35,7 +36,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/jobservice/queues", "jobservice", on_system(Monitor, List), "The waiting jobs of each kind.")
             .gives(of::<Vec<JobQueue>>);
     "actionPendingJobs" => steer(req).await,
-        put("/jobservice/queues/{job_type}", "jobservice", on_system(Monitor, Stop), "Stops the waiting jobs of a kind, or pauses or resumes it. The type can also be `all` or `SCHEDULER`.")
+        put(Effect::Stop, "/jobservice/queues/{job_type}", "jobservice", on_system(Monitor, Stop), "Stops the waiting jobs of a kind, or pauses or resumes it. The type can also be `all` or `SCHEDULER`.")
             .takes(of::<QueueActionReq>, NO_PROJECT);
     "listSchedules" => req.list()?.page.of(req.call.services().admin.schedule_tasks(req.system()?)).respond(&req.call.head.uri),
         get("/schedules", "schedule", on_system(Monitor, List), "The schedules of this site that are on.")

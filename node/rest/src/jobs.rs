@@ -9,13 +9,14 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, post, put, routes};
+use crate::rules::Effect;
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listNodeJobs" => list(req),
         get("/mesh/jobs", "mesh", Administrator, "The jobs of this site, the newest first.")
             .pages(of::<JobInfo>).with(&[Param::text("kind", Names::Nothing)]);
     "startNodeJob" => start(req).await,
-        post("/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
+        post(Effect::Change, "/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
             .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>);
     "getNodeJob" => ApiRequest::json(&jobs(req)?.get(id(req))?),
         get("/mesh/jobs/{job}", "mesh", Administrator, "The state, progress and result of a job.")
@@ -24,26 +25,26 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/jobs/{job}/log", "mesh", Administrator, "The newest lines of a job's log.")
             .gives(of::<JobLog>);
     "stopNodeJob" => ApiRequest::json(&req.call.services().admin.stop_job(req.administrator()?, id(req), &req.call.id).await?),
-        post("/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
+        post(Effect::Stop, "/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
             .gives(of::<JobInfo>);
     "retryNodeJob" => ApiRequest::json(&req.call.services().admin.retry_job(req.administrator()?, id(req), &req.call.id).await?),
-        post("/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
+        post(Effect::Change, "/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
             .gives(of::<JobInfo>);
     "reportNodeJob" => report(req).await,
-        post("/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
+        post(Effect::Maintenance, "/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
             .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
     "listJobSchedules" => ApiRequest::json(&jobs(req)?.schedules()),
         get("/mesh/job-schedules", "mesh", Administrator, "The kinds of jobs and their schedules at this site.")
             .gives(of::<Vec<JobSchedule>>);
     "getJobSchedule" => ApiRequest::json(&jobs(req)?.schedule(kind(req))?),
         get("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "The schedule of a kind of job.")
-            .gives(of::<JobSchedule>);
+            .gives(of::<JobSchedule>).dry_run();
     "setJobSchedule" => { let wanted = req.read().await?; schedule(req, Some(wanted)).await },
-        put("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Sets the schedule of a kind of job at this site.")
-            .takes(of::<JobScheduleRequest>, NO_PROJECT).gives(of::<JobSchedule>);
+        put(Effect::Change, "/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Sets the schedule of a kind of job at this site.")
+            .takes(of::<JobScheduleRequest>, NO_PROJECT).gives(of::<JobSchedule>).dry_run();
     "resetJobSchedule" => schedule(req, None).await,
-        delete("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Returns to the configured schedule.")
-            .gives(of::<JobSchedule>);
+        delete(Effect::Change, "/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Returns to the configured schedule.")
+            .gives(of::<JobSchedule>).dry_run();
 };
 
 fn jobs<'a>(req: &'a ApiRequest<'_>) -> Result<&'a Jobs, Error> {

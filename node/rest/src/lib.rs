@@ -1,6 +1,6 @@
 //! The REST API (`/api/v2.0`), browser sessions and the console.
 //!
-//! `table` lists the routes with the permit that each needs. `dispatch` authenticates the caller, obtains that permit, and
+//! `table` lists the routes with the permit and the `rules` of each. `dispatch` authenticates the caller, obtains that permit, and
 //! calls the handler with it. The OpenAPI document and the reference pages are made from the table.
 
 // Proving the future of a forwarded request `Send` descends through every handler.
@@ -60,6 +60,7 @@ mod rights;
 mod robots;
 mod route;
 mod router;
+mod rules;
 mod scanners;
 mod scanning;
 mod searches;

@@ -9,16 +9,17 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::{Administrator, Nothing};
 use crate::route::{NO_PROJECT, Route, get, of, post, routes};
+use crate::rules::Effect;
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listLoginProviders" => ApiRequest::json(&req.call.services().accounts.login_providers()),
         get("/identity/login-providers", "identity", Nothing, "The providers that a log-in page offers. To log out there too, send the browser to `/c/oidc/logout`.")
             .gives(of::<Vec<LoginProvider>>);
     "testWorkloadToken" => test_token(req).await,
-        post("/identity/workload-test", "identity", Administrator, "Explains what each workload trust says to a token at this site.")
+        post(Effect::Query, "/identity/workload-test", "identity", Administrator, "Explains what each workload trust says to a token at this site.")
             .takes(of::<WorkloadTestReq>, NO_PROJECT).gives(of::<WorkloadTest>);
     "pingOIDC" => ping(req).await,
-        post("/system/oidc/ping", "oidc", Administrator, "Tests whether a URL is that of an OpenID Connect issuer.")
+        post(Effect::Query, "/system/oidc/ping", "oidc", Administrator, "Tests whether a URL is that of an OpenID Connect issuer.")
             .takes(of::<OidcPingReq>, NO_PROJECT);
 };
 

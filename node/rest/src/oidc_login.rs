@@ -204,7 +204,7 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
 /// The body of a request of the command line. Its log-in creates a key, which a read-only mesh refuses.
 async fn device_request<T: DeserializeOwned>(call: &ApiContext, body: &mut Receiving) -> Result<T, Error> {
     same_origin(call)?;
-    if let Some(error) = read_only::refusal(call, None) {
+    if let Some(error) = read_only::refusal(call, false) {
         return Err(error.into());
     }
     crate::error::body(&body.collect_short(MAX_BODY, "a request").await?)

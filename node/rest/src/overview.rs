@@ -13,6 +13,7 @@ use crate::forwarding;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::rules::Effect;
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
@@ -20,22 +21,22 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/problems", "mesh", Administrator, "What is wrong at this site and at others, since when, why, and what to do.")
             .gives(of::<MeshProblems>).list_queries();
     "acknowledgeProblems" => acknowledge(req).await,
-        post("/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
+        post(Effect::Change, "/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
             .takes(of::<AcknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "unacknowledgeProblems" => unacknowledge(req).await,
-        post("/mesh/problems/unacknowledge", "mesh", Administrator, "Withdraw acknowledgements.")
+        post(Effect::Change, "/mesh/problems/unacknowledge", "mesh", Administrator, "Withdraw acknowledgements.")
             .takes(of::<UnacknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "closeSites" => close_sites(req).await,
-        post("/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges the problems of being offline.")
+        post(Effect::Change, "/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges the problems of being offline.")
             .takes(of::<CloseSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "reopenSites" => reopen_sites(req).await,
-        post("/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
+        post(Effect::Change, "/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
             .takes(of::<ReopenSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?)?),
         get("/mesh/summary", "mesh", Administrator, "The number of images, without signatures and reports.")
             .gives(of::<MeshSummary>).list_queries();
     "reportBackup" => report_backup(req).await,
-        post("/mesh/node/backup-outcome", "mesh", Administrator, "Record that a back-up of this node has ended, for monitoring.")
+        post(Effect::Maintenance, "/mesh/node/backup-outcome", "mesh", Administrator, "Record that a back-up of this node has ended, for monitoring.")
             .takes(of::<BackupOutcome>, NO_PROJECT);
     "listLinks" => list_links(req).await,
         get("/mesh/links", "mesh", Administrator, "The connections between sites, with round trip, loss and rate.")

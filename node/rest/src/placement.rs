@@ -13,11 +13,12 @@ use crate::paged::Page;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::rules::Effect;
 use crate::{content, error};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "planPolicies" => plan(req).await,
-        post("/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing. It is `truncated` after 15 s; with `background`, a job takes over after 3 s.")
+        post(Effect::Query, "/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing. It is `truncated` after 15 s; with `background`, a job takes over after 3 s.")
             .with(&[Param::flag("background")]).takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
     "getPlacementMatrix" => matrix(req).await,
         get("/mesh/placement/matrix", "placement", Administrator, "Which image is wanted and held at which site: at most 100 images and 50 sites. `site` is a selector, `repository` a part of a name, `policy` an id.")

@@ -19,6 +19,7 @@ use crate::q::Field;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, PREFIX, Route, delete, get, of, on_project, on_system, patch, post, put, routes};
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 /// The id, name and vendor of the one instance.
@@ -32,22 +33,22 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/p2p/preheat/providers", "preheat", on_system(Instance, List), "The one kind of provider: the mesh.")
             .gives(of::<Vec<PreheatProvider>>);
     "PingInstances" => ping(req).await,
-        post("/p2p/preheat/instances/ping", "preheat", on_system(Instance, Read), "Succeeds for the instance `mesh`, and refuses any other.")
+        post(Effect::Query, "/p2p/preheat/instances/ping", "preheat", on_system(Instance, Read), "Succeeds for the instance `mesh`, and refuses any other.")
             .takes(of::<PreheatInstanceReq>, NO_PROJECT);
     "ListInstances" => instances(req),
         get("/p2p/preheat/instances", "preheat", on_system(Instance, List), "The one instance: the mesh.")
             .lists(of::<PreheatInstance>);
     "CreateInstance" => Err(no_other_provider()),
-        post("/p2p/preheat/instances", "preheat", on_system(Instance, Create), "Always refused: the mesh is the only instance.")
+        post(Effect::Change, "/p2p/preheat/instances", "preheat", on_system(Instance, Create), "Always refused: the mesh is the only instance.")
             .takes(of::<PreheatInstanceReq>, NO_PROJECT).creates();
     "GetInstance" => ApiRequest::json(&named_instance(req)?),
         get("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Read), "The instance `mesh`.")
             .gives(of::<PreheatInstance>);
     "UpdateInstance" => named_instance(req).and_then(|_| Err(built_in())),
-        put("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Update), "Always refused: the instance `mesh` is built in.")
+        put(Effect::Change, "/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Update), "Always refused: the instance `mesh` is built in.")
             .takes(of::<PreheatInstanceReq>, NO_PROJECT);
     "DeleteInstance" => named_instance(req).and_then(|_| Err(built_in())),
-        delete("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Delete), "Always refused: the instance `mesh` is built in.");
+        delete(Effect::Change, "/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Delete), "Always refused: the instance `mesh` is built in.");
     "ListProvidersUnderProject" => ApiRequest::json(&[ProviderUnderProject { id: MESH_ID, provider: format!("{VENDOR} {MESH}"), enabled: true, default: true }]),
         get("/projects/{project_name}/preheat/providers", "preheat", on_project(Policy, List), "The one instance that a project can use.")
             .gives(of::<Vec<ProviderUnderProject>>);
@@ -55,19 +56,19 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name}/preheat/policies", "preheat", on_project(Policy, List), "The replication policies of a project.")
             .lists(of::<PreheatPolicy>);
     "CreatePolicy" => save(req, Create).await,
-        post("/projects/{project_name}/preheat/policies", "preheat", Administrator, "Creates a replication policy in a project.")
+        post(Effect::Change, "/projects/{project_name}/preheat/policies", "preheat", Administrator, "Creates a replication policy in a project.")
             .takes(of::<PreheatPolicyReq>, NO_PROJECT).creates();
     "GetPolicy" => ApiRequest::json(&translate::shown(&named_policy(req).await?, req.project()?.project().settings.id)),
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", on_project(Policy, Read), "A replication policy of a project.")
             .gives(of::<PreheatPolicy>);
     "UpdatePolicy" => save(req, Update).await,
-        put("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Changes a replication policy. Fields that Harbor does not have stay.")
+        put(Effect::Change, "/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Changes a replication policy. Fields that Harbor does not have stay.")
             .takes(of::<PreheatPolicyReq>, NO_PROJECT);
     "ManualPreheat" => executions::start(req).await,
-        post("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Starts a replication policy now at the sites that answer.")
+        post(Effect::Change, "/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Starts a replication policy now at the sites that answer.")
             .creates();
     "DeletePolicy" => remove(req).await,
-        delete("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
+        delete(Effect::Change, "/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
     "ListExecutions" => executions::list(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The starts of a policy that were ordered at this site, and one execution for its trigger unless that is manual.")
             .pages(of::<PreheatExecution>);
@@ -75,7 +76,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now.")
             .gives(of::<PreheatExecution>);
     "StopExecution" => executions::stop(req).await,
-        patch("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");
+        patch(Effect::Stop, "/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");
     "ListTasks" => executions::tasks(req).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks", "preheat", Administrator, "One task for each site of a policy.")
             .pages(of::<PreheatTask>);

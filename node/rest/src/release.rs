@@ -12,15 +12,16 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Handler;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_project, post, routes};
+use crate::rules::Effect;
 use crate::{error, fleet, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "moveTag" => move_tag(req).await,
-        post("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/move", "artifact", on_project(Repository, Push), "Moves a tag to another version, at all sites or at some.")
+        post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/move", "artifact", on_project(Repository, Push), "Moves a tag to another version, at all sites or at some.")
             .takes(of::<TagMoveReq>, NO_PROJECT).gives(of::<TagChange>);
     "rollBackTag" => roll_back(req).await,
-        post("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
+        post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
     "getTagSites" => sites(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "Asks each site which version of a tag it serves, and which are in use. For accounts that may pull it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::q::{Field, ListQuery};
 use crate::request::ApiRequest;
 use crate::route::{NO_PROJECT, Names, PREFIX, Param, Route, get, of, on_system as system, post, put, routes};
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 const fn text(name: &'static str) -> Param {
@@ -23,13 +24,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/replication/executions", "replication", system(Replication, List), "The executions of rules at this site, the newest first.")
             .pages(of::<ReplicationExecution>).with(&[text("sort"), Param::number("policy_id", Names::Nothing), text("status"), text("trigger")]);
     "startReplication" => start(req).await,
-        post("/replication/executions", "replication", system(Replication, Create), "Starts an execution of a rule that runs at this site.")
+        post(Effect::Change, "/replication/executions", "replication", system(Replication, Create), "Starts an execution of a rule that runs at this site.")
             .takes(of::<StartReplicationExecution>, NO_PROJECT).gives(of::<ReplicationExecution>).creates();
     "getReplicationExecution" => ApiRequest::json(&req.call.services().replication.execution(req.system()?, number(req, "execution_id")?)?),
         get("/replication/executions/{execution_id}", "replication", system(Replication, Read), "The state of an execution.")
             .gives(of::<ReplicationExecution>);
     "stopReplication" => stop(req).await,
-        put("/replication/executions/{execution_id}", "replication", system(Replication, Create), "Stops an execution.");
+        put(Effect::Stop, "/replication/executions/{execution_id}", "replication", system(Replication, Create), "Stops an execution.");
     "listReplicationTasks" => tasks(req),
         get("/replication/executions/{execution_id}/tasks", "replication", system(Replication, List), "The tasks of an execution: one for each repository.")
             .pages(of::<ReplicationTask>).with(&[text("sort"), text("status"), text("resource_type")]).list_queries();

@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{Names, Param, Route, get, of, post, routes};
+use crate::rules::Effect;
 use crate::{error, forwarding};
 
 #[rustfmt::skip]
@@ -16,7 +17,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/replication-status", "placement", Administrator, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
             .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
     "runPolicy" => run(req).await,
-        post("/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
+        post(Effect::Change, "/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
             .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>);
 };
 

@@ -10,17 +10,7 @@ use crate::error;
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::{Matched, ProjectKey};
-
-/// The operations on a repository whose answers come from records alone. Any other read may quote manifests or blobs.
-const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
-
-/// The operations that quote manifests, signatures or scan reports of a whole project, and of any project.
-const OF_PROJECT: [&str; 5] =
-    ["listArtifactsOfProject", "listProjectFindings", "getProjectSecuritySummary", "dryRunGates", "listHeldTags"];
-const OF_ANY_PROJECT: [&str; 3] = ["ListVulnerabilities", "getSecuritySummary", "downloadScanData"];
-
-/// The operation that quotes content of the projects that its query names.
-const SEARCH: &str = "searchContent";
+use crate::rules::Quotes;
 
 /// Refuses a read that a site outside the regions has forwarded. Each site on the route checks the one before it.
 pub(super) fn check(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
@@ -30,20 +20,18 @@ pub(super) fn check(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
 
 fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
-    let (path, operation) = (matched.param("repository_name"), matched.route.operation);
-    if operation == SEARCH {
-        return check_search(call, &through.caller.node);
-    }
-    // These cover projects that the caller may not see otherwise, so every project counts.
-    if OF_ANY_PROJECT.contains(&operation) && call.services().artifacts.confines_anything(&through.caller.node) {
-        return Err(error::denied(
-            "a replication policy keeps some content out of the forwarding site's region: connect to this site directly",
-        ));
-    }
-    let quotes_content = !crate::request::changes(call.method()) && !FROM_RECORDS.contains(&operation);
-    if !quotes_content || (path.is_none() && !OF_PROJECT.contains(&operation)) {
-        return Ok(());
-    }
+    let path = match matched.route.quotes() {
+        Quotes::Searched => return check_search(call, &through.caller.node),
+        // It covers projects that the caller may not see otherwise, so every project counts.
+        Quotes::AnyProject if call.services().artifacts.confines_anything(&through.caller.node) => {
+            return Err(error::denied(
+                "a replication policy keeps some content out of the forwarding site's region: connect to this site directly",
+            ));
+        }
+        Quotes::AnyProject | Quotes::Nothing => return Ok(()),
+        Quotes::Project => None,
+        Quotes::Repository => matched.param("repository_name"),
+    };
     // A project hidden from the caller is rejected later, like one that does not exist.
     let key = matched.project(call.headers())?;
     let project = call.authorizer().visible(&call.principal, |seen| match key? {
@@ -102,16 +90,8 @@ mod tests {
         const NO_CONTENT: [&str; 3] = ["listExceptions", "getException", "getCert"];
         // A bundle is never forwarded.
         for route in table::all().iter().filter(|route| quotes_content(route) && route.operation != "exportBundle") {
-            let operation = route.operation;
-            let is_of_repository = route.variables().any(|name| name == "repository_name");
-            let is_listed = OF_PROJECT.iter().chain(&OF_ANY_PROJECT).chain(&NO_CONTENT).any(|it| *it == operation);
-            let is_checked =
-                is_listed || operation == SEARCH || (is_of_repository && !FROM_RECORDS.contains(&operation));
-            assert!(is_checked && route.method == "GET", "{operation}");
-        }
-        for operation in OF_PROJECT.iter().chain(&OF_ANY_PROJECT).chain([&SEARCH]) {
-            let route = table::all().iter().find(|route| route.operation == *operation);
-            assert!(route.is_some_and(quotes_content), "{operation}");
+            let is_checked = route.quotes() != Quotes::Nothing || NO_CONTENT.contains(&route.operation);
+            assert!(is_checked && route.method == "GET", "{}", route.operation);
         }
     }
 }

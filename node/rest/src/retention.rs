@@ -22,6 +22,7 @@ use crate::route::Need::{Handler, LoggedIn};
 use crate::route::{
     NO_PROJECT, Names, PREFIX, Param, ProjectKey, Route, delete, get, of, on_project, patch, post, put, routes,
 };
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 /// The default and the maximum number of images that a dry run lists.
@@ -39,25 +40,25 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/retentions/metadatas", "Retention", LoggedIn, "The templates and selectors of retention rules.")
             .gives(of::<RetentionTemplates>).of_all_sites();
     "createRetention" => create(req).await,
-        post("/retentions", "Retention", Handler, "Creates the retention policy of a project.")
+        post(Effect::Change, "/retentions", "Retention", Handler, "Creates the retention policy of a project.")
             .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();
     "getRetention" => ApiRequest::json(&req.call.services().lifecycle.retention_policy(&permit(req, Read)?)?),
         get("/retentions/{retention_id}", "Retention", Handler, "The retention rules of a project, and their schedule.")
             .gives(of::<RetentionPolicy>).of_named();
     "updateRetention" => update(req).await,
-        put("/retentions/{retention_id}", "Retention", Handler, "Replaces the retention rules and their schedule.")
+        put(Effect::Change, "/retentions/{retention_id}", "Retention", Handler, "Replaces the retention rules and their schedule.")
             .takes(of::<RetentionPolicy>, NO_PROJECT).of_named();
     "deleteRetention" => remove(req).await,
-        delete("/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.")
+        delete(Effect::Change, "/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.")
             .of_named();
     "triggerRetentionExecution" => start(req).await,
-        post("/retentions/{retention_id}/executions", "Retention", Handler, "Starts a run of retention at this site.")
+        post(Effect::Change, "/retentions/{retention_id}/executions", "Retention", Handler, "Starts a run of retention at this site.")
             .takes(of::<RetentionRunReq>, NO_PROJECT).of_named().creates();
     "listRetentionExecutions" => executions(req),
         get("/retentions/{retention_id}/executions", "Retention", Handler, "The runs at this site, the newest first.")
             .pages(of::<RetentionExecution>).of_named();
     "operateRetentionExecution" => stop(req).await,
-        patch("/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
+        patch(Effect::Stop, "/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
             .takes(of::<RetentionStopReq>, NO_PROJECT).of_named();
     "listRetentionTasks" => tasks(req),
         get("/retentions/{retention_id}/executions/{eid}/tasks", "Retention", Handler, "What a run did in each repository.")
@@ -72,13 +73,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, List), "The immutability rules, in Harbor's form.")
             .lists(of::<HarborTagRule>);
     "CreateImmuRule" => save_immutable(req, None).await,
-        post("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, Create), "Creates an immutability rule from Harbor's form.")
+        post(Effect::Change, "/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, Create), "Creates an immutability rule from Harbor's form.")
             .takes(of::<HarborTagRule>, NO_PROJECT).creates();
     "UpdateImmuRule" => { let (id, _) = item_permit(req, ImmutableRuleKind::SPEC, Update)?; save_immutable(req, Some(id)).await },
-        put("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Update), "Changes an immutability rule from Harbor's form.")
+        put(Effect::Change, "/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Update), "Changes an immutability rule from Harbor's form.")
             .takes(of::<HarborTagRule>, NO_PROJECT);
     "DeleteImmuRule" => remove_immutable(req).await,
-        delete("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Delete), "Deletes an immutability rule.");
+        delete(Effect::Change, "/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Delete), "Deletes an immutability rule.");
 };
 
 /// The permit for the policy in the path. The policy of a hidden project is answered like an absent one.

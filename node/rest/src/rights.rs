@@ -8,7 +8,8 @@ use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOCA
 use auth::policy::{Permission, permission_of};
 
 use crate::openapi::need;
-use crate::route::{Need, PREFIX};
+use crate::route::{Need, PREFIX, Route};
+use crate::rules::Quotes;
 use crate::table;
 
 const PREFACE: &str = "# Who may do what
@@ -16,6 +17,11 @@ const PREFACE: &str = "# Who may do what
 <!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib -->
 
 The system administrator may do everything. A robot may do what it was given, and no more than that.
+";
+
+const RULES: &str = "The rules begin with the route's effect. [Read-only mode](harbor-compatibility.md#read-only-mode) refuses `change` and `membership`.
+A route with a dry run can be tried by `POST /mesh/dry-runs/requests`. A response that quotes content passes no site outside that content's regions.
+
 ";
 
 /// The document.
@@ -32,9 +38,10 @@ pub(crate) fn markdown() -> String {
     let [pull, push, delete] = [Pull, Push, Delete].map(permission_of);
     let _ =
         writeln!(out, "Under `/v2`, reads need `{pull}`, pushes `{push}`, and deletes, also of a tag, `{delete}`.\n");
-    header(&mut out, "route | takes");
-    // One column more than the roles have.
-    out = out.replacen("|---|", "|---|---|", 1);
+    out.push_str(RULES);
+    header(&mut out, "route | takes | rules");
+    // Two columns more than the roles have.
+    out = out.replacen("|---|", "|---|---|---|", 1);
     for route in table::all() {
         let marks = match route.need {
             Need::Project(right) => cells(right),
@@ -42,7 +49,7 @@ pub(crate) fn markdown() -> String {
                 " |".repeat(ROLES.len() + 1)
             }
         };
-        let _ = writeln!(out, "| `{} {}` | {} |{marks}", route.method, route.path, need(route.need));
+        let _ = writeln!(out, "| `{} {}` | {} | {} |{marks}", route.method, route.path, need(route.need), rules(route));
     }
 
     out.push_str("\n## Roles in a project\n\n");
@@ -57,6 +64,16 @@ pub(crate) fn markdown() -> String {
         let _ = writeln!(out, "\n## What a robot can be given {title}\n\n{}", words.join("\n"));
     }
     out
+}
+
+fn rules(route: &Route) -> String {
+    let notes = [
+        (route.rules.ignores_read_only, ", also in read-only mode"),
+        (route.rules.has_dry_run, ", dry run"),
+        (route.quotes() != Quotes::Nothing, ", quotes content"),
+    ];
+    let effect = format!("{:?}", route.rules.effect).to_lowercase();
+    notes.iter().filter(|(applies, _)| *applies).fold(effect, |text, (_, note)| text + note)
 }
 
 fn cells(right: Permission) -> String {

@@ -14,6 +14,7 @@ use crate::error;
 use crate::error::Error;
 use crate::q::flag;
 use crate::request::ApiRequest;
+use crate::rules::{Effect, Rules};
 
 pub(crate) use auth::policy::ProjectKey;
 
@@ -180,9 +181,9 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Whether it is one of Portolan's own routes and has all its parameters in the query. The body of an import is its file.
+    /// Whether it is one of Portolan's own routes and has all its parameters in the query.
     pub(crate) fn reads_only_query(&self) -> bool {
-        let has_body = self.body.is_some() || self.operation == "importBundle";
+        let has_body = self.body.is_some() || self.rules.has_file;
         self.path.starts_with("/mesh/") && !self.params.is_empty() && !has_body
     }
 }
@@ -212,6 +213,7 @@ pub(crate) struct RouteSpec {
     pub(crate) path: &'static str,
     pub(crate) tag: &'static str,
     pub(crate) need: Need,
+    pub(crate) rules: Rules,
     pub(crate) summary: &'static str,
     pub(crate) params: &'static [Param],
     pub(crate) last_param: Option<Param>,
@@ -232,10 +234,11 @@ pub(crate) struct RouteSpec {
 }
 
 macro_rules! methods {
-    ($($function:ident = $method:literal,)+) => {
+    ($($function:ident($($given:ident)?) = $method:literal, $effect:expr;)+) => {
         $(
             #[doc = concat!("A route for `", $method, "` that answers 200 and nothing else.")]
             pub(crate) const fn $function(
+                $($given: Effect,)?
                 path: &'static str,
                 tag: &'static str,
                 need: Need,
@@ -246,6 +249,7 @@ macro_rules! methods {
                     path,
                     tag,
                     need,
+                    rules: Rules::of($effect),
                     summary,
                     params: &[],
                     last_param: None,
@@ -264,7 +268,14 @@ macro_rules! methods {
     };
 }
 
-methods! { get = "GET", head = "HEAD", post = "POST", put = "PUT", patch = "PATCH", delete = "DELETE", }
+methods! {
+    get() = "GET", Effect::Query;
+    head() = "HEAD", Effect::Query;
+    post(effect) = "POST", effect;
+    put(effect) = "PUT", effect;
+    patch(effect) = "PATCH", effect;
+    delete(effect) = "DELETE", effect;
+}
 
 impl RouteSpec {
     /// The route with this description.

@@ -13,14 +13,15 @@ use crate::error::Error;
 use crate::q::Field;
 use crate::request::ApiRequest;
 use crate::route::{NO_PROJECT, Route, get, of, on_project, on_system, patch, post, put, routes};
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "pingScanner" => ping(req).await,
-        post("/scanners/ping", "scanner", on_system(Scanner, Read), "Tests the connection to a scanner, saved or described in the body.")
+        post(Effect::Query, "/scanners/ping", "scanner", on_system(Scanner, Read), "Tests the connection to a scanner, saved or described in the body.")
             .takes(of::<ScannerRegistrationReq>, NO_PROJECT);
     "setScannerAsDefault" => set_default(req).await,
-        patch("/scanners/{registration_id}", "scanner", on_system(Scanner, Update), "Makes a scanner the one of projects that choose none.")
+        patch(Effect::Change, "/scanners/{registration_id}", "scanner", on_system(Scanner, Update), "Makes a scanner the one of projects that choose none.")
             .takes(of::<IsDefault>, NO_PROJECT);
     "getScannerMetadata" => metadata(req).await,
         get("/scanners/{registration_id}/metadata", "scanner", on_system(Scanner, Read), "Asks a scanner for its name and capabilities.")
@@ -29,8 +30,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Read), "The scanner of a project, without its URL. `{}` if that is the built-in one and this site has none.")
             .gives(of::<ScannerRegistration>);
     "setScannerOfProject" => choose(req).await,
-        put("/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Create), "Chooses the scanner of a project.")
-            .takes(of::<ProjectScanner>, NO_PROJECT);
+        put(Effect::Change, "/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Create), "Chooses the scanner of a project.")
+            .takes(of::<ProjectScanner>, NO_PROJECT).dry_run();
     "listScannerCandidatesOfProject" => candidates(req).await,
         get("/projects/{project_name_or_id}/scanner/candidates", "project", on_project(Scanner, Create), "The scanners that a project can choose, without their URLs.")
             .lists(of::<ScannerRegistration>);

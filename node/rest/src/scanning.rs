@@ -16,17 +16,18 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::{Handler, LoggedIn};
 use crate::route::{NO_PROJECT, Route, get, of, on_project, on_system, post, put, routes};
+use crate::rules::Effect;
 
 /// The longest body of a request to start or stop a scan.
 const MAX_REQUEST: usize = 1024;
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "scanArtifact" => scan(req).await,
-        post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan", "scan", Handler, "Scans an image, or each image of an index. Needs `scan:create`, or `sbom:create` for an SBOM.")
-            .takes(of::<ScanRequest>, NO_PROJECT).accepts();
+        post(Effect::Change, "/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan", "scan", Handler, "Scans an image, or each image of an index. Needs `scan:create`, or `sbom:create` for an SBOM.")
+            .takes(of::<ScanRequest>, NO_PROJECT).accepts().audited();
     "stopScanArtifact" => stop(req).await,
-        post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan/stop", "scan", Handler, "Stops the scans of an artifact at this site. Needs `scan:stop`, or `sbom:stop` for an SBOM.")
-            .takes(of::<ScanRequest>, NO_PROJECT).accepts();
+        post(Effect::Stop, "/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan/stop", "scan", Handler, "Stops the scans of an artifact at this site. Needs `scan:stop`, or `sbom:stop` for an SBOM.")
+            .takes(of::<ScanRequest>, NO_PROJECT).accepts().audited();
     "getReportLog" => log(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan/{report_id}/log", "scan", on_project(Resource::Scan, Verb::Read), "The log of an image's latest scan at this site.")
             .text().list_queries();
@@ -40,13 +41,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Read), "This site's schedule for scanning all images.")
             .gives(of::<Schedule>);
     "createScanAllSchedule" => { schedule(req, true).await?; Ok(req.created("/api/v2.0/system/scanAll/schedule")) },
-        post("/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Create), "Schedules scans of all images, or starts one now.")
+        post(Effect::Change, "/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Create), "Schedules scans of all images, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
     "updateScanAllSchedule" => { schedule(req, false).await?; Ok(ApiRequest::done()) },
-        put("/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Update), "Changes the schedule for scanning all images.")
+        put(Effect::Change, "/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Update), "Changes the schedule for scanning all images.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
     "stopScanAll" => stop_all(req).await,
-        post("/system/scanAll/stop", "scanAll", on_system(Resource::ScanAll, Verb::Stop), "Stops the scan of all images.")
+        post(Effect::Stop, "/system/scanAll/stop", "scanAll", on_system(Resource::ScanAll, Verb::Stop), "Stops the scan of all images.")
             .accepts();
     "getLatestScanAllMetrics" => ApiRequest::json(&req.call.services().scanning.scan_all_metrics(req.system()?, false)),
         get("/scans/all/metrics", "scanAll", on_system(Resource::ScanAll, Verb::Read), "The progress of the latest scan of all images.")

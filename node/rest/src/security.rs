@@ -15,6 +15,7 @@ use crate::paged::Page;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, on_project, put, routes};
+use crate::rules::{Effect, Quotes};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getAdmission" => admission(req).await,
@@ -22,20 +23,20 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .gives(of::<ImageAdmission>).list_queries();
     "dryRunGates" => dry_run(req).await,
         get("/mesh/projects/{project_name}/dry-run", "gate", on_project(Resource::Metadata, Read), "What this site would refuse if the project's gates were enforced now. Repeat with `after` while the answer has `next`.")
-            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries();
+            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries().quoting(Quotes::Project);
     "listHeldTags" => held_tags(req).await,
         get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates.")
-            .pages(of::<HeldTagInfo>);
+            .pages(of::<HeldTagInfo>).quoting(Quotes::Project);
     "dropHeldTag" => drop_held_tag(req).await,
-        delete("/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
+        delete(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
     "listDenials" => Page::read(&req.call.query()?)?.of(req.call.services().gates.denied_digests(req.administrator()?)).respond(&req.call.head.uri),
         get("/mesh/denials", "gate", Administrator, "The digests that no site serves.")
             .pages(of::<DeniedDigest>);
     "denyDigest" => deny(req).await,
-        put("/mesh/denials/{denied_digest}", "gate", Administrator, "Stop an image or a layer at all sites, in all projects and caches.")
+        put(Effect::Change, "/mesh/denials/{denied_digest}", "gate", Administrator, "Stop an image or a layer at all sites, in all projects and caches.")
             .takes(of::<DenialReq>, NO_PROJECT).of_all_sites();
     "liftDenial" => set_denial(req, None).await,
-        delete("/mesh/denials/{denied_digest}", "gate", Administrator, "Serve a denied digest again.")
+        delete(Effect::Change, "/mesh/denials/{denied_digest}", "gate", Administrator, "Serve a denied digest again.")
             .of_all_sites();
 };
 

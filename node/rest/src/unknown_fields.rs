@@ -27,7 +27,7 @@ const LENIENT_TAGS: &str = "artifact,configure,immutable,jobservice,label,oidc,p
 /// Whether a request's unknown fields are ignored. A client opts out by `Prefer: handling=strict` (RFC 7240).
 pub(crate) fn are_ignored(route: &Route, headers: &HeaderMap) -> bool {
     let is_own = route.path.starts_with("/mesh/") || route.path.contains("/immutable-rules");
-    let is_lenient = LENIENT_TAGS.split(',').any(|tag| tag == route.tag) || route.operation == "pingLdap";
+    let is_lenient = LENIENT_TAGS.split(',').any(|tag| tag == route.tag) || route.rules.is_lenient;
     let mut preferences = headers.get_all("prefer").iter().flat_map(|it| it.to_str().unwrap_or_default().split(','));
     is_lenient && !is_own && !preferences.any(|it| it.trim().eq_ignore_ascii_case("handling=strict"))
 }

@@ -19,6 +19,7 @@ use crate::paged::Paged;
 use crate::q::Field;
 use crate::request::ApiRequest;
 use crate::route::{Names, Param, Route, get, of, on_project, post, routes};
+use crate::rules::Effect;
 use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
@@ -35,7 +36,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             on_project(NotificationPolicy, Read), "The last ten attempts of a delivery.")
             .text();
     "testWebhook" => test(req).await,
-        post("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/test", "webhook", on_project(NotificationPolicy, Update),
+        post(Effect::Change, "/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/test", "webhook", on_project(NotificationPolicy, Update),
             "Sends a made-up push event at once, and tells how the receiver answered.")
             .gives(of::<WebhookTestResult>);
     "LastTrigger" => last_triggers(req).await,

@@ -151,7 +151,7 @@ pub(crate) async fn route_here(
     if !path.starts_with("/v2/") {
         return Arc::clone(&call.app.parts.api).answer(call, body).await;
     }
-    match crate::read_only::refusal(call, None) {
+    match crate::read_only::refusal(call, false) {
         Some(error) => ("read-only", Err(error)),
         None => v2::answer(call, body).await,
     }

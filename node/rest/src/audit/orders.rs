@@ -7,23 +7,10 @@ use storage::meta::Operation;
 use crate::request::ApiRequest;
 use crate::route::PREFIX;
 
-/// Their operations.
-pub(crate) const ORDERS: &[&str] = &[
-    "collectGarbage",
-    "scrubNode",
-    "snapshotNode",
-    "stopPurge",
-    "scanArtifact",
-    "stopScanArtifact",
-    "prefetch",
-    "refreshDirectory",
-    "confirmBundle",
-];
-
 /// Logs a request that has succeeded, if it is such an order.
 pub(crate) fn log(req: &ApiRequest<'_>) {
     let (call, route) = (req.call, req.matched.route);
-    if !ORDERS.contains(&route.operation) {
+    if !route.rules.is_audited {
         return;
     }
     let mut after = json!({ "action": route.operation });

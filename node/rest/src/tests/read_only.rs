@@ -1,7 +1,6 @@
 //! Read-only mode, against every route of the table and every request of the registry's own interface.
 
 use serde_json::{Value, json};
-use server::read_only::ALLOWED;
 
 use super::Edge;
 use super::matrix::REGISTRY;
@@ -13,30 +12,34 @@ async fn set(edge: &Edge, is_on: bool) {
 }
 
 #[tokio::test]
-async fn read_only_mode_refuses_every_change_that_is_not_listed() {
+async fn read_only_mode_refuses_every_change_that_is_not_exempt() {
     let edge = Edge::start().await;
     let digest = edge.push_image("open/app", Some("v1"), "app").await;
     set(&edge, true).await;
     let of_api = table::all().iter().map(|route| {
         let path =
             route.variables().fold(route.path.to_owned(), |path, name| path.replace(&format!("{{{name}}}"), "1"));
-        (route.method, format!("{PREFIX}{path}"), ALLOWED.contains(&route.operation))
+        (route.method, format!("{PREFIX}{path}"), route.works_when_read_only())
     });
     let of_clients = REGISTRY.into_iter().chain([("PUT", "blobs/uploads/00000000000000000000000000000000")]);
     let of_clients = of_clients.map(|(method, path)| {
         let path = path.replace("{digest}", &digest.to_string()).replace("{blob}", &digest.to_string());
         (method, format!("/v2/open/app/{path}"), false)
     });
-    let mut allowed = 0;
+
     for (method, target, is_allowed) in
         of_api.chain(of_clients).filter(|(method, ..)| !["GET", "HEAD"].contains(method))
     {
         let answer = edge.admin(method, &target, "", br#"{"dry-run":1}"#).await;
         let is_refused = answer.status == 403 && String::from_utf8_lossy(&answer.body).contains("is set read-only");
         assert_eq!(is_refused, !is_allowed, "{method} {target}: {answer:?}");
-        allowed += usize::from(is_allowed);
     }
-    assert_eq!(allowed, ALLOWED.len(), "the list names an operation that is no change, or does not exist");
+    for route in table::all()
+        .iter()
+        .filter(|route| route.operation.to_lowercase().starts_with("stop") || route.summary.starts_with("Stops a"))
+    {
+        assert!(route.works_when_read_only(), "{}", route.operation);
+    }
     assert_eq!(edge.admin("GET", "/v2/open/app/manifests/v1", "", b"").await.status, 200);
 }
 

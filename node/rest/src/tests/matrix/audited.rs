@@ -22,8 +22,7 @@ async fn every_change_names_its_caller_and_its_values_and_no_secret() {
     let route_of = |name: &str| {
         table::all().iter().find(|route| route.operation == name).unwrap_or_else(|| panic!("no route {name}"))
     };
-    for name in cases.iter().flat_map(|(names, _)| names.split(' ')).chain(crate::audit::orders::ORDERS.iter().copied())
-    {
+    for name in cases.iter().flat_map(|(names, _)| names.split(' ')) {
         route_of(name);
     }
     let mut world = World::new().await;

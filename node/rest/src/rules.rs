@@ -1,0 +1,113 @@
+//! The rules that a route declares for the middleware. `docs/reference/permissions.md` prints them.
+
+use crate::route::RouteSpec;
+
+/// What a request does. Every route that is no `GET` or `HEAD` has to say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Changes nothing.
+    Query,
+    /// Changes images, projects, accounts or rules, or starts work that may.
+    Change,
+    /// Keeps a site or its disk running.
+    Maintenance,
+    /// Stops or pauses work.
+    Stop,
+    /// Decides which sites are in the mesh, or their grants. A suspended authority can't forward it.
+    Membership,
+}
+
+/// Whose manifests, blobs or scan reports a response may quote. It must not pass a site outside their regions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Quotes {
+    Nothing,
+    /// Those of the repository in the path.
+    Repository,
+    /// Those of the project in the path.
+    Project,
+    AnyProject,
+    /// Those of the projects that the search terms name.
+    Searched,
+}
+
+/// The queue in which a change waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Queue {
+    /// That of its caller.
+    Caller,
+    /// Also that for a thread: anybody may register, and a new name is compared with all others.
+    Registrations,
+    /// One of the handler, whose work takes minutes.
+    Own,
+}
+
+/// The content that a route deletes. A site that may not do so asks an authority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deletes {
+    Repository,
+    /// The tag or digest in this segment of the path.
+    Reference(&'static str),
+}
+
+/// Declares each optional rule once: its field, its default, and the method of [`RouteSpec`] that sets it.
+macro_rules! rules {
+    ($($(#[$doc:meta])+ $field:ident: $type:ty = $default:expr, $method:ident($($given:ident: $of:ty)?) => $value:expr;)+) => {
+        /// The rules of one route.
+        #[derive(Clone, Copy, Debug)]
+        pub(crate) struct Rules {
+            pub(crate) effect: Effect,
+            $($(#[$doc])+ pub(crate) $field: $type,)+
+        }
+
+        impl Rules {
+            pub(crate) const fn of(effect: Effect) -> Self {
+                Self { effect, $($field: $default,)+ }
+            }
+        }
+
+        impl RouteSpec {
+            $($(#[$doc])+ pub(crate) const fn $method(mut self $(, $given: $of)?) -> Self {
+                self.rules.$field = $value;
+                self
+            })+
+        }
+    };
+}
+
+rules! {
+    /// A change that works in read-only mode: the way out of it, or shutting out a stolen site.
+    ignores_read_only: bool = false, despite_read_only() => true;
+    /// A dry run takes it. The handler stays in its task, and asks [`model::is_dry_run`] before any effect outside the model.
+    has_dry_run: bool = false, dry_run() => true;
+    /// The request itself goes to the audit log, because it writes no value that would.
+    is_audited: bool = false, audited() => true;
+    /// It may change an account, though its tag is not `user` or `robot`. So it is sent only to authorities.
+    is_of_accounts: bool = false, of_accounts() => true;
+    /// Unknown fields of its body are ignored, unlike those of the other routes with its tag.
+    is_lenient: bool = false, lenient() => true;
+    /// Its body is a file.
+    has_file: bool = false, takes_file() => true;
+    /// Replaces the default of [`RouteSpec::quotes`].
+    quotes: Option<Quotes> = None, quoting(quotes: Quotes) => Some(quotes);
+    /// See [`Queue`].
+    queue: Queue = Queue::Caller, queued(queue: Queue) => queue;
+    /// See [`Deletes`].
+    deletes: Option<Deletes> = None, deleting(deletes: Deletes) => Some(deletes);
+}
+
+impl RouteSpec {
+    /// Whether read-only mode lets it through.
+    pub(crate) fn works_when_read_only(&self) -> bool {
+        match self.rules.effect {
+            Effect::Query | Effect::Maintenance | Effect::Stop => true,
+            Effect::Change | Effect::Membership => self.rules.ignores_read_only,
+        }
+    }
+
+    /// The content that the response may quote. By default, a query about a repository quotes that.
+    pub(crate) fn quotes(&self) -> Quotes {
+        let reads_repository =
+            self.rules.effect == Effect::Query && self.variables().any(|name| name == "repository_name");
+        self.rules.quotes.unwrap_or(if reads_repository { Quotes::Repository } else { Quotes::Nothing })
+    }
+}
