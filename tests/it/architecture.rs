@@ -127,7 +127,7 @@ fn handlers_take_no_short_cuts() {
     for folder in ["node/server/src", "node/rest/src"] {
         sources(&root().join(folder), &mut files);
     }
-    for file in files.iter().filter(|file| !file.starts_with(root().join("node/rest/src/tests"))) {
+    for file in &files {
         let text: String = fs::read_to_string(file).expect("a source").split_whitespace().collect();
         for name in UNCHECKED.split_whitespace() {
             assert!(!text.contains(name), "{} uses {name}", file.display());

@@ -32,7 +32,7 @@ fn shape(path: &str) -> Vec<String> {
 }
 
 /// Whether Harbor has this route.
-pub(crate) fn is_harbors(route: &crate::route::Route) -> bool {
+fn is_harbors(route: &crate::route::Route) -> bool {
     let mut operations = lines(OPERATIONS).filter_map(|line| line.rsplit_once('\t'));
     operations.any(|(start, path)| start.ends_with(route.method) && shape(path) == shape(route.path))
 }
@@ -78,4 +78,15 @@ fn markdown() -> String {
 #[test]
 fn the_reference_is_what_the_code_says() {
     assert_written("docs/reference/harbor-operations.md", &markdown());
+}
+
+#[test]
+fn only_harbors_routes_are_lenient() {
+    /// Parts of the paths of Harbor's routes for accounts, and for rules that delete.
+    const STRICT: [&str; 8] =
+        ["/users", "/usergroups", "/robots", "/members", "/retentions", "/replication/", "/gc/", "/purgeaudit/"];
+    for route in table::all().iter().filter(|route| route.body.is_some()) {
+        let is_lenient = is_harbors(route) && !STRICT.iter().any(|part| route.path.contains(part));
+        assert_eq!(crate::testing::is_lenient(route), is_lenient, "{}", route.operation);
+    }
 }

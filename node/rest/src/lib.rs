@@ -58,7 +58,7 @@ mod retention;
 #[cfg(test)]
 mod rights;
 mod robots;
-mod route;
+pub mod route;
 mod router;
 mod rules;
 mod scanners;
@@ -68,9 +68,9 @@ mod security;
 mod session;
 mod sorted;
 mod system;
-mod table;
-#[cfg(test)]
-mod tests;
+pub mod table;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod unknown_fields;
 mod users;
 mod webhooks;

@@ -1,4 +1,5 @@
 //! The description of a route, and the values that a request gives to its variable segments.
+#![expect(missing_docs, reason = "public for the tests; plain fields need no comment")]
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -19,7 +20,7 @@ use crate::rules::{Effect, Rules};
 pub(crate) use auth::policy::ProjectKey;
 
 /// The prefix of all paths.
-pub(crate) const PREFIX: &str = "/api/v2.0";
+pub const PREFIX: &str = "/api/v2.0";
 
 /// The segments that name a project: by name, and by name or id.
 const PROJECT: &str = "project_name";
@@ -30,7 +31,7 @@ const X_IS_RESOURCE_NAME: &str = "x-is-resource-name";
 
 /// The authorization that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub enum Need {
     /// Nothing: not even a login.
     Nothing,
     /// Any account.
@@ -56,7 +57,7 @@ pub(crate) const fn on_project(resource: Resource, action: Verb) -> Need {
 }
 
 /// Makes the schema of a type; [`of`] is one for each.
-pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
+pub type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 /// The schema of `T`. Only tests read schemas, so their code stays out of the program.
 pub(crate) fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
@@ -68,7 +69,7 @@ pub(crate) type Words = BTreeMap<String, String>;
 
 /// The type of a query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub enum Holds {
     /// Any text.
     Text,
     /// A whole number.
@@ -79,7 +80,7 @@ pub(crate) enum Holds {
 
 /// The kind of project resource that a request input names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Names {
+pub enum Names {
     /// Nothing of any project.
     Nothing,
     /// A project, by its number or its name.
@@ -91,14 +92,14 @@ pub(crate) enum Names {
 }
 
 /// The paths at which a body names projects: keys separated by slashes, with `*` for each element of a list.
-pub(crate) type Places = &'static [&'static str];
+pub type Places = &'static [&'static str];
 
 /// A body that names no project.
 pub(crate) const NO_PROJECT: Places = &[];
 
 /// The requests to a route that a site without all projects may forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub enum Reach {
     /// None: the route reveals projects that the request does not name.
     Nothing,
     /// All: every site already knows the route's data.
@@ -109,11 +110,11 @@ pub(crate) enum Reach {
 
 /// A parameter of the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Param {
-    pub(crate) name: &'static str,
-    pub(crate) holds: Holds,
-    pub(crate) required: bool,
-    pub(crate) names: Names,
+pub struct Param {
+    pub name: &'static str,
+    pub holds: Holds,
+    pub required: bool,
+    pub names: Names,
 }
 
 impl Param {
@@ -140,7 +141,7 @@ impl Param {
 
 /// The list parameters that a route takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Listing {
+pub enum Listing {
     /// It is not a list.
     No,
     /// By `page` and `page_size`.
@@ -151,8 +152,7 @@ pub(crate) enum Listing {
 
 /// The body of a successful response.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
-pub(crate) enum Answer {
+pub enum Answer {
     /// No body.
     Empty,
     /// An object.
@@ -173,9 +173,9 @@ pub(crate) type RouteHandler =
 
 /// One operation on one resource, with its handler.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Route {
+pub struct Route {
     /// Harbor's `operationId`, or ours in the same style.
-    pub(crate) operation: &'static str,
+    pub operation: &'static str,
     pub(crate) handler: RouteHandler,
     spec: RouteSpec,
 }
@@ -206,31 +206,30 @@ pub(crate) use routes;
 
 /// The description of a route. [`RouteSpec::serves`] adds the handler, without which it can't enter the table.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
-pub(crate) struct RouteSpec {
-    pub(crate) method: &'static str,
+pub struct RouteSpec {
+    pub method: &'static str,
     /// Below [`PREFIX`]; `{name}` stands for one segment.
-    pub(crate) path: &'static str,
-    pub(crate) tag: &'static str,
-    pub(crate) need: Need,
+    pub path: &'static str,
+    pub tag: &'static str,
+    pub need: Need,
     pub(crate) rules: Rules,
-    pub(crate) summary: &'static str,
-    pub(crate) params: &'static [Param],
-    pub(crate) last_param: Option<Param>,
-    pub(crate) listing: Listing,
+    pub summary: &'static str,
+    pub params: &'static [Param],
+    pub last_param: Option<Param>,
+    pub listing: Listing,
     /// Whether the response may need a long scan: see `server::list_queries`.
-    pub(crate) list_queries: bool,
-    pub(crate) body: Option<SchemaOf>,
+    pub list_queries: bool,
+    pub body: Option<SchemaOf>,
     /// The paths at which the body names projects.
-    pub(crate) places: Places,
+    pub places: Places,
     reach: Option<Reach>,
     /// The governed kind of the route, if each of its items belongs either to a project or to the system.
-    pub(crate) scoped_kind: Option<&'static KindSpec>,
-    pub(crate) answer: Answer,
+    pub scoped_kind: Option<&'static KindSpec>,
+    pub answer: Answer,
     /// Whether success is 201 with `Location`, not 200.
-    pub(crate) created: bool,
+    pub created: bool,
     /// Whether success is 202, because the work continues.
-    pub(crate) accepted: bool,
+    pub accepted: bool,
 }
 
 macro_rules! methods {
@@ -280,6 +279,8 @@ methods! {
 impl RouteSpec {
     /// The route with this description.
     pub(crate) const fn serves(self, operation: &'static str, handler: RouteHandler) -> Route {
+        // The unit tests read the table and call no handler, so they need not compile any. `tests/api` calls them.
+        let handler: RouteHandler = if cfg!(test) { |_| Box::pin(std::future::pending()) } else { handler };
         Route { operation, handler, spec: self }
     }
 
@@ -333,7 +334,7 @@ impl RouteSpec {
     }
 
     /// The requests that a site without all projects may forward. The default is none.
-    pub(crate) fn reach(&self) -> Reach {
+    pub fn reach(&self) -> Reach {
         let has_project = || self.variables().any(|name| matches!(name, PROJECT | PROJECT_KEY));
         match self.reach {
             Some(reach) => reach,
@@ -400,7 +401,7 @@ impl RouteSpec {
     }
 
     /// The names of the variable segments, in their order.
-    pub(crate) fn variables(&self) -> impl Iterator<Item = &'static str> {
+    pub fn variables(&self) -> impl Iterator<Item = &'static str> {
         self.path.split('/').filter_map(variable)
     }
 }

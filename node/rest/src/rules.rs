@@ -97,7 +97,7 @@ rules! {
 
 impl RouteSpec {
     /// Whether read-only mode lets it through.
-    pub(crate) fn works_when_read_only(&self) -> bool {
+    pub fn works_when_read_only(&self) -> bool {
         match self.rules.effect {
             Effect::Query | Effect::Maintenance | Effect::Stop => true,
             Effect::Change | Effect::Membership => self.rules.ignores_read_only,

@@ -58,7 +58,7 @@ const WITH: [Param; 7] = [
 ];
 
 /// Every route there is.
-pub(crate) fn all() -> &'static [Route] {
+pub fn all() -> &'static [Route] {
     static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         [
             LISTED,

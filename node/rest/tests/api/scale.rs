@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::cost::count_rows_in;
+use node_rest::route::{Answer, PREFIX};
+use node_rest::table;
 use protocol::{Digest, Manifest, Timestamp};
 use serde_json::json;
 use storage::meta::{AuditContext, PublishManifest};
 
 use super::{Edge, basic};
-use crate::route::{Answer, PREFIX};
-use crate::table;
 
 /// Repositories in `wide`, and images in `deep/app`. The smaller number fills every page.
 const SIZES: [u64; 2] = [130, 190];

@@ -8,15 +8,15 @@ mod world;
 use std::collections::BTreeSet;
 
 use features::GOVERNED_KINDS;
+use node_rest::route::{Holds, Listing, PREFIX, Param, Reach, Route};
+use node_rest::table;
+use node_rest::testing::find;
 use resources::KindAccess;
 use serde_json::{Value, json};
 
 use self::world::{Asking, By, Outsider, SAID, Told, World};
 use super::governed::{example, kind_of};
 use super::matrix::REGISTRY;
-use crate::paths::find;
-use crate::route::{Holds, Listing, PREFIX, Param, Reach, Route};
-use crate::table;
 
 /// Reads that tell even an administrator nothing of projects and what belongs to them.
 const OF_NOTHING_PRIVATE: &[&str] = &[
@@ -339,9 +339,9 @@ async fn ask_all(world: &World, outsider: &Outsider, askings: &[Asking]) -> Vec<
 /// Whether a request applies to a caller. An administrator may change data that every site knows through any site.
 fn is_for(outsider: &Outsider, asking: &Asking) -> bool {
     let path = asking.target.split('?').next().unwrap_or_default();
-    let route = || find(&asking.method.parse().unwrap(), path).map(|matched| matched.route);
+    let route = || find(&asking.method.parse().unwrap(), path);
     matches!(outsider.by, By::Headers(_))
-        || route().is_ok_and(|route| route.reach() != Reach::Everything || asking.method == "GET")
+        || route().is_some_and(|route| route.reach() != Reach::Everything || asking.method == "GET")
 }
 
 /// The responses that differ from those without the private data.

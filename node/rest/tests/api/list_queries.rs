@@ -10,6 +10,8 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::os::until::until;
 use base::workers::slots::{Tenant, WorkQueueFull};
+use node_rest::route::PREFIX;
+use node_rest::table;
 use serde_json::json;
 use server::client::Peer;
 use server::context::RequestContext;
@@ -18,8 +20,6 @@ use server::traffic::Traffic;
 use server::{AppState, Origin, Response, Surface, list_queries};
 
 use super::{Answer, Edge};
-use crate::route::PREFIX;
-use crate::table;
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 

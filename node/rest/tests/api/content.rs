@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::Digest;
 
 use super::{Edge, basic};
-use crate::tests::pattern;
+use crate::pattern;
 
 #[tokio::test]
 async fn a_blob_in_chunks_and_out_of_order() {

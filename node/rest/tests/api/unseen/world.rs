@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::BodyExt;
+use node_rest::forwarded_api::ForwardedApi;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use resources::{KindAccess, KindSpec};
@@ -17,7 +18,6 @@ use site::forward::{Administration, Caller, ForwardedIdentity, ForwardedRequest}
 use super::super::governed::{collection, creatable, example};
 use super::super::requests::{basic_of, number};
 use super::super::{Edge, basic};
-use crate::forwarded_api::ForwardedApi;
 
 /// Texts in the private data that no request contains.
 pub(super) const SAID: [&str; 6] = [

@@ -1,14 +1,14 @@
 //! Every route that changes something is audited under its caller, with values and without secrets. A new route is
 //! called by itself, with its line of `audited.txt` or the example of its kind.
 
+use node_rest::table;
 use serde_json::{Value, json};
 
 use super::super::governed::{example, kind_of};
 use super::world::World;
 use super::{objects, path};
-use crate::table;
 
-const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/matrix/audited.txt");
+const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/api/matrix/audited.txt");
 
 #[tokio::test]
 async fn every_change_names_its_caller_and_its_values_and_no_secret() {

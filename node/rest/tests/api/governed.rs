@@ -2,6 +2,7 @@
 //! tests create their items with the helpers here.
 
 use features::{GOVERNED_KINDS, KindVisitor, visit_kinds};
+use node_rest::route::Route;
 use protocol::record::RecordKind;
 use resources::{GovernedResource, KindAccess, KindSpec};
 use schemars::{JsonSchema, schema_for};
@@ -11,7 +12,6 @@ use storage::meta::{GovernedKind, is_governed};
 
 use super::Edge;
 use super::requests::number;
-use crate::route::Route;
 
 const SECRET: &str = "example-secret";
 

@@ -18,7 +18,7 @@ use server::traffic::Traffic;
 use server::{Origin, Surface, respond};
 
 use super::{Edge, basic};
-use crate::tests::pattern;
+use crate::pattern;
 
 const UNITS: [&str; 5] = ["allocations", "bytes allocated", "locks", "store reads", "bytes copied from files"];
 

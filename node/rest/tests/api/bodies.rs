@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use base::os::until::until;
 use base::workers::slots::Tenant;
+use node_rest::table;
 use protocol::Digest;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::requests::{PILOT, basic_of};
 use super::{Answer, Edge, basic, quick};
-use crate::table;
 
 #[tokio::test]
 async fn bodies_are_bounded_and_authorised_before_they_are_read() {

@@ -228,7 +228,7 @@ async fn no_change_drops_a_value_that_was_meant_to_narrow_it() {
     let edge = Edge::start().await;
     edge.push_image("open/app", Some("v1"), "app").await;
     let mut refused = 0;
-    for route in crate::table::all().iter().filter(|route| !matches!(route.method, "GET" | "HEAD")) {
+    for route in node_rest::table::all().iter().filter(|route| !matches!(route.method, "GET" | "HEAD")) {
         let (path, takes) = (route.path.split('/'), |name| route.params.iter().any(|param| param.name == name));
         let path =
             path.map(|part| if part.starts_with("{project") { "open" } else { part }).collect::<Vec<_>>().join("/");

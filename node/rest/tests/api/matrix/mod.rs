@@ -8,15 +8,15 @@ mod world;
 
 use std::fmt::Write as _;
 
+use node_rest::route::{Holds, Listing, Need, PREFIX, Route};
+use node_rest::table;
 use resources::KindAccess;
 
 use self::model::{Object, expected};
 use self::world::{REPOSITORY, Scheme, World};
 use super::governed::kind_of;
-use crate::route::{Holds, Listing, Need, PREFIX, Route};
-use crate::table;
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/matrix/matrix.txt");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/api/matrix/matrix.txt");
 
 /// One row: a request, sent by everyone.
 struct Row {

@@ -2,9 +2,9 @@
 
 use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, SYSTEM_VOCABULARY, role_permissions};
 use auth::policy::{Permission, Resource, Verb};
+use node_rest::route::Need;
 
 use super::world::{Actor, ROLES, Scheme};
-use crate::route::Need;
 
 /// The project that a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

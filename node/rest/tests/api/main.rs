@@ -1,4 +1,6 @@
 //! Tests of the HTTP server over real connections, on a loopback port with temporary storage.
+#![cfg(test)]
+#![recursion_limit = "256"]
 
 mod all_robots;
 mod audit;
@@ -63,6 +65,7 @@ use cache::{LocalUpstreamSettings, OpenProxyCache, ProxyCache};
 use features::{FeatureParts, Services};
 use jobs::Jobs;
 use model::Model;
+use node_rest::RestApi;
 use protocol::io::{Clock, Entropy, FileSystem};
 use protocol::{Digest, Timestamp};
 use resources::Resources;
@@ -82,8 +85,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use transfer::{OpenTransfers, Transfers};
 use wiring::{Handles, Registrations};
-
-use crate::RestApi;
 
 const PASSWORD: &str = "Correct horse 1";
 

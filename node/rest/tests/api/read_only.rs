@@ -1,11 +1,11 @@
 //! Read-only mode, against every route of the table and every request of the registry's own interface.
 
+use node_rest::route::PREFIX;
+use node_rest::table;
 use serde_json::{Value, json};
 
 use super::Edge;
 use super::matrix::REGISTRY;
-use crate::route::PREFIX;
-use crate::table;
 
 async fn set(edge: &Edge, is_on: bool) {
     assert_eq!(edge.order("PUT", "/configurations", json!({ "read_only": is_on })).await.status, 200);

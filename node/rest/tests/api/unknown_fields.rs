@@ -1,14 +1,9 @@
 //! An unknown field in the body of each route.
 
+use node_rest::table;
 use serde_json::json;
 
 use super::{Edge, basic};
-use crate::harbor_operations::is_harbors;
-use crate::{table, unknown_fields};
-
-/// Parts of the paths of Harbor's routes for accounts, and for rules that delete.
-const STRICT: [&str; 8] =
-    ["/users", "/usergroups", "/robots", "/members", "/retentions", "/replication/", "/gc/", "/purgeaudit/"];
 
 #[tokio::test]
 async fn only_harbors_routes_ignore_an_unknown_field() {
@@ -16,8 +11,7 @@ async fn only_harbors_routes_ignore_an_unknown_field() {
     edge.push_image("open/app", Some("v1"), "app").await;
     let (mut warned, mut refused) = (0, 0);
     for route in table::all().iter().filter(|route| route.body.is_some()) {
-        let is_lenient = is_harbors(route) && !STRICT.iter().any(|part| route.path.contains(part));
-        assert_eq!(unknown_fields::are_ignored(route, &http::HeaderMap::new()), is_lenient, "{}", route.operation);
+        let is_lenient = node_rest::testing::is_lenient(route);
         let segments = route.path.split('/').map(|segment| match segment {
             "{project_name}" | "{project_name_or_id}" => "open",
             "{repository_name}" => "app",

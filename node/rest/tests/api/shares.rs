@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::os::until::until;
 use base::workers::slots::Tenant;
+use node_rest::testing::change_slots;
 use serde_json::json;
 
 use super::Edge;
@@ -17,8 +18,8 @@ async fn a_change_waits_only_for_its_own_party_and_then_needs_its_right() {
     edge.user("eve").await;
     edge.push_image("open/a", Some("1"), "one").await;
     for (line, at, body) in [
-        (&edge.api.changes.turns, "/projects/open/metadatas/", json!({ "severity": "low" })),
-        (&edge.api.changes.artifacts, "/projects/open/repositories/a/artifacts/1/tags", json!({ "name": "2" })),
+        (change_slots(&edge.api).0, "/projects/open/metadatas/", json!({ "severity": "low" })),
+        (change_slots(&edge.api).1, "/projects/open/repositories/a/artifacts/1/tags", json!({ "name": "2" })),
     ] {
         let (member, mut turns) = (edge.member("open", "eve", 1).await, Vec::new());
         for _ in 0..line.bounds().slots_each {
@@ -54,7 +55,7 @@ async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
         tokio::io::AsyncWriteExt::write_all(&mut stream, head.as_bytes()).await.unwrap();
         stalled.push(stream);
     }
-    until("the robot holds its turns", || edge.api.changes.turns.load() == (8, 2)).await;
+    until("the robot holds its turns", || change_slots(&edge.api).0.load() == (8, 2)).await;
     assert_eq!(edge.by("eve", "DELETE", &format!("/robots/{}", robot["id"]), &json!(null)).await.status, 200);
 }
 

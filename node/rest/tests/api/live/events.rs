@@ -240,20 +240,20 @@ async fn a_stream_ends_with_its_session_its_account_or_its_rights() {
 #[tokio::test]
 async fn streams_are_bounded_stay_at_their_site_and_end_when_the_node_stops() {
     let edge = Edge::start().await;
-    let places = &edge.api.streams;
+    let places = node_rest::testing::visitor_slots(&edge.api);
     let (mut open, mut taken) = (Vec::new(), Vec::new());
-    for _ in 0..places.visitors.bounds().slots_each {
+    for _ in 0..places.bounds().slots_each {
         open.push(edge.listen("").await);
     }
     assert_eq!(edge.open_stream("").await.1.status, 429);
     open.pop();
     let freed = async {
-        while places.visitors.load().0 > open.len() {
+        while places.load().0 > open.len() {
             tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(PATIENCE, freed).await.unwrap();
-    while let Ok(slot) = places.visitors.take(Tenant::User(taken.len() as u32)).await {
+    while let Ok(slot) = places.take(Tenant::User(taken.len() as u32)).await {
         taken.push(slot);
     }
     assert_eq!(edge.open_stream("").await.1.status, 429);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use base::config::Config;
 use bytes::Bytes;
+use node_rest::testing::BUILT;
 use server::body::Source;
 use server::traffic::Traffic;
 use server::{Origin, Surface, respond};
 
 use super::Edge;
-use crate::console::BUILT;
 
 const GZIP: &str = "Accept-Encoding: br, GZIP;q=0.8\r\n";
 const BROWSER: &str = "Accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n";

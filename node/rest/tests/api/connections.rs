@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{Answer, Edge, basic, quick};
-use crate::tests::pattern;
+use crate::pattern;
 
 /// Whether the other side ends the connection within five seconds.
 async fn ends(stream: &mut TcpStream) -> bool {

@@ -10,7 +10,7 @@ use storage::blobs::files::blob_path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Answer, Edge};
-use crate::tests::pattern;
+use crate::pattern;
 
 #[tokio::test]
 async fn requests_sent_ahead_get_their_own_bytes_in_order_from_the_cache_or_the_disk() {
