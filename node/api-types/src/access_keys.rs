@@ -1,9 +1,8 @@
 //! People's access keys on the wire.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Time;
+use crate::{JsonSchema, Time};
 
 /// A new access key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,9 @@
 //! The audit log of all sites.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::JsonSchema;
 use crate::system::AuditLogExt;
 
 /// Audit entries of all sites, newest first.

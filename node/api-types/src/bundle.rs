@@ -1,9 +1,8 @@
 //! Bundles: files that carry records and images to sites without a connection.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Time;
+use crate::{JsonSchema, Time};
 
 /// The content of a bundle to export. At least one of `site`, `policies` and `images` is needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,9 @@
 //! Copies of images: how many the mesh has, and which ones only a departing site has.
 
 use protocol::{Digest, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::JsonSchema;
 use crate::overview::ProblemSeverity;
 use crate::overview::rules::Finding;
 

@@ -1,8 +1,9 @@
 //! Deleted projects, and deleted images that a site still holds.
 
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// Deleted content that may be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

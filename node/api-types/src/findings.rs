@@ -1,9 +1,9 @@
 //! Vulnerabilities across images, and their export, on the wire. The names are Harbor's.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
+use crate::JsonSchema;
 
 /// The findings in all images, counted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,11 +1,11 @@
 //! The fleet at a glance: the rollout of an image, and the list of sites.
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::in_use::SiteInUse;
 use super::sites::{SiteOverview, SiteState};
+use crate::JsonSchema;
 
 /// The progress of one image across the sites. The six numbers of sites add up to `total`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,8 +1,9 @@
 //! The history of tags, conflicts between sites, and undeleting.
 
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// One version of a tag or of another record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

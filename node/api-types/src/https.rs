@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The state of the certificate that clients see.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

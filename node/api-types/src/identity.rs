@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Hidden, Ignored, Time};
+use crate::JsonSchema;
 
 /// A source of accounts beside the local ones, as this site sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

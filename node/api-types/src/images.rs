@@ -1,8 +1,9 @@
 //! The location of an image and its way here: the sites that hold it, prefetching, and the plan for a pull.
 
 use protocol::{Digest, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The sites that hold an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use protocol::{Digest, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The most entries of one report.
 pub const MAX_IMAGES: usize = 5000;

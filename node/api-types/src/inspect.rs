@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use protocol::{Digest, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{TrafficClass, TrafficLink};
+use crate::JsonSchema;
 
 /// A manifest with its configuration and layers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,9 @@
 //! Harbor's view on the jobs of a site: pools, workers, queues and schedules.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
+use crate::JsonSchema;
 
 /// The process that runs jobs. A site has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use crate::JsonSchema;
 
 /// The parameters of a job. Each kind has its own.
 pub type JobParameters = Map<String, Value>;

@@ -56,18 +56,28 @@ pub mod users;
 pub mod webhooks;
 pub mod workloads;
 
-use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
 use protocol::Timestamp;
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+#[cfg(feature = "schemas")]
+use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub use client::{Received, read_answer, request_body};
+#[cfg(not(feature = "schemas"))]
+pub use no_schema::JsonSchema;
+#[cfg(feature = "schemas")]
+pub use schemars::JsonSchema;
+
+/// The bound of a type that has a schema with the feature `schemas`.
+#[cfg(not(feature = "schemas"))]
+pub trait JsonSchema {}
+#[cfg(not(feature = "schemas"))]
+impl<T> JsonSchema for T {}
 
 /// A field that a client may send and the server ignores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -79,12 +89,13 @@ impl<'de> Deserialize<'de> for Ignored {
     }
 }
 
+#[cfg(feature = "schemas")]
 impl JsonSchema for Ignored {
     fn inline_schema() -> bool {
         true
     }
 
-    fn schema_name() -> Cow<'static, str> {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
         "Ignored".into()
     }
 
@@ -165,12 +176,13 @@ impl<'de> Deserialize<'de> for Time {
     }
 }
 
+#[cfg(feature = "schemas")]
 impl JsonSchema for Time {
     fn inline_schema() -> bool {
         true
     }
 
-    fn schema_name() -> Cow<'static, str> {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
         "Time".into()
     }
 

@@ -1,7 +1,8 @@
 //! Live updates for a page: its session, hints of changes, the history of metrics, and the configuration.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The caller, and the state of the site that answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

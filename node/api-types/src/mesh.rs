@@ -1,10 +1,10 @@
 //! Objects of the part of the interface that is our own: roles, grants per repository, groups kept here, explanations.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::users::PermissionPair;
 use super::{Ignored, Time};
+use crate::JsonSchema;
 
 /// A role of the installation's own, or one that is built in.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -4,9 +4,9 @@ use std::fmt;
 use std::net::IpAddr;
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::JsonSchema;
 use crate::copies::CopyCounts;
 use crate::deleted::HoldTotals;
 use crate::https::CertificateStatus;

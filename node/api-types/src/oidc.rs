@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access_keys::AccessKeyCreated;
-use crate::{Hidden, Ignored, Time};
+use crate::{Hidden, Ignored, JsonSchema, Time};
 
 /// A provider to create or change. Absent fields keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -5,8 +5,9 @@ pub mod rules;
 pub mod storage_rules;
 
 use protocol::{Digest, RepositoryName, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 use self::acknowledgements::{Acknowledgement, ClosedSite};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Hidden, Ignored, Time};
+use crate::JsonSchema;
 
 /// A registry, as one who may see it sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]

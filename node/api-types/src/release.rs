@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use protocol::{Digest, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::content::NativeReportSummary;
 use crate::sites::SiteState;
-use crate::{Ignored, Time};
+use crate::{Ignored, JsonSchema, Time};
 
 /// Moves a tag.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -1,12 +1,12 @@
 //! Rules that copy images to and from outside registries, with their executions and tasks, in the shape of Harbor's
 //! `/replication`. A rule also has short fields, such as `to` and `tags`, for the command line and `apply`.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::registry::Registry;
 use super::{Ignored, Time};
+use crate::JsonSchema;
 
 /// A rule.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]

@@ -1,8 +1,9 @@
 //! The progress of the sites with the replication policies.
 
 use protocol::{Digest, RepositoryName, Timestamp};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The progress of replication policies at the sites that they select.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use protocol::Digest;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Ignored, Time};
+use crate::{Ignored, JsonSchema, Time};
 
 /// The choices in Harbor's forms for a retention rule.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::content::Scanner;
 use super::{Hidden, Ignored, Time};
+use crate::JsonSchema;
 
 /// A scanner: the built-in one, or one that speaks Harbor's adapter API.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,10 +1,10 @@
 //! The search through names, descriptions, labels and annotations; saved searches; the files and icons of artifacts.
 
 use protocol::{Digest, RepositoryName};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
+use crate::JsonSchema;
 
 /// The results of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

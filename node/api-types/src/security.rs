@@ -1,10 +1,9 @@
 //! Whether images may be pulled: signatures, objections of gates, dry runs, denied digests and held tags.
 
 use protocol::Digest;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Time;
+use crate::{JsonSchema, Time};
 
 /// The outcome of a pull. Later is worse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::JsonSchema;
 
 /// Settings that version 0.2 showed as not editable. They can be set, and show as editable from then on.
 pub const FIXED_IN_0_2: &[&str] = &[

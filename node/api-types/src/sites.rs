@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 
 use protocol::Timestamp;
 use protocol::presence::OPEN_PROBLEMS;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::https::CertificateStatus;
 use super::node::{CERTIFICATE, LAST_RUN, NO_BUCKET, READ_ONLY, REFUSES_UPLOADS, REPLICATION, WORKER};
+use crate::JsonSchema;
 
 /// The mesh as this site sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

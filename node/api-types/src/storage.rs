@@ -1,8 +1,9 @@
 //! The parts of a node's status that describe its cluster, its bucket and its history of records.
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The nodes of a site that has several, and their database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -2,8 +2,9 @@
 
 use protocol::Timestamp;
 use protocol::transfer::TransferClass;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The bytes of manifests and blobs that a site has received and sent since its node started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

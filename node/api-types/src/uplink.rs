@@ -1,8 +1,9 @@
 //! The bytes that cross a site's uplink in a month, and its allowance.
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// The IP bytes of a node in this calendar month (UTC), both directions together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

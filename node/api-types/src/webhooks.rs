@@ -1,10 +1,9 @@
 //! Webhooks, their deliveries, and the events of a site.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Hidden, Ignored, Time};
+use crate::{Hidden, Ignored, JsonSchema, Time};
 
 /// The type of an event, by Harbor's name. Harbor has no `DELETE_TAG`, and no events of problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Hidden, Ignored, Time};
+use crate::{Hidden, Ignored, JsonSchema, Time};
 
 /// A workload trust to create or change. Absent fields keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

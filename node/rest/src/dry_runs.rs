@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::JsonSchema;
 use auth::PrincipalKind;
 use base::cost::Mutex;
 use http::StatusCode;
 use model::DryRun;
-use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 use server::body::{Receiving, Source};

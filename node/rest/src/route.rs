@@ -8,7 +8,7 @@ use std::pin::Pin;
 use auth::policy::{Permission, Resource, Verb};
 use http::HeaderMap;
 use resources::KindSpec;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{Schema, SchemaGenerator};
 use server::Response;
 
 use crate::error;
@@ -60,8 +60,15 @@ pub(crate) const fn on_project(resource: Resource, action: Verb) -> Need {
 pub type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 /// The schema of `T`. Only tests read schemas, so their code stays out of the program.
-pub(crate) fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
-    if cfg!(test) { generator.subschema_for::<T>() } else { Schema::default() }
+#[cfg(test)]
+pub(crate) fn of<T: schemars::JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
+    generator.subschema_for::<T>()
+}
+
+#[cfg(not(test))]
+#[expect(clippy::extra_unused_type_parameters, reason = "as in the tests")]
+pub(crate) fn of<T>(_: &mut SchemaGenerator) -> Schema {
+    Schema::default()
 }
 
 /// An object of strings.
@@ -182,7 +189,7 @@ pub struct Route {
 
 impl Route {
     /// Whether it is one of Portolan's own routes and has all its parameters in the query.
-    pub(crate) fn reads_only_query(&self) -> bool {
+    pub fn reads_only_query(&self) -> bool {
         let has_body = self.body.is_some() || self.rules.has_file;
         self.path.starts_with("/mesh/") && !self.params.is_empty() && !has_body
     }

@@ -1,8 +1,9 @@
 //! Acknowledged problems and closed sites. Both stay listed, but raise no alert and no event.
 
 use protocol::Timestamp;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::JsonSchema;
 
 /// An administrator's statement that a problem is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

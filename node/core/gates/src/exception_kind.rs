@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_types::{Ignored, Time};
+use api_types::{Ignored, JsonSchema, Time};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot, TextRules};
 use protocol::record::RecordKind;
@@ -13,7 +13,6 @@ use resources::{
     SecretRules, assign, check_repositories, check_short_name, from_word, invalid, read_date, read_period, show_date,
     word_of,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Gates;

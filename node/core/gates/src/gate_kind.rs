@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{Ignored, Time};
+use api_types::{Ignored, JsonSchema, Time};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
 use protocol::record::RecordKind;
@@ -13,7 +13,6 @@ use resources::{
     KindSpec, SecretRules, assign, check_repositories, check_short_name, expand_patterns, from_word, invalid,
     read_period, show_period, word_of,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Gates;

@@ -1,6 +1,6 @@
 //! Trusted signers, of a project or of the whole mesh.
 
-use api_types::{Ignored, Time};
+use api_types::{Ignored, JsonSchema, Time};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
 use protocol::record::governed::{PullGate, TrustEntry, TrustKind, TrustPurpose};
@@ -10,7 +10,6 @@ use resources::{
     FieldDefault, FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes,
     KindSpec, SecretRules, assign, check_short_name, from_word, invalid, word_of,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use signatures::Signer;
 

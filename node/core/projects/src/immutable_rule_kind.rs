@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{Ignored, Time};
+use api_types::{Ignored, JsonSchema, Time};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot};
 use protocol::record::RecordKind;
@@ -11,7 +11,6 @@ use resources::{
     GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
     assign_set, check_short_name,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Projects;

@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 use std::future::{Future, ready};
 use std::sync::Arc;
 
+use api_types::JsonSchema;
 use audit::AuditTrail;
 use model::{Model, ModelError, ModelSnapshot, ModelTransaction, StoredItem, TextRules, check_pattern};
 use protocol::Timestamp;
 use protocol::io::{Clock, Entropy};
 use protocol::pattern::{NAME_ALPHABET, TAG_ALPHABET};
 use protocol::record::ScopeId;
-use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use site::Site;

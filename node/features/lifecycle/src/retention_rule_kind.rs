@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{Ignored, Time};
+use api_types::{Ignored, JsonSchema, Time};
 use auth::policy::Resource;
 use model::{MAX_ON_ONE, ModelError, ModelSnapshot, TextRules};
 use protocol::record::RecordKind;
@@ -12,7 +12,6 @@ use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, assign, assign_set, check_short_name, invalid, read_retention_period, show_period, spell_period,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Lifecycle;
