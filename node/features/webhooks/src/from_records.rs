@@ -128,7 +128,7 @@ impl Webhooks {
     fn tags_deleted_with(&self, place: u64, image: &(RepositoryName, Digest)) -> Result<Vec<String>, MetaError> {
         let (mut tags, meta) = (Vec::new(), self.store.meta());
         for before in (place.saturating_sub(TAGS_WITHIN).max(1)..place).rev() {
-            let next = meta.records_after(before - 1, 1)?.pop();
+            let next = meta.feed(before - 1).peek()?;
             let Some((_, held)) = next.filter(|(at, _)| *at == before) else { continue };
             let Some((repository, tag, None)) = tag_of(&held) else { break };
             if tags.len() == MAX_TAGS || repository != image.0 || self.named_before(&held)? != Some(image.1) {

@@ -151,7 +151,7 @@ impl Webhooks {
     pub(super) async fn read_events(&self, from: EventCursor) -> Result<EventBatch, MetaError> {
         // Read the audit log first, so that the records include the push of every pull in it.
         let mut audit = self.audit_page(from.audit).await;
-        let mut records = self.record_page(from.records)?;
+        let mut records = self.record_page(from.records).await?;
         let (mut events, mut cursor) = (Vec::new(), from);
         loop {
             let next = match (records.events.front(), audit.events.front()) {
@@ -176,15 +176,18 @@ impl Webhooks {
         Ok(EventBatch { events, cursor, more: records.more || audit.more, purged: audit.purged })
     }
 
-    fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
+    async fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
+        let mut feed = self.store.meta().feed(after);
+        let mut records = feed.next_page().await?.unwrap_or_default();
+        let count = records.len();
         // One more, which may be the tag of the last manifest.
-        let records = self.store.meta().records_after(after, PAGE + 1)?;
-        let mut page = SourcePage { end: after, more: records.len() > PAGE, ..SourcePage::default() };
+        records.extend(feed.peek()?);
+        let mut page = SourcePage { end: after, more: records.len() > count, ..SourcePage::default() };
         if !records.is_empty() {
             self.model.refresh()?;
         }
         let tagged = from_records::tagged_in(&records);
-        for placed @ (place, held) in records.iter().take(PAGE) {
+        for placed @ (place, held) in records.iter().take(count) {
             page.end = *place;
             page.events.extend(self.event_of_record(placed, &tagged)?.map(|event| FoundEvent {
                 event,

@@ -7,6 +7,7 @@ pub mod cost;
 pub mod egress;
 pub mod os;
 pub mod redact;
+pub mod retry_queue;
 pub mod telemetry;
 pub mod workers;
 

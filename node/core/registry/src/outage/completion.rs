@@ -3,12 +3,13 @@
 //! State: [`CompletionQueue`]. An entry is stored as a local value once the client's own downloads have ended, so it
 //! outlives a restart while it waits for a window or for the uplink.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::images::IncompleteImage;
 use base::backoff::Backoff;
+use base::retry_queue::{Retry, RetryQueue, start_next};
 use cache::CacheError;
 use content::{ArtifactError, FetchObstacle, ImageFetch, ImageParts, Purpose};
 use futures::future::BoxFuture;
@@ -76,17 +77,12 @@ type Key = (ScopeId, RepositoryName, Digest);
 #[derive(Debug)]
 struct Entry {
     image: Completion,
-    /// The monotonic time of the next attempt.
-    due: Duration,
-    failures: u32,
-    obstacle: Option<String>,
-    is_running: bool,
     is_stored: bool,
 }
 
 /// The images that wait, or are being fetched.
 #[derive(Debug, Default)]
-pub(super) struct CompletionQueue(BTreeMap<Key, Entry>);
+pub(super) struct CompletionQueue(RetryQueue<Key, Entry>);
 
 /// The result of one attempt.
 enum Attempt {
@@ -101,28 +97,25 @@ impl CompletionQueue {
     /// Adds an image, or postpones its first attempt. Returns false if the queue is full.
     fn add(&mut self, image: Completion, due: Duration, is_stored: bool) -> bool {
         if let Some(entry) = self.0.get_mut(&image.key()) {
-            entry.due = if entry.is_stored { entry.due.min(due) } else { due };
-            if !entry.image.platforms.is_empty() {
-                entry.image.platforms.extend(image.platforms);
+            entry.due = if entry.value.is_stored { entry.due.min(due) } else { due };
+            if !entry.value.image.platforms.is_empty() {
+                entry.value.image.platforms.extend(image.platforms);
             }
             return true;
         }
         let has_room =
             self.0.len() < MAX_ENTRIES && self.0.keys().filter(|key| key.0 == image.scope).count() < MAX_EACH;
         if has_room {
-            self.0.insert(image.key(), Entry { image, due, failures: 0, obstacle: None, is_running: false, is_stored });
+            self.0.insert(image.key(), Retry::new(Entry { image, is_stored }, due));
         }
         has_room
     }
 
     /// Takes the due image that has failed least, among the projects that have none running.
     fn take(&mut self, now: Duration) -> Option<Completion> {
-        let busy: Vec<_> = self.0.values().filter(|entry| entry.is_running).map(|entry| entry.image.scope).collect();
-        let is_ready =
-            |entry: &&mut Entry| entry.due <= now && busy.len() < AT_ONCE && !busy.contains(&entry.image.scope);
-        let entry = self.0.values_mut().filter(is_ready).min_by_key(|entry| (entry.failures, entry.due))?;
-        entry.is_running = true;
-        Some(entry.image.clone())
+        let busy: Vec<_> =
+            self.0.values().filter(|entry| entry.is_running).map(|entry| entry.value.image.scope).collect();
+        Some(start_next(&mut self.0, now, |key| busy.len() < AT_ONCE && !busy.contains(&key.0))?.1.image.clone())
     }
 
     /// Records the result of an attempt. Returns whether a stored entry has ended.
@@ -132,13 +125,10 @@ impl CompletionQueue {
         entry.is_running = false;
         match attempt {
             // Another platform was pulled during the attempt.
-            Attempt::Done if entry.image.platforms != image.platforms => {}
-            Attempt::Done => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
+            Attempt::Done if entry.value.image.platforms != image.platforms => {}
+            Attempt::Done => return self.0.remove(key).is_some_and(|entry| entry.value.is_stored),
             Attempt::Busy => entry.due = now + QUIET,
-            Attempt::Failed(obstacle) => {
-                entry.due = now + BACKOFF.delay(entry.failures.saturating_add(1));
-                (entry.failures, entry.obstacle) = (entry.failures.saturating_add(1), Some(obstacle));
-            }
+            Attempt::Failed(obstacle) => _ = entry.settle(Err(obstacle), BACKOFF, now),
         }
         false
     }
@@ -149,10 +139,10 @@ impl CompletionQueue {
 
     /// The number of images, and the first `shown` of them.
     pub(super) fn status(&self, shown: usize) -> (u64, Vec<IncompleteImage>) {
-        let show = |Entry { image, obstacle, .. }: &Entry| IncompleteImage {
+        let show = |Retry { value: Entry { image, .. }, outcome, .. }: &Retry<Entry>| IncompleteImage {
             image: format!("{}@{}", image.repository, image.digest),
             since: image.since,
-            obstacle: obstacle.clone(),
+            obstacle: outcome.clone().and_then(Result::err),
         };
         (self.0.len() as u64, self.0.values().take(shown).map(show).collect())
     }
@@ -192,10 +182,10 @@ impl Registry {
 
     /// Takes an image out of the queue, because its layers were dropped on purpose.
     pub async fn cancel_completion(&self, key: (ScopeId, RepositoryName, Digest)) -> Result<(), MetaError> {
-        let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.is_stored) else {
+        let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.value.is_stored) else {
             return Ok(());
         };
-        INCOMPLETE.remove(self.store.meta(), entry.image.stored_name()).await
+        INCOMPLETE.remove(self.store.meta(), entry.value.image.stored_name()).await
     }
 
     pub(super) fn load_completions(&self) -> Result<(), MetaError> {
@@ -265,7 +255,7 @@ impl Registry {
         if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts)? {
             return Ok(Attempt::Done);
         }
-        let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
+        let is_new = |entry: &mut Retry<Entry>| !std::mem::replace(&mut entry.value.is_stored, true);
         if self.outage.queue.lock().0.get_mut(&image.key()).is_some_and(is_new) {
             INCOMPLETE.put(self.store.meta(), image.stored_name(), image).await.map_err(InternalError::from)?;
         }

@@ -1,11 +1,9 @@
 //! Fetches the missing parts of images in use, and the signatures that their gates need. State: [`FetchQueue`], which the
 //! reviews fill.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use api_types::replication_status::ReplicationState;
 use base::backoff::Backoff;
+use base::retry_queue::{RetryQueue, start_next};
 use cache::ProxiedRepository;
 use content::ImageFetch;
 use futures::StreamExt as _;
@@ -22,18 +20,9 @@ const AT_ONCE: usize = 4;
 
 const BACKOFF: Backoff = Backoff::seconds(1, 120);
 
-#[derive(Debug, Default)]
-struct Attempts {
-    count: u32,
-    /// The monotonic time of the next one.
-    due: Duration,
-    is_running: bool,
-    outcome: Option<Result<(), String>>,
-}
-
 /// The images that lacked something at their last review.
 #[derive(Debug, Default)]
-pub(super) struct FetchQueue(BTreeMap<Target, Attempts>);
+pub(super) struct FetchQueue(RetryQueue<Target>);
 
 impl FetchQueue {
     pub(super) fn replace<'a>(&mut self, targets: impl Iterator<Item = &'a Target>) {
@@ -47,23 +36,6 @@ impl FetchQueue {
     pub(super) fn outcome(&self, target: &Target) -> Option<Result<(), String>> {
         self.0.get(target)?.outcome.clone()
     }
-
-    /// Takes the due image that was tried least often.
-    fn take(&mut self, now: Duration) -> Option<Target> {
-        let due = self.0.iter_mut().filter(|(_, it)| !it.is_running && it.due <= now);
-        let (target, attempts) = due.min_by_key(|(_, it)| (it.count, it.due))?;
-        attempts.is_running = true;
-        Some(target.clone())
-    }
-
-    /// Ends an attempt. Returns whether it succeeded, or failed in a new way.
-    fn settle(&mut self, target: &Target, outcome: Result<(), String>, now: Duration) -> bool {
-        let Some(last) = self.0.get_mut(target) else { return false };
-        let is_news = outcome.is_ok() || last.outcome.as_ref() != Some(&outcome);
-        let due = now + BACKOFF.delay(last.count.saturating_add(1));
-        *last = Attempts { count: last.count.saturating_add(1), due, is_running: false, outcome: Some(outcome) };
-        is_news
-    }
 }
 
 impl Placement {
@@ -71,7 +43,7 @@ impl Placement {
     pub(super) async fn fetch_images_in_use(&self) {
         // A panic has dropped the attempts of the previous run.
         self.in_use.fetches.lock().0.values_mut().for_each(|attempts| attempts.is_running = false);
-        let next = || self.in_use.fetches.lock().take(self.clock.monotonic());
+        let next = || Some(start_next(&mut self.in_use.fetches.lock().0, self.clock.monotonic(), |_| true)?.0.clone());
         let mut running = FuturesUnordered::new();
         loop {
             while running.len() < AT_ONCE
@@ -90,7 +62,8 @@ impl Placement {
 
     async fn attempt_fetch(&self, target: Target) {
         let outcome = self.fetch_target(&target).await;
-        if self.in_use.fetches.lock().settle(&target, outcome, self.clock.monotonic()) {
+        let now = self.clock.monotonic();
+        if self.in_use.fetches.lock().0.get_mut(&target).is_some_and(|it| it.settle(outcome, BACKOFF, now)) {
             self.in_use.review.notify_one();
         }
     }

@@ -26,6 +26,11 @@ impl RecordFeed<'_> {
         Ok(Some(page))
     }
 
+    /// The next record, which stays unread.
+    pub fn peek(&self) -> Result<Option<(u64, StoredRecord)>, MetaError> {
+        Ok(self.meta.records_after(self.cursor, 1)?.pop())
+    }
+
     /// The cursor of the last record that was read.
     #[must_use]
     pub const fn cursor(&self) -> u64 {
