@@ -45,6 +45,7 @@ pub mod time;
 pub mod transfer;
 pub mod tree;
 pub mod trust;
+pub mod url;
 pub mod view;
 
 pub use byte_range::{ByteRange, RangeSet};

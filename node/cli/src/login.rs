@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use http::{Method, StatusCode};
+use protocol::url::UrlParts;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -126,9 +127,7 @@ impl Logins {
 
     /// Returns the URL of a saved login for this node name. `HOST:PORT` matches both schemes.
     pub(super) fn url_of(&self, named: &str) -> Option<String> {
-        let is_named = |url: &&String| {
-            url.as_str() == key(named) || url.split_once("://").is_some_and(|(_, rest)| rest == key(named))
-        };
+        let is_named = |url: &&String| url.as_str() == key(named) || UrlParts::of(url).rest == key(named);
         self.0.keys().rev().find(is_named).cloned()
     }
 }

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
 use base::config::{Config, HostPattern};
+use protocol::url::UrlParts;
 
 /// The origin of the administrator's password.
 #[derive(Clone, PartialEq, Eq)]
@@ -45,7 +46,7 @@ impl WelcomeAddress {
         let tls = config.http.is_secure();
         if let Some(url) = &config.http.public_url {
             let url = url.trim_end_matches('/').to_owned();
-            let registry = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).to_owned();
+            let registry = UrlParts::of(&url).rest.to_owned();
             let insecure = url.starts_with("http://") && !bound.ip().is_loopback();
             return Self { url, registry, insecure, is_guess: false };
         }

@@ -9,6 +9,7 @@ use axum::{Extension, Router};
 use features::GOVERNED_KINDS;
 use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue, StatusCode};
+use protocol::url::UrlParts;
 use server::body::Receiving;
 use server::challenge::Challenge;
 use server::{Response, read_only, refusals};
@@ -154,10 +155,8 @@ pub(crate) fn guard(call: &ApiContext) -> Result<Option<HeaderValue>, Error> {
 /// Checks that a request's `Origin`, if it has one, is this node.
 pub(crate) fn same_origin(call: &ApiContext) -> Result<(), Error> {
     let Some(origin) = call.headers().get(ORIGIN) else { return Ok(()) };
-    let origin = origin.to_str().ok().and_then(|text| text.split_once("://")).map(|(_, host)| host);
-    let base = call.base();
-    let ours = origin.is_some() && (origin == call.host() || origin == base.split_once("://").map(|(_, host)| host));
-    if ours {
+    let UrlParts { scheme, rest: host, .. } = UrlParts::of(origin.to_str().unwrap_or_default());
+    if scheme.is_some() && (Some(host) == call.host() || host == UrlParts::of(&call.base()).rest) {
         Ok(())
     } else {
         Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this request came from a page of another website"))

@@ -7,6 +7,7 @@ use api_types::registry::{
 use auth::policy::Verb;
 use cache::UpstreamKind;
 use model::{KINDS, PRESETS};
+use protocol::url::UrlParts;
 use resources::GovernedResource;
 use server::Response;
 
@@ -70,7 +71,7 @@ fn providers() -> RegistryProviderInfos {
         let pattern = RegistryProviderEndpointPattern { endpoint_type, endpoints: Vec::new() };
         let provider = RegistryProviderInfo { endpoint_pattern: pattern };
         let provider = providers.entry(preset.kind.to_owned()).or_insert(provider);
-        let key = preset.url.trim_start_matches("https://").to_owned();
+        let key = UrlParts::of(preset.url).rest.to_owned();
         provider.endpoint_pattern.endpoints.push(RegistryEndpoint { key, value: preset.url.to_owned() });
     }
     providers

@@ -10,6 +10,7 @@ use api_types::{number, time};
 use flate2::read::GzDecoder;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
+use protocol::url::UrlParts;
 use serde_json::Value;
 use server::Response;
 use server::challenge::Challenge;
@@ -84,8 +85,7 @@ pub(super) fn info(call: &ApiContext) -> Result<Response, Error> {
     if !call.principal.is_anonymous() && call.principal.scope_allows_administration() {
         let base = call.known_base();
         info.current_time = Some(time(call.app.clock().now()));
-        info.registry_url =
-            base.as_deref().map(|base| base.split_once("://").map_or(base, |(_, host)| host).to_owned());
+        info.registry_url = base.as_deref().map(|base| UrlParts::of(base).rest.to_owned());
         info.external_url = base;
         info.project_creation_restriction = text("project_creation_restriction");
         info.has_ca_root = Some(own_root(call).is_some());

@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, Method, request};
 use model::Model;
 use projects::Projects;
 use protocol::RepositoryName;
+use protocol::url::UrlParts;
 use registry::Registry;
 use site::Site;
 
@@ -375,7 +376,8 @@ impl RequestContext {
     /// The base URL of the token service. A runtime may name it, because the public URL can lead to another site.
     pub(super) fn login_base(&self) -> String {
         let named = self.header(api_types::system::NODE_URL_HEADER).filter(|url| {
-            url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).is_some_and(challenge::is_host)
+            let UrlParts { scheme, rest, .. } = UrlParts::of(url);
+            matches!(scheme, Some("http" | "https")) && challenge::is_host(rest)
         });
         named.map_or_else(|| self.base(), str::to_owned)
     }

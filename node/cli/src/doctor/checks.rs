@@ -8,6 +8,7 @@ use api_types::overview::rules::{self, Finding};
 use api_types::sites::MeshOverview;
 use base::config::{Sync, is_loopback};
 use protocol::Timestamp;
+use protocol::url::UrlParts;
 use serde::Serialize;
 
 use super::super::certificate;
@@ -344,8 +345,9 @@ fn listener(facts: &Facts) -> Check {
         return no_port(facts);
     }
     // A running node knows better than this shell's configuration.
-    let running = facts.node.as_ref().ok().and_then(|status| status.listen.first()?.split_once("://"));
-    let (is_secure, listen) = running.map_or((http.is_secure(), &*http.listen), |(scheme, at)| (scheme == "https", at));
+    let running = facts.node.as_ref().ok().and_then(|status| Some(UrlParts::of(status.listen.first()?)));
+    let (is_secure, listen) =
+        running.map_or((http.is_secure(), &*http.listen), |it| (it.scheme == Some("https"), it.rest));
     let cause = format!("{listen} {}", if is_secure { "with TLS" } else { "without TLS" });
     if !is_secure && !is_loopback(listen) {
         if let Some(url) = http.public_url.as_ref().filter(|url| url.starts_with("https://")) {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use protocol::record::RecordKind;
+use protocol::url::UrlParts;
 use resources::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 use serde_json::{Value, json};
 
@@ -187,6 +188,6 @@ fn file_text(path: &Path) -> Result<String, Failure> {
 
 /// The URL of a registry, from its address as other tools take it.
 fn registry_url(typed: &str) -> String {
-    let (scheme, rest) = typed.split_once("://").unwrap_or(("https", typed));
-    format!("{scheme}://{}", rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
+    let UrlParts { scheme, rest, .. } = UrlParts::of(typed);
+    format!("{}://{}", scheme.unwrap_or("https"), rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
 }

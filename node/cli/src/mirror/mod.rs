@@ -19,6 +19,7 @@ use std::{fs, io};
 
 use base::config::text;
 use clap::{Args, Subcommand, ValueEnum};
+use protocol::url::UrlParts;
 use serde_json::{Value, json};
 
 use super::Session;
@@ -150,7 +151,7 @@ struct Node {
 impl Node {
     /// Its host and port, as in the name of an image.
     fn host(&self) -> &str {
-        self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest).trim_end_matches('/')
+        UrlParts::of(&self.url).rest.trim_end_matches('/')
     }
 
     fn is_plain(&self) -> bool {

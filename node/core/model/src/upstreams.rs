@@ -7,6 +7,7 @@ use http::Uri;
 use protocol::record::RecordId;
 use protocol::record::governed::Upstream;
 use protocol::record::value::Value;
+use protocol::url::UrlParts;
 use protocol::view::Topic;
 use storage::meta::{AmendOutcome, Amendment, AuditContext, Write};
 
@@ -87,7 +88,7 @@ pub fn origin(url: &str) -> Result<String, ModelError> {
 }
 
 fn host(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, host)| host)
+    UrlParts::of(url).rest
 }
 
 /// Returns the `ns` that runtimes use for the registry at a URL: its host and port, or `docker.io` for Docker Hub.

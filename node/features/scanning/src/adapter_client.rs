@@ -16,6 +16,7 @@ use client::{RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamViolati
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use protocol::record::governed::ScannerAdapter;
+use protocol::url::UrlParts;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -68,10 +69,10 @@ impl AdapterAddress {
     pub(crate) fn parse(url: &str) -> Result<Self, &'static str> {
         const RULE: &str = "a scanner's url must be http://HOST or https://HOST, with an optional port and path, \
                             and without a login or a query";
-        let host_at = url.find("://").filter(|_| url.len() <= MAX_TEXT).ok_or(RULE)? + 3;
-        let (origin, path) = url.split_at(url[host_at..].find('/').map_or(url.len(), |at| host_at + at));
-        let prefix = path.trim_end_matches('/');
-        if !prefix.split('/').skip(1).all(is_segment) {
+        let parts = UrlParts::of(url);
+        let origin = parts.origin().filter(|_| url.len() <= MAX_TEXT).ok_or(RULE)?;
+        let prefix = parts.target.trim_end_matches('/');
+        if prefix.starts_with('?') || !prefix.split('/').skip(1).all(is_segment) {
             return Err(RULE);
         }
         Ok(Self { origin: origin.parse().map_err(|_| RULE)?, prefix: prefix.to_owned() })

@@ -7,6 +7,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use protocol::record::ScopeId;
 use protocol::record::governed::{Webhook, WebhookFormat};
+use protocol::url::UrlParts;
 use protocol::{RepositoryName, Timestamp};
 use serde_json::{Value, json};
 
@@ -142,7 +143,7 @@ fn sentence(event: &RegistryEvent) -> String {
 
 /// Harbor's `event_data`.
 fn event_data(event: &RegistryEvent, around: &Surroundings) -> Value {
-    let host = around.url.split_once("://").map_or("", |(_, host)| host).trim_end_matches('/');
+    let host = UrlParts::of(&around.url).rest.trim_end_matches('/');
     let name = event.repository.split_once('/').map_or("", |(_, name)| name);
     let detail = |key: &str| event.details.get(key).cloned().unwrap_or_default();
     let mut data = json!({});

@@ -8,6 +8,7 @@ use std::time::Duration;
 use base::backoff::Backoff;
 use base::workers::report;
 use client::{LogConnection, RemoteOrigin, UpstreamError};
+use protocol::url::UrlParts;
 use storage::audit::{AuditEntry, AuditOutcome};
 use storage::local_table;
 
@@ -53,8 +54,8 @@ impl SyslogEndpoint {
     /// Reads `HOST:PORT`, which is TCP as in Harbor, or the same after `tcp://`, `tls://` or `udp://`. The port is optional.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
-        let (scheme, address) = text.split_once("://").unwrap_or(("tcp", &text));
-        let (transport, scheme, port) = match scheme {
+        let UrlParts { scheme, rest: address, .. } = UrlParts::of(&text);
+        let (transport, scheme, port) = match scheme.unwrap_or("tcp") {
             "tcp" => (Transport::Tcp, "http", 514),
             "tls" => (Transport::Tls, "https", 6514),
             "udp" => (Transport::Udp, "http", 514),

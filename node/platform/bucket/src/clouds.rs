@@ -16,6 +16,7 @@ use object_store::multipart::MultipartStore;
 use object_store::prefix::PrefixStore;
 use object_store::signer::Signer;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
+use protocol::url::UrlParts;
 
 use crate::BucketError;
 use crate::error::cause;
@@ -87,7 +88,7 @@ impl Variables {
         // The connection string of a shared access signature names its account only in the host.
         let endpoint = variables.get("AZURE_STORAGE_ENDPOINT");
         if let Some(account) =
-            endpoint.and_then(|url| Some(url.split_once("://")?.1.split_once(".blob.")?.0.to_owned()))
+            endpoint.and_then(|url| Some(UrlParts::of(url).authority.split_once(".blob.")?.0.to_owned()))
         {
             variables.entry("AZURE_STORAGE_ACCOUNT_NAME".to_owned()).or_insert(account);
         }

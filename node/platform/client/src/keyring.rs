@@ -12,6 +12,7 @@ use base::workers::TaskScope;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use protocol::io::{Access, Clock, FileSystem};
+use protocol::url::UrlParts;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
@@ -293,7 +294,7 @@ fn parse(text: &str, origin: &RemoteOrigin) -> Result<Found, &'static str> {
 
 /// Whether a key of `auths` means this registry: some are URLs, and Docker Hub goes by several names.
 fn is_for(key: &str, origin: &RemoteOrigin) -> bool {
-    let host = key.split_once("://").map_or(key, |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let host = UrlParts::of(key).authority;
     let hub = |host: &str| RegistryVendor::of_namespace(host) == Some(RegistryVendor::DockerHub);
     host.eq_ignore_ascii_case(&origin.authority()) || (hub(host) && hub(origin.host()))
 }

@@ -8,6 +8,7 @@ use api_types::system::LOGIN_HEADER;
 use auth::RepositoryAction;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
+use protocol::url::UrlParts;
 use registry::ProxyProject;
 
 use super::route::Route;
@@ -41,7 +42,7 @@ pub(super) fn find(call: &RequestContext) -> Result<Option<Elsewhere>, Error> {
         let Some(ns) = query.one("ns")? else { return Ok(None) };
         let base = call.base();
         let aliases = call.app.parts.settings.config.http.alias_hosts();
-        let mut own = call.host().into_iter().chain(base.split_once("://").map(|(_, host)| host)).chain(aliases);
+        let mut own = call.host().into_iter().chain([UrlParts::of(&base).rest]).chain(aliases);
         if ns.is_empty() || own.any(|host| host.eq_ignore_ascii_case(ns)) {
             return Ok(None);
         }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
+use crate::url::UrlParts;
 
 /// The body that a receiver gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +53,7 @@ pub struct Webhook {
 }
 
 fn without_path<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    let (scheme, rest) = url.split_once("://").unwrap_or_default();
-    serializer.collect_str(&format_args!("{scheme}://{}", rest.split(['/', '?']).next().unwrap_or_default()))
+    serializer.serialize_str(&UrlParts::of(url).origin().unwrap_or_default())
 }
 
 layout!(Webhook {

@@ -1,5 +1,7 @@
 //! The addresses of directory servers, and those in referrals.
 
+use protocol::url::UrlParts;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -22,12 +24,10 @@ impl FromStr for LdapServer {
         let bad =
             || format!("{text:?} is no address of a directory server: write ldaps://HOST[:PORT] or ldap://HOST[:PORT]");
         let lower = text.trim().trim_end_matches('/').to_ascii_lowercase();
-        let (ldaps, rest) = match lower.split_once("://") {
-            Some(("ldaps", rest)) => (Some(true), rest),
-            Some(("ldap", rest)) => (Some(false), rest),
-            Some(_) => return Err(bad()),
-            None => (None, lower.as_str()),
-        };
+        let UrlParts { scheme, rest, .. } = UrlParts::of(&lower);
+        if !matches!(scheme, None | Some("ldap" | "ldaps")) {
+            return Err(bad());
+        }
         let (host, port) = match rest.rsplit_once(':').filter(|_| !rest.ends_with(']')) {
             Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port > 0).ok_or_else(bad)?)),
             None => (rest, None),
@@ -38,7 +38,7 @@ impl FromStr for LdapServer {
         if !is_name && inner.is_none_or(|address| address.parse::<std::net::Ipv6Addr>().is_err()) {
             return Err(bad());
         }
-        let ldaps = ldaps.unwrap_or(matches!(port, Some(636 | 3269)));
+        let ldaps = scheme.map_or(matches!(port, Some(636 | 3269)), |scheme| scheme == "ldaps");
         Ok(Self { ldaps, host: host.to_owned(), port: port.unwrap_or(if ldaps { 636 } else { 389 }) })
     }
 }
@@ -51,8 +51,8 @@ impl fmt::Display for LdapServer {
 
 /// The server and the base in a referral such as `ldap://dc2.example/ou=north,dc=example??sub`.
 pub(super) fn read_referral(url: &str) -> Option<(LdapServer, String)> {
-    let (scheme, rest) = url.split_once("://")?;
-    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let url = UrlParts::of(url);
+    let path = url.target.strip_prefix('/').unwrap_or_default();
     let (mut base, mut bytes) = (Vec::new(), path.split('?').next()?.bytes());
     while let Some(byte) = bytes.next() {
         base.push(match byte {
@@ -60,7 +60,7 @@ pub(super) fn read_referral(url: &str) -> Option<(LdapServer, String)> {
             other => other,
         });
     }
-    Some((format!("{scheme}://{host}").parse().ok()?, String::from_utf8(base).ok()?))
+    Some((url.origin()?.parse().ok()?, String::from_utf8(base).ok()?))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use protocol::url::UrlParts;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -100,7 +101,7 @@ impl DatabaseUrl {
 
     /// The hosts and the path; empty if they can't be told from a password.
     fn location(&self) -> &str {
-        let rest = self.reveal().split_once("://").unwrap_or_default().1;
+        let UrlParts { scheme: Some(_), rest, .. } = UrlParts::of(self.reveal()) else { return "" };
         let (before, parameters) = rest.split_once('?').unwrap_or((rest, ""));
         if parameters.contains('@') { "" } else { before.rsplit('@').next().unwrap_or_default() }
     }

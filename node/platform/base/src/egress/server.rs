@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::header::{CACHE_CONTROL, HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request, StatusCode, Uri};
+use protocol::url::UrlParts;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -51,8 +52,7 @@ pub struct ProxyServer {
 
 /// Splits a URL into scheme, login and the rest. The login ends at the last `@`, so it may hold any character.
 fn split(url: &str) -> (Option<&str>, Option<&str>, &str) {
-    let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-    let (scheme, rest) = scheme.map_or((None, url), |(scheme, rest)| (Some(scheme), rest));
+    let UrlParts { scheme, rest, .. } = UrlParts::of(url);
     rest.rsplit_once('@').map_or((scheme, None, rest), |(login, rest)| (scheme, Some(login), rest))
 }
 
