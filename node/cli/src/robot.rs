@@ -172,16 +172,14 @@ impl Robot {
                 };
                 let rights = if permission.is_empty() { spelled(&["push".into()]) } else { spelled(permission) };
                 let request = RobotCreate {
-                    name: Some(name.clone()),
-                    level: Some(if project.is_some() { "project" } else { "system" }.into()),
                     description: Some(description.clone()),
                     disable: Some(false),
-                    ignore_pulls: ignore_pulls.then_some(true),
-                    duration: Some(duration(expires_in.or(*days).unwrap_or_default())),
+                    ignore_pulls: Some(*ignore_pulls),
+                    duration: expires_in.or(*days).map(duration),
                     permissions: Some(places.iter().map(|place| permit(place, &rights)).collect::<Result<_, _>>()?),
                     ..RobotCreate::default()
                 };
-                let made = node.call::<RobotCreated>(&format!("{API}/robots"), &request, SHORT)?;
+                let made = create(&node, (project.is_some(), name), request)?;
                 if pushes_without_pull(&rights) {
                     session.terminal.warn(NO_PULL);
                 }
@@ -205,7 +203,7 @@ impl Robot {
                     let permissions = robot.permissions.iter().map(|old| permit(&place_of(old), &rights));
                     changes.permissions = Some(permissions.collect::<Result<_, _>>()?);
                 }
-                change(&node, &robot.json, &request_body(&changes))?;
+                change(&node, &robot.json, &changes)?;
                 let object = format!("robot {}", robot.name);
                 let sentence = match find(&node, &which.name()) {
                     Ok(after) => Changes::between(&ROBOT, &robot.typed, &after.typed).edited(&object),
@@ -235,7 +233,7 @@ impl Robot {
 
 fn switch(session: &mut Session<'_>, node: &Connection, name: &str, disable: bool) -> Result<Exit, Failure> {
     let robot = find(node, name)?;
-    change(node, &robot.json, &request_body(&RobotReq { disable: Some(disable), ..RobotReq::default() }))?;
+    change(node, &robot.json, &RobotReq { disable: Some(disable), ..RobotReq::default() })?;
     let sentence = format!("{} robot {}", if disable { "disabled" } else { "enabled" }, robot.name);
     session.changed(&sentence, &robot.name, &json!({ "name": robot.name, "disabled": disable }))
 }
@@ -284,7 +282,7 @@ pub(super) fn duration(days: u32) -> i64 {
 ///
 /// # Errors
 /// [`Code::Usage`].
-fn permit(place: &str, permissions: &[String]) -> Result<RobotPermission, Failure> {
+pub(super) fn permit(place: &str, permissions: &[String]) -> Result<RobotPermission, Failure> {
     let one = |text: &String| {
         pair(text).map(|(of, to)| Access {
             resource: Some(of.as_str().into()),
@@ -295,11 +293,6 @@ fn permit(place: &str, permissions: &[String]) -> Result<RobotPermission, Failur
     let access = Some(permissions.iter().map(one).collect::<Result<_, _>>()?);
     let (kind, namespace) = if place == "system" { ("system", "/") } else { ("project", place) };
     Ok(RobotPermission { kind: Some(kind.into()), namespace: Some(namespace.into()), access })
-}
-
-/// The same as JSON, for `apply`.
-pub(super) fn at(place: &str, permissions: &[String]) -> Result<Value, Failure> {
-    Ok(request_body(&permit(place, permissions)?))
 }
 
 /// The project that a permission applies to, or `system`.
@@ -362,17 +355,23 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Received<RobotAccoun
 }
 
 /// Creates a robot. The response has its secret.
-pub(super) fn create(node: &Connection, document: &Value) -> Result<Value, Failure> {
-    node.send_for(&format!("{API}/robots"), document, SHORT)
+pub(super) fn create(
+    node: &Connection,
+    (in_project, name): (bool, &str),
+    mut request: RobotCreate,
+) -> Result<Received<RobotCreated>, Failure> {
+    (request.name, request.level) = (Some(name.into()), Some(if in_project { "project" } else { "system" }.into()));
+    request.duration.get_or_insert(duration(0));
+    // Older nodes refuse the field.
+    request.ignore_pulls.take_if(|ignore| !*ignore);
+    node.call(&format!("{API}/robots"), &request, SHORT)
 }
 
 /// Updates a robot. The API requires the whole object.
-pub(super) fn change(node: &Connection, robot: &Value, changes: &Value) -> Result<(), Failure> {
+pub(super) fn change(node: &Connection, robot: &Value, changes: &RobotReq) -> Result<(), Failure> {
     let mut document = robot.clone();
-    if let Some(changes) = changes.as_object() {
-        for (key, value) in changes {
-            document[key] = value.clone();
-        }
+    for (key, value) in request_body(changes).as_object().into_iter().flatten() {
+        document[key] = value.clone();
     }
     node.put(&path(number(robot, "/id")?), &document)
 }
@@ -397,7 +396,12 @@ mod tests {
     #[test]
     fn a_change_sends_the_whole_robot_back() {
         let (node, client) = canned(&[(200, "")]);
-        change(&node, &json!({ "id": 7, "name": "robot$ci", "disable": false }), &json!({ "disable": true })).unwrap();
+        change(
+            &node,
+            &json!({ "id": 7, "name": "robot$ci", "disable": false }),
+            &RobotReq { disable: Some(true), ..RobotReq::default() },
+        )
+        .unwrap();
         assert_eq!(client.asked.lock()[0], r#"PUT /api/v2.0/robots/7 {"disable":true,"id":7,"name":"robot$ci"}"#);
     }
 
@@ -411,9 +415,10 @@ mod tests {
 
     #[test]
     fn places_are_projects_or_the_system() {
-        let system = at("system", &["user:list".into()]).unwrap();
+        let system = request_body(&permit("system", &["user:list".into()]).unwrap());
         assert_eq!((system["kind"].as_str(), system["namespace"].as_str()), (Some("system"), Some("/")));
-        let robot = json!({ "permissions": [system, at("*", &["repository:pull".into()]).unwrap()] });
+        let robot =
+            json!({ "permissions": [system, request_body(&permit("*", &["repository:pull".into()]).unwrap())] });
         assert_eq!(rights_of(&robot)["system"], ["user:list"]);
         assert_eq!(rights_of(&robot)["*"], ["repository:pull"]);
     }

@@ -74,13 +74,13 @@ pub(super) enum Switch {
 pub(super) struct About {
     /// Email address.
     #[arg(long, value_name = "ADDRESS")]
-    email: Option<String>,
+    pub(super) email: Option<String>,
     /// Full name.
     #[arg(long, value_name = "NAME")]
-    real_name: Option<String>,
+    pub(super) real_name: Option<String>,
     /// A comment on the user.
     #[arg(long, value_name = "TEXT")]
-    comment: Option<String>,
+    pub(super) comment: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -210,10 +210,9 @@ impl User {
                 })
             }
             Self::Edit { name, about, ignore_pulls } => {
-                let path = path(called(&node, name)?);
-                let user = node.read::<UserResp>(&path)?;
-                node.put(&path, &request_body(&UserProfile { ignore_pulls: *ignore_pulls, ..about.over(&user) }))?;
-                let changes = Changes::between(&USER, &user.typed, &node.read::<UserResp>(&path)?.typed);
+                let id = called(&node, name)?;
+                let user = edit(&node, id, about, *ignore_pulls)?;
+                let changes = Changes::between(&USER, &user, &node.read::<UserResp>(&path(id))?.typed);
                 session.changed(&changes.edited(&format!("user {name}")), name, &json!({ "name": name }))
             }
             Self::Passwd { name, password_stdin, old_password_file } => {
@@ -283,7 +282,14 @@ impl About {
     }
 }
 
-fn create(node: &Connection, name: &str, about: &About, password: &Secret) -> Result<(), Failure> {
+/// Changes a profile, and returns the earlier one.
+pub(super) fn edit(node: &Connection, id: i64, about: &About, ignore_pulls: Option<bool>) -> Result<UserResp, Failure> {
+    let user = node.read::<UserResp>(&path(id))?.typed;
+    node.put(&path(id), &request_body(&UserProfile { ignore_pulls, ..about.over(&user) }))?;
+    Ok(user)
+}
+
+pub(super) fn create(node: &Connection, name: &str, about: &About, password: &Secret) -> Result<(), Failure> {
     // The node requires an email address and a real name.
     let defaults =
         UserResp { email: format!("{name}@localhost.invalid"), realname: name.into(), ..UserResp::default() };

@@ -1,5 +1,6 @@
 //! Reads a node's [`State`], and executes the steps of a plan on it.
 
+use api_types::users::{RobotCreate, RobotReq};
 use model::LOCAL_SOURCE;
 use serde_json::{Value, json};
 
@@ -212,15 +213,7 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
         }
         Kind::User => {
             let secret = user::generated();
-            let mut document = json!({
-                "username": name, "password": secret, "email": format!("{name}@localhost.invalid"), "realname": name,
-            });
-            for field in ["email", "realname", "comment"] {
-                if let Some(value) = fields.get(field) {
-                    document[field] = value.clone();
-                }
-            }
-            node.send(&format!("{API}/users"), &document)?;
+            user::create(node, name, &about(fields), &secret)?;
             shown.push(Shown { key: key.clone(), secret });
             // A new one starts with none of these set.
             let said = fields
@@ -240,41 +233,38 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             member::grant(node, within(key), who, group, pattern, &role)
         }
         Kind::Robot => {
-            // Older nodes refuse the field, and a robot is created without the mark.
-            let given = fields.clone().into_iter().filter(|(field, value)| field != "ignore_pulls" || *value == true);
-            let mut document = of_fields(&given.collect())?;
-            document["name"] = json!(name);
-            document["level"] = json!(if key.project.is_some() { "project" } else { "system" });
-            if document["duration"].is_null() {
-                document["duration"] = json!(robot::duration(0));
-            }
-            let disable = document["disable"] == true;
-            let made = robot::create(node, &document)?;
-            shown.push(Shown { key: key.clone(), secret: Secret::from(raw(&made, "/secret")) });
+            let RobotReq { description, disable, ignore_pulls, duration, permissions, .. } = robot_changes(fields)?;
+            let request =
+                RobotCreate { description, disable, ignore_pulls, duration, permissions, ..RobotCreate::default() };
+            let made = robot::create(node, (key.project.is_some(), name), request)?;
+            shown.push(Shown { key: key.clone(), secret: Secret::from(made.typed.secret) });
             // Some servers create every robot enabled.
-            if disable { change(node, key, &Fields::from([("disabled".to_owned(), json!(true))])) } else { Ok(()) }
+            if disable == Some(true) {
+                change(node, key, &Fields::from([("disabled".to_owned(), json!(true))]))
+            } else {
+                Ok(())
+            }
         }
     }
 }
 
-fn of_fields(fields: &Fields) -> Result<Value, Failure> {
-    let mut document = json!({});
-    if let Some(rights) = fields.get("rights").and_then(Value::as_object) {
-        let one = |(place, words): (&String, &Value)| {
-            let words: Vec<String> = words.as_array().into_iter().flatten().map(|item| raw(item, "")).collect();
-            robot::at(place, &words)
-        };
-        document["permissions"] = rights.iter().map(one).collect::<Result<Value, _>>()?;
-    }
-    if let Some(days) = fields.get("days").and_then(Value::as_u64) {
-        document["duration"] = json!(robot::duration(u32::try_from(days).unwrap_or(u32::MAX)));
-    }
-    for (field, theirs) in [("description", "description"), ("disabled", "disable"), ("ignore_pulls", "ignore_pulls")] {
-        if let Some(value) = fields.get(field) {
-            document[theirs] = value.clone();
-        }
-    }
-    Ok(document)
+fn about(fields: &Fields) -> user::About {
+    user::About { email: text(fields, "email"), real_name: text(fields, "realname"), comment: text(fields, "comment") }
+}
+
+fn robot_changes(fields: &Fields) -> Result<RobotReq, Failure> {
+    let permit = |(place, words): (&String, &Value)| {
+        robot::permit(place, &Vec::from_iter(words.as_array().into_iter().flatten().map(|word| raw(word, ""))))
+    };
+    let (rights, days) = (fields.get("rights").and_then(Value::as_object), fields.get("days").and_then(Value::as_u64));
+    Ok(RobotReq {
+        permissions: rights.map(|rights| rights.iter().map(permit).collect()).transpose()?,
+        duration: days.map(|days| robot::duration(u32::try_from(days).unwrap_or(u32::MAX))),
+        description: text(fields, "description"),
+        disable: fields.get("disabled").and_then(Value::as_bool),
+        ignore_pulls: fields.get("ignore_pulls").and_then(Value::as_bool),
+        ..RobotReq::default()
+    })
 }
 
 fn find_robot(node: &Connection, key: &Key) -> Result<Value, Failure> {
@@ -302,11 +292,7 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
         Kind::User => {
             let id = user::find(node, name)?;
             if ["email", "realname", "comment"].iter().any(|field| fields.contains_key(*field)) {
-                let now: Value = node.get(&user::path(id))?;
-                let or =
-                    |field: &str| fields.get(field).cloned().unwrap_or_else(|| json!(raw(&now, &format!("/{field}"))));
-                let document = json!({ "email": or("email"), "realname": or("realname"), "comment": or("comment") });
-                node.put(&user::path(id), &document)?;
+                user::edit(node, id, &about(fields), None)?;
             }
             if let Some(admin) = fields.get("admin") {
                 user::set_admin(node, id, *admin == json!(true))?;
@@ -338,7 +324,7 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             delete(node, key)?;
             create(node, key, fields, &mut Vec::new())
         }
-        Kind::Robot => robot::change(node, &find_robot(node, key)?, &of_fields(fields)?),
+        Kind::Robot => robot::change(node, &find_robot(node, key)?, &robot_changes(fields)?),
     }
 }
 
