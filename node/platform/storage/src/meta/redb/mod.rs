@@ -20,6 +20,7 @@ mod derived;
 mod entries;
 mod expire;
 mod failure;
+#[cfg(any(test, feature = "testing"))]
 mod fill;
 #[cfg(test)]
 mod fill_tests;
@@ -88,12 +89,13 @@ use crate::recovery_requests::RecoveryRequests;
 pub use checkpoint::Checkpoint;
 pub(crate) use copy::{CopiedBlob, CopiedTables, forget_bucket, mark_as_restored};
 pub use copy::{MetadataCopy, mark_as_copy};
-pub use fill::Fill;
-pub use history::{CutPlan, HistoryCounts, HistoryFill, HistoryStep, OldRecords, SuspectCuts};
+pub use history::{CutPlan, HistoryCounts, HistoryStep, OldRecords, SuspectCuts};
 pub use progress::{FileState, Progress};
 pub use replica::{ClusterLog, LogPosition, NewestMark, ReplicaState};
 pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
+#[cfg(any(test, feature = "testing"))]
+pub use {fill::Fill, history::HistoryFill};
 
 /// Page cache size while a database is created. It is nearly empty then.
 const NEW_CACHE: usize = 1024 * 1024;

@@ -8,6 +8,7 @@
 //! translates its running time into such a *stamp*.
 
 mod cuts;
+#[cfg(any(test, feature = "testing"))]
 mod fill;
 mod leftovers;
 mod plan;
@@ -25,6 +26,7 @@ use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::cuts::{CutNames, Fate};
+#[cfg(any(test, feature = "testing"))]
 pub use self::fill::HistoryFill;
 pub use self::plan::{CutPlan, OldRecords};
 use self::removal::AsideRow;
