@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api_types::bundle::{BundleCounts, BundleReport};
+use bundles::{BundleCheck, BundleRefusal};
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
-use placement::{BundleCheck, BundleRefusal};
 use serde_json::json;
 use tokio::sync::mpsc;
 

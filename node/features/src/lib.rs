@@ -7,6 +7,7 @@ use admin::{Admin, AdminParts, Migration};
 use artifacts::Artifacts;
 use audit::AuditTrail;
 use auth::Authenticator;
+use bundles::Bundles;
 use cache::ProxyCache;
 use gates::Gates;
 use lifecycle::Lifecycle;
@@ -41,6 +42,7 @@ pub struct Services {
     pub accounts: Arc<Accounts>,
     pub scanning: Arc<Scanning>,
     pub placement: Arc<Placement>,
+    pub bundles: Arc<Bundles>,
     pub webhooks: Arc<Webhooks>,
     pub replication: Arc<Replication>,
     pub lifecycle: Arc<Lifecycle>,
@@ -79,6 +81,7 @@ impl Services {
         scanning.register(registrations, unscanned);
         let placement = Placement::new(node, &core);
         placement.register(registrations);
+        let bundles = Bundles::new(node, &core, &placement);
         let webhooks = Webhooks::new(node, &core);
         webhooks.register(registrations);
         let replication = Replication::new(node, &core, &placement);
@@ -111,6 +114,7 @@ impl Services {
             artifacts,
             accounts,
             scanning,
+            bundles,
             placement,
             webhooks,
             replication,

@@ -4,11 +4,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use api_types::bundle::{BundleExportReq, BundleReport, BundleWrittenReq};
+use bundles::{BundleError, BundleRefusal};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use http_body::{Frame, SizeHint};
-use placement::{BundleError, BundleRefusal};
 use server::Response;
 use server::body::Body;
 use tokio::sync::mpsc;
@@ -47,19 +47,19 @@ fn check_direct(req: &ApiRequest<'_>) -> Result<(), Error> {
 async fn plan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(req)?;
     let request = req.read().await?;
-    ApiRequest::json(&req.call.services().placement.plan_bundle(req.administrator()?, request).await?)
+    ApiRequest::json(&req.call.services().bundles.plan_bundle(req.administrator()?, request).await?)
 }
 
 async fn confirm(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(req)?;
     let BundleWrittenReq { id } = req.read().await?;
-    ApiRequest::json(&req.call.services().placement.confirm_bundle(req.administrator()?, &id).await?)
+    ApiRequest::json(&req.call.services().bundles.confirm_bundle(req.administrator()?, &id).await?)
 }
 
 async fn export(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(req)?;
     let (request, call) = (req.read().await?, req.call);
-    let mut stream = call.services().placement.export_bundle(req.administrator()?, request, &call.id).await?;
+    let mut stream = call.services().bundles.export_bundle(req.administrator()?, request, &call.id).await?;
     let ((sender, pieces), left, scope) = (mpsc::channel(2), stream.length(), call.app.parts.scope.clone());
     call.app.parts.scope.spawn("export of a bundle", async move {
         let send = async {
@@ -85,7 +85,7 @@ async fn import(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let call = req.call;
     let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), crate::q::flag);
     let is_dry_run = is_dry_run.ok_or_else(|| error::unprocessable("dry_run must be true or false"))?;
-    let mut import = call.services().placement.import_bundle(req.administrator()?, is_dry_run, &call.id);
+    let mut import = call.services().bundles.import_bundle(req.administrator()?, is_dry_run, &call.id);
     while let Some(piece) = req.body.next().await? {
         import.feed(piece).await?;
     }

@@ -2,13 +2,12 @@
 //!
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
-//! `rollout` and `site_list` show the progress by image and by site. `bundle` carries images without a connection.
+//! `rollout` and `site_list` show the progress by image and by site.
 //! `in_use` keeps the images that run at this site.
 //!
 //! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
 //! prune the last copy.
 
-mod bundle;
 mod copies;
 mod explain;
 mod fallbacks;
@@ -56,9 +55,6 @@ use tokio::sync::watch;
 use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
-pub use bundle::BundleError;
-pub use bundle::format::BundleRefusal;
-pub use bundle::reader::BundleCheck;
 pub use holders::{Lack, Parts, TIMEOUT};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
@@ -101,7 +97,6 @@ pub struct Placement {
     plans: Arc<plan::FinishedPlans>,
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
-    bundles: Arc<bundle::BundleState>,
     in_use: Arc<in_use::InUse>,
 }
 
@@ -132,7 +127,6 @@ impl Placement {
             plans: Arc::default(),
             pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::default(),
-            bundles: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
         })
     }

@@ -79,7 +79,7 @@ impl Placement {
     }
 
     /// The images to which the tags of these rules last pointed.
-    pub(crate) fn cached_images(
+    pub fn cached_images(
         &self,
         proxied: &ProxiedRepository,
         rules: &[&PlacementRule],

@@ -10,7 +10,7 @@ use protocol::{Algorithm, Digest, canonical};
 use super::format::{BLOCK, NamedKey, Part, Statement, padding};
 use super::inventory::Inventory;
 use super::{format, *};
-use crate::bundle::reader::BundleCheck;
+use crate::reader::BundleCheck;
 
 fn bundle() -> Vec<u8> {
     let secret = NodeSecret::from_seed([1; 32]);

@@ -10,7 +10,7 @@ use super::export::Order;
 use super::format::MAX_RECORDS;
 use super::images::Content;
 use super::inventory::{Inventory, mark};
-use crate::Placement;
+use crate::Bundles;
 
 /// The kinds that decide whether and where an image may be served.
 const RULES: [RecordKind; 7] = [
@@ -70,7 +70,7 @@ fn role(record: &Record, order: &Order, content: &Content) -> (Role, bool) {
     }
 }
 
-impl Placement {
+impl Bundles {
     /// Calls `each` with the records of one scope, or of all.
     pub(super) async fn each_record(
         &self,

@@ -20,7 +20,7 @@ use super::format::{BLOCK, Entry, EntryKind, MAX_LIST, MAX_RECORDS, NamedKey, Pa
 use super::inventory::mark;
 use super::ledger::{Ledger, Sent};
 use super::{BundleError, bounded, format, open_staged};
-use crate::Placement;
+use crate::Bundles;
 
 /// Bytes that are read from the disk at once.
 const PIECE: u64 = 512 << 10;
@@ -64,7 +64,7 @@ pub(super) struct Unconfirmed {
 /// The bytes of a bundle. Records wait in staged files; manifests and blobs are read from the store.
 #[derive(Debug)]
 pub struct BundleStream {
-    placement: Placement,
+    bundles: Bundles,
     length: u64,
     ready: VecDeque<Bytes>,
     entries: VecDeque<Entry>,
@@ -94,7 +94,7 @@ impl BundleStream {
             return Ok(Some(bytes));
         }
         if let Some((blob, at)) = self.reading.take().filter(|(blob, at)| *at < blob.size) {
-            let piece = self.placement.read_piece(blob.clone(), at, PIECE).await?;
+            let piece = self.bundles.read_piece(blob.clone(), at, PIECE).await?;
             self.reading = Some((blob, at + piece.len() as u64));
             return Ok(Some(piece));
         }
@@ -102,7 +102,7 @@ impl BundleStream {
         let Some(entry) = self.entries.pop_front() else { return Ok(Some(vec![0; zeros + 2 * BLOCK].into())) };
         let blob = match entry.kind {
             EntryKind::Records(number) => self.records.get(number).map(open_staged).transpose()?,
-            EntryKind::Manifest | EntryKind::Blob => self.placement.store.load(&entry.part.digest).await?,
+            EntryKind::Manifest | EntryKind::Blob => self.bundles.store.load(&entry.part.digest).await?,
             EntryKind::Recipe(_) => self.recipes.remove(&entry.part.digest),
             EntryKind::Inventory | EntryKind::Index => {
                 self.ready
@@ -119,13 +119,13 @@ impl BundleStream {
     }
 }
 
-impl Placement {
+impl Bundles {
     /// Reports what a bundle would contain. Fetches manifests that only other sites have, and changes nothing else.
     pub async fn plan_bundle(&self, _: &AdminPermit, request: BundleExportReq) -> Result<BundleReport, BundleError> {
         Ok(self.prepare_aside(request, true).await?.1.report)
     }
 
-    /// Exports a bundle. Later bundles leave its content out only after [`Placement::confirm_bundle`].
+    /// Exports a bundle. Later bundles leave its content out only after [`Bundles::confirm_bundle`].
     pub async fn export_bundle(
         &self,
         permit: &AdminPermit,
@@ -134,7 +134,7 @@ impl Placement {
     ) -> Result<BundleStream, BundleError> {
         let (stream, export) = self.prepare_aside(request, false).await?;
         self.record_bundle((permit.actor(), id), Operation::Create, &export.report);
-        let mut unconfirmed = self.bundles.unconfirmed.lock().await;
+        let mut unconfirmed = self.state.unconfirmed.lock().await;
         // An earlier export for this receiver was interrupted.
         unconfirmed.retain(|earlier| earlier.site != export.site || export.report.receiver.is_none());
         if unconfirmed.len() >= MAX_UNCONFIRMED {
@@ -149,7 +149,7 @@ impl Placement {
     /// # Errors
     /// [`BundleError::Absent`] if no such export is pending, and storage errors.
     pub async fn confirm_bundle(&self, _: &AdminPermit, id: &str) -> Result<BundleReport, BundleError> {
-        let mut unconfirmed = self.bundles.unconfirmed.lock().await;
+        let mut unconfirmed = self.state.unconfirmed.lock().await;
         let at = unconfirmed.iter().position(|export| export.report.id == id);
         let Some(Unconfirmed { report, site, starts_over, sent, alive }) = at.and_then(|at| unconfirmed.remove(at))
         else {
@@ -171,10 +171,10 @@ impl Placement {
         request: BundleExportReq,
         is_dry_run: bool,
     ) -> Result<(BundleStream, Unconfirmed), BundleError> {
-        let placement = self.clone();
+        let bundles = self.clone();
         let work = move || async move {
-            let order = placement.order(request, is_dry_run).await?;
-            placement.prepare(&order).await
+            let order = bundles.order(request, is_dry_run).await?;
+            bundles.prepare(&order).await
         };
         self.scope.drive("plan a bundle", work).await?
     }
@@ -272,7 +272,7 @@ impl Placement {
             (sent.records, sent.manifests) = (chosen.ids.iter().map(|id| mark(&id.0)).collect(), content.sent);
         }
         let stream = BundleStream {
-            placement: self.clone(),
+            bundles: self.clone(),
             length: report.bytes,
             ready: [format::head(&meta.sign(format::CONTEXT, &text).0, &text).into()].into(),
             entries: statement.entries().collect(),

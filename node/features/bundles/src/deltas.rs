@@ -13,12 +13,12 @@ use super::format::{DeltaPart, FORMAT, MAX_DELTAS, ONE_BASE_FORMAT, Part, Statem
 use super::images::Content;
 use super::import::Received;
 use super::{BundleError, open_staged};
-use crate::Placement;
+use crate::Bundles;
 
 // The sites that read bundles with deltas, and their newest format. 0.4.0 has stored 1 for the format 2.
 local_table!(READS_DELTAS: u32 = "bundle-deltas.", POSTCARD, Discard);
 
-impl Placement {
+impl Bundles {
     /// Records whether the exporter of a bundle reads deltas.
     pub(super) async fn record_format(&self, statement: &Statement) -> Result<(), BundleError> {
         let value = match statement.exporter.key {

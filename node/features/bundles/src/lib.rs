@@ -9,12 +9,12 @@
 mod apply;
 mod deltas;
 mod export;
-pub(crate) mod format;
+mod format;
 mod images;
 mod import;
 mod inventory;
 mod ledger;
-pub(crate) mod reader;
+mod reader;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -23,28 +23,53 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api_types::bundle::BundleReport;
+use audit::AuditTrail;
 use auth::Actor;
-use base::workers::LostTask;
+use base::workers::{LostTask, TaskScope};
 use bytes::Bytes;
-use content::ArtifactError;
+use cache::ProxyCache;
+use content::{ArtifactError, Content};
+use model::Model;
+use placement::Placement;
+use projects::Projects;
+use protocol::io::Clock;
+use registry::Core;
 use serde_json::json;
-use site::MeshError;
+use site::{MeshError, Site};
 use storage::audit::{AuditEvent, AuditResource};
 use storage::blobs::OpenBlob;
 use storage::error::InternalError;
 use storage::meta::{MetaError, Operation};
-use storage::store::StoreError;
+use storage::store::{Store, StoreError};
 use storage::uploads::{StagedBlob, StagingError};
+use transfer::Transfers;
+use wiring::Handles;
 
-use crate::Placement;
-use format::BundleRefusal;
+pub use format::BundleRefusal;
+pub use reader::BundleCheck;
 
 /// Most problems that a report lists one by one.
 const MAX_PROBLEMS: usize = 100;
 
-/// The registry's state for exports and imports.
+/// Exports and imports bundles.
+#[derive(Clone, Debug)]
+pub struct Bundles {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    placement: Arc<Placement>,
+    state: Arc<BundleState>,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct BundleState {
+struct BundleState {
     /// Exports whose file has not been confirmed yet, oldest first. The lock also guards changes of ledgers.
     unconfirmed: tokio::sync::Mutex<VecDeque<export::Unconfirmed>>,
     /// Held while a verified bundle is stored.
@@ -105,7 +130,26 @@ fn open_staged(staged: &StagedBlob) -> Result<OpenBlob, BundleError> {
     Ok(OpenBlob { file: staged.open()?, size: staged.size() })
 }
 
-impl Placement {
+impl Bundles {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core, placement: &Arc<Placement>) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            placement: Arc::clone(placement),
+            state: Arc::default(),
+        })
+    }
+
     /// Reads at most `most` bytes of a file from `at`, on the blocking pool.
     async fn read_piece(&self, blob: OpenBlob, at: u64, most: u64) -> Result<Bytes, BundleError> {
         let read = self.scope.run_blocking("read a part of a bundle", move || {

@@ -19,7 +19,7 @@ use super::BundleError;
 use super::export::Order;
 use super::format::{CachedPart, MAX_PARTS, ManifestPart};
 use super::inventory::manifest_mark;
-use crate::Placement;
+use crate::Bundles;
 
 /// Most tags of one manifest that the layout's index names.
 const MAX_TAGS: usize = 10_000;
@@ -113,7 +113,7 @@ fn want(wanted: &mut Wanted, image: Digest, platforms: &BTreeSet<String>) {
     }
 }
 
-impl Placement {
+impl Bundles {
     /// Scans all repositories for the images to export and for this site's inventory.
     pub(super) async fn choose_content(&self, order: &Order) -> Result<Content, BundleError> {
         let (view, mut content) = (self.content.placement_view().await, Content::default());
@@ -214,7 +214,7 @@ impl Placement {
         if rules.is_empty() && named.is_empty() {
             return Ok(wanted);
         }
-        let images = self.placed_images(name).await?;
+        let images = self.placement.placed_images(name).await?;
         if let Some(receiver) = &order.receiver {
             let assigned = view.for_project(project).at_site(&receiver.key, name.path(), &images, self.clock.now());
             for one in assigned.iter().filter(|one| is_asked(one.rule)) {
@@ -251,7 +251,8 @@ impl Placement {
         for rule in
             rules.into_iter().filter(|rule| cache.repositories().any(|name| rule.covers_repository(name.path())))
         {
-            self.cached_images(cache, &[rule])?
+            self.placement
+                .cached_images(cache, &[rule])?
                 .iter()
                 .for_each(|it| want(&mut wanted, it.digest, &rule.policy().platforms));
         }

@@ -23,7 +23,7 @@ use super::inventory::{Inventory, mark};
 use super::ledger::Ledger;
 use super::reader::{Found, Reader};
 use super::{BundleError, open_staged};
-use crate::Placement;
+use crate::Bundles;
 
 /// Most bytes of records about trust, which are evaluated in memory: more than 10,000 sites write in ten years.
 const MAX_TRUST: usize = 256 << 20;
@@ -59,7 +59,7 @@ impl Received {
 /// An import in progress.
 #[derive(Debug)]
 pub struct BundleImport {
-    placement: Placement,
+    bundles: Bundles,
     by: (Actor, Arc<str>),
     is_dry_run: bool,
     reader: Reader,
@@ -70,8 +70,8 @@ pub struct BundleImport {
 impl Drop for BundleImport {
     fn drop(&mut self) {
         if let Some(received) = self.received.take() {
-            let scope = self.placement.scope.clone();
-            self.placement.scope.spawn("end of an import", async move {
+            let scope = self.bundles.scope.clone();
+            self.bundles.scope.spawn("end of an import", async move {
                 let _ = scope.run_blocking("remove staged files", move || drop(received)).await;
             });
         }
@@ -102,12 +102,12 @@ pub(super) fn open_records(mut file: &[u8]) -> Result<Vec<StoredRecord>, BundleR
     record::open_all(unverified).into_iter().zip(values).map(check).collect()
 }
 
-impl Placement {
+impl Bundles {
     /// Begins an import. A dry run verifies the file and counts what is new, and stores nothing.
     #[must_use]
     pub fn import_bundle(&self, permit: &AdminPermit, is_dry_run: bool, request: &Arc<str>) -> BundleImport {
         let by = (permit.actor().clone(), Arc::clone(request));
-        BundleImport { placement: self.clone(), by, is_dry_run, reader: Reader::default(), sink: None, received: None }
+        BundleImport { bundles: self.clone(), by, is_dry_run, reader: Reader::default(), sink: None, received: None }
     }
 
     pub(super) fn refuse_replay(&self, received: &Received) -> Result<(), BundleError> {
@@ -191,7 +191,7 @@ impl BundleImport {
         if let (Err(BundleError::Refused(why)), false) = (&outcome, self.is_dry_run) {
             let told = AuditEvent::done(Operation::Update, AuditResource::Site, "bundle").refused("BUNDLE_REFUSED");
             let after = Some(json!({ "reason": why.to_string() }));
-            self.placement.audit.record(&self.by.0, &self.by.1, AuditEvent { after, ..told });
+            self.bundles.audit.record(&self.by.0, &self.by.1, AuditEvent { after, ..told });
         }
         outcome
     }
@@ -199,24 +199,24 @@ impl BundleImport {
     async fn store(&mut self) -> Result<BundleReport, BundleError> {
         self.reader.finish()?;
         let mut received = self.received.take().ok_or(BundleRefusal::NotABundle)?;
-        let (placement, by, is_dry_run) = (self.placement.clone(), self.by.clone(), self.is_dry_run);
+        let (bundles, by, is_dry_run) = (self.bundles.clone(), self.by.clone(), self.is_dry_run);
         let work = move || async move {
             for part in &received.statement.manifests {
-                placement.manifest_of(&received, part).await?;
+                bundles.manifest_of(&received, part).await?;
             }
             if is_dry_run {
                 return Ok(BundleReport { new: Some(received.new), ..received.report });
             }
-            let _turn = placement.bundles.applying.lock().await;
+            let _turn = bundles.state.applying.lock().await;
             // The upload may have taken hours.
-            placement.refuse_replay(&received)?;
-            placement.check_sites(&mut received).await?;
-            let report = placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1)).await?;
-            placement.record_bundle((&by.0, &by.1), Operation::Update, &report);
+            bundles.refuse_replay(&received)?;
+            bundles.check_sites(&mut received).await?;
+            let report = bundles.apply_bundle(*received, bundles.audit.act(&by.0, &by.1)).await?;
+            bundles.record_bundle((&by.0, &by.1), Operation::Update, &report);
             Ok(report)
         };
-        let scope = self.placement.scope.clone();
-        self.placement.scope.run("import a bundle", async move { scope.drive("store a bundle", work).await }).await??
+        let scope = self.bundles.scope.clone();
+        self.bundles.scope.run("import a bundle", async move { scope.drive("store a bundle", work).await }).await??
     }
 
     async fn read(&mut self, mut input: Bytes) -> Result<(), BundleError> {
@@ -239,7 +239,7 @@ impl BundleImport {
     }
 
     fn accept(&mut self, statement: Arc<Statement>, report: BundleReport) -> Result<(), BundleError> {
-        let meta = self.placement.store.meta();
+        let meta = self.bundles.store.meta();
         if statement.mesh != meta.trust().mesh().to_string() {
             return Err(BundleRefusal::OtherMesh.into());
         }
@@ -257,7 +257,7 @@ impl BundleImport {
             trust_bytes: 0,
             record_count: 0,
         }));
-        self.placement.refuse_replay(received)
+        self.bundles.refuse_replay(received)
     }
 
     async fn begin(&mut self, entry: Entry) -> Result<(), BundleError> {
@@ -267,19 +267,19 @@ impl BundleImport {
             if received.record_count != received.statement.record_count {
                 return Err(malformed("the number of its records is wrong").into());
             }
-            self.placement.check_sites(received).await?;
+            self.bundles.check_sites(received).await?;
         }
         let algorithm = entry.part.digest.algorithm();
         self.sink = Some(if entry.kind == EntryKind::Index || (entry.kind == EntryKind::Blob && self.is_dry_run) {
             Sink::Hashed(Box::new(Hasher::new(algorithm)))
         } else {
-            Sink::Staged(Box::new(self.placement.store.uploads().begin_unlisted(algorithm)?))
+            Sink::Staged(Box::new(self.bundles.store.uploads().begin_unlisted(algorithm)?))
         });
         Ok(())
     }
 
     async fn end(&mut self, entry: Entry) -> Result<(), BundleError> {
-        let (placement, digest) = (&self.placement, entry.part.digest);
+        let (bundles, digest) = (&self.bundles, entry.part.digest);
         let received = self.received.as_mut().ok_or(BundleRefusal::NotABundle)?;
         let staged = match self.sink.take() {
             Some(Sink::Staged(writer)) => match writer.finish(&digest).await {
@@ -289,11 +289,11 @@ impl BundleImport {
             Some(Sink::Hashed(hasher)) if hasher.clone().finish() == digest => None,
             Some(Sink::Hashed(_)) | None => return Err(entry.damaged().into()),
         };
-        let meta = placement.store.meta();
+        let meta = bundles.store.meta();
         match (entry.kind, staged) {
             (EntryKind::Records(_), Some(staged)) => {
-                let file = placement.read_piece(open_staged(&staged)?, 0, MAX_RECORD_FILE).await?;
-                let records = placement.scope.run_blocking("verify records", move || open_records(&file)).await??;
+                let file = bundles.read_piece(open_staged(&staged)?, 0, MAX_RECORD_FILE).await?;
+                let records = bundles.scope.run_blocking("verify records", move || open_records(&file)).await??;
                 let known = meta.held_records(records.iter().map(|held| held.record.id()).collect())?;
                 received.record_count += records.len() as u64;
                 received.new.records += records.len().saturating_sub(known.len()) as u64;
@@ -308,9 +308,9 @@ impl BundleImport {
                 received.records.push(staged);
             }
             (EntryKind::Inventory, Some(staged)) => {
-                let file = placement.read_piece(open_staged(&staged)?, 0, MAX_LIST).await?;
+                let file = bundles.read_piece(open_staged(&staged)?, 0, MAX_LIST).await?;
                 let inventory =
-                    placement.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
+                    bundles.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
                 received.inventory = inventory.map_err(|_| malformed("its inventory can't be read"))?;
             }
             (EntryKind::Manifest | EntryKind::Blob, staged) => {

@@ -16,7 +16,7 @@ use super::import::{Received, open_records};
 use super::inventory::{Inventory, mark};
 use super::ledger::Ledger;
 use super::{BundleError, bounded, open_staged};
-use crate::Placement;
+use crate::Bundles;
 
 /// Records that are stored in one transaction.
 const BATCH: usize = 1024;
@@ -55,7 +55,7 @@ impl LeftOut {
     }
 }
 
-impl Placement {
+impl Bundles {
     pub(super) async fn apply_bundle(
         &self,
         mut received: Received,
@@ -67,7 +67,7 @@ impl Placement {
         let mut incomplete = self.take_content(&mut received, &act, &mut left).await?;
         incomplete.extend(self.take_cached(&mut received).await?);
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
-        let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
+        let (meta, _ledgers) = (self.store.meta(), self.state.unconfirmed.lock().await);
         let mut ledger = Ledger::load(meta, &statement.exporter.key)?;
         if statement.receiver.is_some() {
             if statement.incremental && statement.sequence > ledger.heard.0.saturating_add(1) {
