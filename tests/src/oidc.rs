@@ -15,7 +15,7 @@ use crate::tls::Authority;
 use crate::web::{Answer, Web};
 use crate::{port, tools};
 
-/// The program, which `tests/setup` makes of `tests/oidc`.
+/// The program, which `tests/setup` makes of `tests/programs/oidc`.
 pub const PROGRAM: &str = "oidc-provider";
 /// The secret of its client `portolan`. It has characters that a form has to escape.
 pub const CLIENT_SECRET: &str = "the s3cret+/=";
@@ -64,7 +64,7 @@ impl TestProvider {
         Web::new(&self.issuer(), Some(&self.root()))
     }
 
-    /// Sets one of the keys that `tests/oidc/provider.mjs` describes.
+    /// Sets one of the keys that `tests/programs/oidc/provider.mjs` describes.
     pub fn set(&mut self, key: &str, value: Value) {
         self.state[key] = value;
         let draft = self.folder.path().join("draft.json");

@@ -1,4 +1,4 @@
-module portolan/tests/otlp
+module portolan/tests/programs/otlp
 
 go 1.26.0
 

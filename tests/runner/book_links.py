@@ -1,4 +1,4 @@
-"""Checks that every link, image and anchor of a built book leads somewhere: `python3 tests/book_links.py FOLDER`."""
+"""Checks that every link, image and anchor of a built book leads somewhere: `python3 tests/runner/book_links.py FOLDER`."""
 
 import sys
 from html.parser import HTMLParser

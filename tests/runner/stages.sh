@@ -14,7 +14,7 @@ declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=3000 [li
     [console]=2700 [manual]=1200 [install]=1200 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
 
 # Parts of the names of the tests that only the stage `slow` runs.
-mapfile -t slow < <(grep '^[^#]' tests/slow.txt)
+mapfile -t slow < <(grep '^[^#]' tests/runner/slow.txt)
 slow_pattern=$(IFS='|' && echo "${slow[*]}")
 
 # The priority that a node gives its scanner. Beside tests of a higher one, scans would starve.
@@ -42,7 +42,7 @@ stage_build() {
     cargo build --workspace --lib --bins --tests --color never 2>&1 | tee "$scratch/build.messages" && : >"$scratch/built"
 }
 
-# The build has run clippy through tests/compiler. Cargo repeats its warnings for crates that are up to date.
+# The build has run clippy through tests/runner/compiler. Cargo repeats its warnings for crates that are up to date.
 stage_lint() {
     built || return 1
     grep -q '^warning: .* generated [0-9]* warning' "$scratch/build.messages" || return 0
@@ -56,16 +56,16 @@ stage_product() { built && cargo test --quiet --no-fail-fast; }
 stage_scenarios() {
     built && in_memory || return 1
     local names
-    mapfile -t names < <(grep '^[^#]' tests/quick.txt)
+    mapfile -t names < <(grep '^[^#]' tests/runner/quick.txt)
     cargo test --workspace --test it -- --test-threads 6 --exact "${names[@]}" | tee "$scratch/scenarios" || return 1
-    grep -q "ok. ${#names[@]} passed" "$scratch/scenarios" || ! echo "error: a line of tests/quick.txt names no test that runs"
+    grep -q "ok. ${#names[@]} passed" "$scratch/scenarios" || ! echo "error: a line of tests/runner/quick.txt names no test that runs"
 }
 
 stage_units() { PORTOLAN_WHOLE_MATRIX=1 nextest units; }
 
 stage_simulate() { nextest simulate; }
 
-stage_end_to_end() { built && in_memory && nextest end_to_end && all_exist tests/quick.txt; }
+stage_end_to_end() { built && in_memory && nextest end_to_end && all_exist tests/runner/quick.txt; }
 
 stage_clients() {
     if [[ -e $PORTOLAN_TOOLS/harbor-goclient.unavailable ]]; then
@@ -91,12 +91,12 @@ stage_console() {
     return "$failed"
 }
 
-# The tests of tests/slow.txt. Not part of a full run: tests/long calls it.
+# The tests of tests/runner/slow.txt. Not part of a full run: tests/long calls it.
 stage_slow() {
     built && in_memory || return 1
     local failed=0
     nextest slow --run-ignored all -E "test(/$slow_pattern/)" || failed=1
-    all_exist tests/slow.txt "$(npm test --silent --prefix node/ui -- --list)" || failed=1
+    all_exist tests/runner/slow.txt "$(npm test --silent --prefix node/ui -- --list)" || failed=1
     CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent --prefix node/ui -- --grep "$slow_pattern" && return "$failed"
 }
 
@@ -146,7 +146,7 @@ stage_docs() {
             failed=1
         fi
     done < <(git ls-files -co --exclude-standard '*.rs')
-    for file in tests/run tests/stages.sh tests/compiler tests/long tests/setup tests/fleet tests/fuzz/run .ci/run; do
+    for file in tests/run tests/runner/stages.sh tests/runner/compiler tests/long tests/setup tests/fleet tests/fuzz/run .ci/run; do
         bash -n "$file" || failed=1
     done
     check_book || failed=1
@@ -169,7 +169,7 @@ check_book() {
     fi
     MDBOOK_LOG=warn mdbook build docs --dest-dir "$scratch/book" 2>&1 | tee "$scratch/book.messages" || return 1
     [[ ! -s $scratch/book.messages ]] || { echo "error: mdbook has warnings" && failed=1; }
-    python3 tests/book_links.py "$scratch/book" && return "$failed"
+    python3 tests/runner/book_links.py "$scratch/book" && return "$failed"
 }
 
 # Puts the temporary files of the rest of this stage into memory, if there is room for them. Syncs to a disk cost
@@ -204,7 +204,7 @@ nextest() {
     local awk=(awk)
     ! command -v mawk >/dev/null || awk=(mawk -W interactive)
     cargo nextest run --workspace --cargo-quiet --color never --final-status-level none --profile "$@" 2>&1 |
-        (trap '' TERM && exec "${awk[@]}" -f tests/outcomes.awk)
+        (trap '' TERM && exec "${awk[@]}" -f tests/runner/outcomes.awk)
     return "${PIPESTATUS[1]}"
 }
 
