@@ -197,3 +197,20 @@ fn middleware_compares_no_operation_names() {
         }
     }
 }
+
+#[test]
+fn cargo_test_reuses_the_build_of_cargo_serve() {
+    let packages = |arguments: &str| {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args("tree --offline --locked --prefix none --format {p}:{f}".split(' ')).args(arguments.split(' '));
+        let listing = cargo.current_dir(root()).output().expect("cargo tree runs");
+        assert!(listing.status.success(), "{}", String::from_utf8_lossy(&listing.stderr));
+        String::from_utf8_lossy(&listing.stdout).replace(" (*)", "")
+    };
+    let tested = packages("-e normal,build,dev");
+    for package in packages("-e normal,build --features portolan/testing").lines() {
+        assert!(tested.lines().any(|it| it == package), "the tests build {package} again, with other features");
+    }
+    let installed = packages("-e normal,build -p portolan");
+    assert!(!installed.lines().filter_map(|it| it.rsplit(':').next()).any(|features| features.contains("testing")));
+}

@@ -8,6 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 use base::config::{Config, HostPattern};
 use protocol::url::UrlParts;
 
+/// The note of a node that was built without optimisation.
+pub const QUICK_BUILD: &str =
+    "\nThis quick build is not for production or measurements. For those: cargo install --locked --path node\n";
+
 /// The origin of the administrator's password.
 #[derive(Clone, PartialEq, Eq)]
 pub enum AdminPassword {

@@ -220,7 +220,8 @@ impl Node {
             }
             (AdminPassword::Given, false) => welcome::started(&address, &data),
         };
-        cli::terminal::print_line(&text);
+        let note = if env!("OPT_LEVEL") == "0" { welcome::QUICK_BUILD } else { "" };
+        cli::terminal::print_line(&format!("{text}{note}"));
         tracing::info!(listen = ?addresses(bound), "ready");
     }
 

@@ -8,14 +8,16 @@ from kit.pages import REPOSITORY, read_pages
 from kit.world import World, story
 
 PAGE = "README.md"
-# A release build takes many minutes, so the program under test stands in for it.
-BUILD = "cargo run --release --"
+# The program under test is such a build, and stands in for it.
+BUILD = "cargo serve"
 
 
 @story(PAGE)
 def first_push(world: World) -> None:
     box = world.machine("box")
-    password = box.start(world.page.command(BUILD).replace(BUILD, "portolan")).prints(nodes.FIRST_PASSWORD)
+    node = box.start(world.page.command(BUILD).replace(BUILD, "portolan serve"))
+    password = node.prints(nodes.FIRST_PASSWORD)
+    node.prints("not for production")
     image = images.push(box, "library/alpine", credentials=f"admin:{password}")
     images.pull(box, "library/alpine", image, credentials=None)
     images.push(box, "shop/app", credentials=f"admin:{password}")
@@ -27,7 +29,7 @@ def port_taken(world: World) -> None:
     box = world.machine("box")
     box.write("old.yml", "{version: 0.1, storage: {inmemory: {}}, http: {addr: '127.0.0.1:5000'}}")
     box.service("old", "docker-registry serve old.yml", listens(5000))
-    box.type(BUILD, fill={BUILD: "portolan"}, code=1).has("already in use")
+    box.type(BUILD, fill={BUILD: "portolan serve"}, code=1).has("already in use")
     box.run("portolan doctor", code=7).has("--listen")
     password = box.start("portolan serve --listen 127.0.0.1:5050").prints(nodes.FIRST_PASSWORD)
     box.run(nodes.login(f"admin:{password}", "http://127.0.0.1:5050"))
@@ -37,7 +39,7 @@ def follow(box: Machine) -> None:
     """Follows the page from top to bottom, for the story of the tutorial."""
     page = read_pages()[PAGE]
     box.run(f"mkdir clone scratch && cd clone && ln -s {REPOSITORY}/deploy .")
-    node = box.start(page.command(BUILD).replace(BUILD, "portolan"))
+    node = box.start(page.command(BUILD).replace(BUILD, "portolan serve"))
     # Docker keeps this login, which the node of the tutorial does not know.
     box.run(f"docker login {nodes.LOCAL} -u admin", password=node.prints(nodes.FIRST_PASSWORD))
 
