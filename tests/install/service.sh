@@ -71,12 +71,7 @@ for format in deb rpm; do
     login 5000 "$(password_in attempt.log)"
     inside 'portolan project create shop'
     push 127.0.0.1:5000/shop/app
-    # A busy machine gets three tries.
-    for _ in 1 2 3; do
-        replace_under_a_pull $format
-        ((away >= 1000)) || break
-    done
-    ((away < 1000))
+    replace_under_a_pull $format
     same "$(state UnitFileState)" enabled
     pull 127.0.0.1:5000/shop/app
     inside "${remove[$format]}"

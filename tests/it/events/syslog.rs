@@ -76,14 +76,8 @@ fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge
 
     for (input, port) in [("tls", ports[1]), ("udp", ports[2])] {
         forward(&node, format!("{input}://127.0.0.1:{port}"));
-        // An entry that is written right after the change may still take the old way.
-        let mut round = 0;
-        wait::until(input, SOON, || {
-            round += 1;
-            push::project(&node.admin(), &format!("by-{input}-{round}"), false);
-            let text = std::fs::read_to_string(folder.path().join("received")).ok()?;
-            text.contains(&format!("\n{input} 1 110 portolan create_project {{")).then_some(())
-        });
+        push::project(&node.admin(), &format!("by-{input}"), false);
+        arrives(input, &format!("by-{input}"));
     }
 }
 

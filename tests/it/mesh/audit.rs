@@ -101,13 +101,13 @@ fn a_purge_keeps_the_changes_that_an_authority_lacks() {
 #[test]
 fn changes_of_the_mesh_name_their_caller_and_their_values_and_no_secret() {
     let hub = TestNode::with(setup(None));
-    let (_shop, kiosk) = (join(&hub, "shop", &["--label", "tier=store"]), join(&hub, "kiosk", &[]));
+    let shop = join(&hub, "shop", &["--label", "tier=store"]);
     let key = run(&hub, "mesh enrol vans --label tier=van");
     run(&hub, "problem close-site shop --until 1d --note winter");
     run(&hub, "problem reopen-site shop");
     run(&hub, "mesh edit shop --set-projects library");
     run(&hub, "config set log.filter=warn --at shop");
-    run(&kiosk, "mesh leave --yes");
+    run(&shop, "mesh leave --yes");
 
     let log = get(&hub, "audit?ask=false&changes=true&limit=1000")["entries"].take();
     for (user, field, side, value) in [

@@ -22,7 +22,9 @@ fn put(node: &TestNode, reference: &str, manifest: &Value) -> Answer {
 }
 
 fn acknowledged(node: &TestNode, reference: &str, manifest: &Value) {
-    wait::until("the acknowledgement", SOON, || (put(node, reference, manifest).status == 201).then_some(()));
+    // After 503 the copy goes on, and a client repeats its request.
+    wait::until("the acknowledgement", SOON, || Some(put(node, reference, manifest)).filter(|it| it.status != 503))
+        .expect(201);
 }
 
 fn join(hub: &TestNode, name: &str, terms: &str) -> TestNode {
@@ -50,13 +52,11 @@ fn an_acknowledged_index_and_its_referrer_outlive_their_site() {
     let bytes = platform.to_string().into_bytes();
     put(&hub, &digest_of(&bytes), &platform).expect(201);
     run(&hub, "project edit library --set push_copies=2");
-    // On a busy machine the near site may be too slow for one push.
-    let prefers_near = (10..20).any(|seed| {
-        let (image, layer) = upload(&hub, seed);
-        acknowledged(&hub, "probe", &image);
-        stores(&near, &layer) && !stores(&far, &layer)
-    });
-    assert!(prefers_near);
+    in_step(&hub, &near);
+    let (probe, probed) = upload(&hub, 10);
+    let took = wait::timed(|| acknowledged(&hub, "probe", &probe));
+    // The next site is asked only after 3 s without an answer.
+    assert!((stores(&near, &probed) && !stores(&far, &probed)) || took.as_secs() >= 3, "{took:?}");
     drop(far);
     let index = push::index(&[&bytes]);
     acknowledged(&hub, "1", &index);

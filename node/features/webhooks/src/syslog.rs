@@ -152,6 +152,10 @@ impl Webhooks {
         for _ in 0..PAGES {
             let entries = self.audit.log().after(position, PAGE).await;
             let entries = report("the audit log can't be read for forwarding", entries).unwrap_or_default();
+            // The setting may have changed while this connected or sent. Later entries are for the new server.
+            if self.syslog_endpoint().is_some_and(|current| current != endpoint) {
+                break;
+            }
             for entry in &entries {
                 open.send(endpoint.frame(entry, &host).as_bytes()).await?;
                 position = entry.seq;
