@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # it shares variables with tests/run
 # The stages of tests/run, which sources this file.
 #
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
@@ -24,12 +25,12 @@ everything() {
     in_background "$niceness" setup fmt docs deny
     # On a bare machine the build needs the C compiler from setup.
     command -v cc >/dev/null || wait
-    in_order build lint
+    in_order build
     wait
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 examples simulate
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
-    in_background "$niceness" console manual units
+    in_background "$niceness" lint console manual units
     in_order clients end_to_end install
     wait
 }
@@ -44,6 +45,13 @@ stage_build() {
 
 # The build has run clippy through tests/runner/compiler. Cargo repeats its warnings for crates that are up to date.
 stage_lint() {
+    if hash shellcheck ruff mypy 2>/dev/null; then
+        tests/runner/lint-scripts || return 1
+    elif [[ $is_quick ]]; then
+        echo "scripts: NOT linted, shellcheck, ruff or mypy is missing"
+    else
+        skip "shellcheck, ruff or mypy is missing"
+    fi
     built || return 1
     grep -q '^warning: .* generated [0-9]* warning' "$scratch/build.messages" || return 0
     grep -v '^ *\(Compiling\|Download\|Finished\)' "$scratch/build.messages" | sed 's/^warning: /error: /'
@@ -126,7 +134,7 @@ stage_deny() {
     fi
 }
 
-# Links between documents lead somewhere, the book builds, every Rust file says what it is, every script parses.
+# Links between documents lead somewhere, the book builds, every Rust file says what it is.
 stage_docs() {
     local failed=0 file link target
     while IFS= read -r file; do
@@ -146,9 +154,7 @@ stage_docs() {
             failed=1
         fi
     done < <(git ls-files -co --exclude-standard '*.rs')
-    for file in tests/run tests/runner/stages.sh tests/runner/compiler tests/long tests/setup tests/fleet tests/fuzz/run .ci/run; do
-        bash -n "$file" || failed=1
-    done
+    for file in tests/long tests/setup; do bash -n "$file" || failed=1; done
     check_book || failed=1
     return "$failed"
 }
