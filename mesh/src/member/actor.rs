@@ -153,6 +153,7 @@ impl Actor {
                 break;
             }
             place = last;
+            tokio::task::yield_now().await;
         }
         let memory = store.recall().await?;
         let now = clock.monotonic();

@@ -89,13 +89,14 @@ impl Lifecycle {
             along.extend(orphans.into_iter().map(|orphan| (orphan, Timestamp(u64::MAX))));
         }
         loop {
-            let before = deleted;
-            let mut untagged = Pager::<(Digest, _)>::new(|last, limit| {
-                self.store.meta().untagged(repository, last.map(|it| it.0), limit)
-            });
-            while let Some(page) = untagged.next_page().await? {
+            let (mut after, before) = (None, deleted);
+            loop {
+                // No `Pager`: one page may pass any number of tagged manifests, so it needs a thread.
+                let (meta, name) = (self.store.meta().clone(), repository.clone());
+                let page = self.scope.run_blocking("find untagged", move || meta.untagged(&name, after, 256)).await??;
+                after = page.items.last().map(|(digest, _)| *digest);
                 self.read_late_records(late).await?;
-                for (digest, pushed) in &page {
+                for (digest, pushed) in &page.items {
                     let mut goes = along.get(digest).is_some_and(|by| pushed <= by);
                     if !goes {
                         let left = match &left {
@@ -122,7 +123,7 @@ impl Lifecycle {
                         deleted += 1;
                     }
                 }
-                if stop() {
+                if !page.more || stop() {
                     break;
                 }
             }

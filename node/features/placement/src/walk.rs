@@ -8,7 +8,7 @@ use model::{PlacementRules, ProjectEntry};
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ListingRange, Pager};
+use storage::meta::{Listing, Pager};
 
 use crate::Placement;
 
@@ -78,10 +78,11 @@ impl ImageWalk {
         scope: ScopeId,
         name: &RepositoryName,
     ) -> Result<Self, ArtifactError> {
-        let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
-        let all = placement.store.meta().artifacts(name, ArtifactOrder::Digest, all);
-        let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
-        let (unreached, mut images) = (all.map(|view| view.digest).collect(), VecDeque::new());
+        let all = Pager::<(Digest, _)>::new(|last, limit| {
+            Ok(Listing::up_to(limit, placement.store.meta().last_pulls(name, last.map(|it| &it.0), limit)?))
+        });
+        let all = all.collect(MAX_MANIFESTS).await.map_err(InternalError::from)?;
+        let (unreached, mut images) = (all.into_iter().map(|(digest, _)| digest).collect(), VecDeque::new());
         for image in placement.inventory(&PlacementRules::default(), name).await?.images {
             let reference = image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
             images.push_back((image.digest, format!("{name}{reference}")));

@@ -15,9 +15,6 @@ use tokio::sync::mpsc;
 use super::{Migration, MigrationError, Progress};
 use crate::replay::ReplaySource;
 
-/// Records replayed in one transaction.
-const PAGE: usize = 256;
-
 /// Manifests whose bytes get their rows at the same time.
 const AT_ONCE: usize = 8;
 
@@ -153,23 +150,14 @@ impl Migration {
 
     /// Migrates the descriptions of repositories.
     async fn describe(&self, earlier: &MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
-        use storage::meta::{ListingRange, RepositoryOrder};
-        let (mut offset, limit) = (0, PAGE);
-        loop {
-            let slice = ListingRange { offset, limit };
-            let page = earlier.shown_repositories(Some(&old.name), RepositoryOrder::Name, slice)?;
-            for repository in page.items.iter().filter(|repository| !repository.description.is_empty()) {
-                let known = self.parts.store.meta().repository(&repository.name)?;
-                if known.is_some_and(|known| known.description.is_empty()) {
-                    let (name, text) = (&repository.name, repository.description.clone());
-                    self.parts.store.meta().describe_repository(name, text, self.act()).await?;
-                }
+        let (meta, mut names) = (self.parts.store.meta(), earlier.walk_repositories(Some(&old.name)));
+        while let Some(name) = &names.next().await? {
+            let text = earlier.repository(name)?.map(|it| it.description).unwrap_or_default();
+            if !text.is_empty() && meta.repository(name)?.is_some_and(|known| known.description.is_empty()) {
+                meta.describe_repository(name, text, self.act()).await?;
             }
-            if page.items.len() < limit {
-                return Ok(());
-            }
-            offset += limit as u64;
         }
+        Ok(())
     }
 }
 

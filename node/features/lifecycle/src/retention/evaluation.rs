@@ -19,7 +19,7 @@ use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
 use protocol::{Digest, RepositoryName, Timestamp};
 use resources::show_date;
 use storage::error::InternalError;
-use storage::meta::{ListingRange, RepositoryOrder, TagVersion};
+use storage::meta::{ListingRange, TagVersion};
 
 use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
@@ -197,17 +197,10 @@ impl RetentionSurvey {
 
     /// The repositories that the rules cover, by name.
     pub(super) async fn repositories(&self) -> Result<Vec<RepositoryName>, InternalError> {
-        let (meta, mut found, limit) = (self.lifecycle.store.meta(), BTreeSet::new(), 1024);
-        for offset in (0..).step_by(limit) {
-            let slice = ListingRange { offset, limit };
-            let page = meta.shown_repositories(Some(&self.project.name), RepositoryOrder::Name, slice)?;
-            found.extend(page.items.into_iter().map(|it| it.name).filter(|name| self.rules.cover(name.path())));
-            if offset + limit as u64 >= page.total {
-                break;
-            }
-            yield_now().await;
-        }
-        Ok(found.into_iter().collect())
+        let mut names =
+            self.lifecycle.store.meta().walk_repositories(Some(&self.project.name)).collect(usize::MAX).await?;
+        names.retain(|name| self.rules.cover(name.path()));
+        Ok(names)
     }
 
     async fn refresh_pulls(&mut self) -> Result<(), InternalError> {
