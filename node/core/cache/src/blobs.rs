@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::future::BoxFuture;
 use model::ProjectEntry;
 use protocol::Digest;
 use protocol::record::ScopeId;
@@ -37,28 +36,23 @@ impl ProxyCache {
     ///
     /// # Errors
     /// [`CacheError`], if no upstream has it and one is unavailable.
-    pub fn size_there<'a>(
-        &'a self,
-        proxied: &'a ProxiedRepository,
-        digest: &'a Digest,
-    ) -> BoxFuture<'a, Result<Option<u64>, CacheError>> {
-        Box::pin(async move {
-            proxied.check_included()?;
-            self.0.check_prefetched(proxied, digest)?;
-            let mut why = None;
-            for upstream in &proxied.upstreams {
-                let said = match self.0.direct_client(upstream, proxied).await {
-                    Ok(client) => client.blob_size(&proxied.remote, digest).await,
-                    Err(error) => Err(error),
-                };
-                match said {
-                    Ok(Some(size)) => return Ok(Some(size)),
-                    Ok(None) => {}
-                    Err(error) => why = Some(error),
-                }
+    #[base::boxed]
+    pub async fn size_there(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
+        proxied.check_included()?;
+        self.0.check_prefetched(proxied, digest)?;
+        let mut why = None;
+        for upstream in &proxied.upstreams {
+            let said = match self.0.direct_client(upstream, proxied).await {
+                Ok(client) => client.blob_size(&proxied.remote, digest).await,
+                Err(error) => Err(error),
+            };
+            match said {
+                Ok(Some(size)) => return Ok(Some(size)),
+                Ok(None) => {}
+                Err(error) => why = Some(error),
             }
-            why.map_or(Ok(None), |error| Err(error.into()))
-        })
+        }
+        why.map_or(Ok(None), |error| Err(error.into()))
     }
 
     /// Records a cache hit for a blob.
@@ -133,24 +127,19 @@ impl ProxyCache {
     /// Whether a stored blob may be linked into this repository: it is public, or it came from the same upstreams and
     /// one of them has it in this repository. A manifest is no proof, since anyone who can push there can name any
     /// digest.
-    fn may_link<'a>(
-        &'a self,
-        place: &'a ProxiedRepository,
-        digest: &'a Digest,
-    ) -> BoxFuture<'a, Result<bool, CacheError>> {
-        Box::pin(async move {
-            if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
-                return Ok(true);
-            }
-            // Content pushed to a project before it became a proxy did not come from the upstreams.
-            let came_from_there = |project: &ProjectEntry, index: &CacheIndex| {
-                let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
-                upstreams == Some(&place.settings.upstreams) && index.names(&project.scope, digest)
-            };
-            Ok(!self.0.prefers_sites(place)
-                && self.0.is_held_by(digest, came_from_there).await?
-                && matches!(self.size_there(place, digest).await, Ok(Some(_))))
-        })
+    #[base::boxed]
+    async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, CacheError> {
+        if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
+            return Ok(true);
+        }
+        // Content pushed to a project before it became a proxy did not come from the upstreams.
+        let came_from_there = |project: &ProjectEntry, index: &CacheIndex| {
+            let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
+            upstreams == Some(&place.settings.upstreams) && index.names(&project.scope, digest)
+        };
+        Ok(!self.0.prefers_sites(place)
+            && self.0.is_held_by(digest, came_from_there).await?
+            && matches!(self.size_there(place, digest).await, Ok(Some(_))))
     }
 }
 

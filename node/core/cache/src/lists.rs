@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use protocol::descriptor::Descriptor;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::media_type::OCI_INDEX;
@@ -83,21 +82,16 @@ impl ProxyCache {
     }
 
     /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag.
-    pub fn referrers<'a>(
-        &'a self,
-        proxied: &'a ProxiedRepository,
-        subject: &'a Digest,
-    ) -> BoxFuture<'a, Result<Vec<Referrer>, CacheError>> {
-        Box::pin(async move {
-            let referrer = |Descriptor { media_type, digest, size, artifact_type, annotations }| Referrer {
-                digest,
-                media_type,
-                size,
-                artifact_type,
-                annotations,
-            };
-            Ok(self.referrer_descriptors(proxied, subject, true).await?.into_iter().map(referrer).collect())
-        })
+    #[base::boxed]
+    pub async fn referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
+        let referrer = |Descriptor { media_type, digest, size, artifact_type, annotations }| Referrer {
+            digest,
+            media_type,
+            size,
+            artifact_type,
+            annotations,
+        };
+        Ok(self.referrer_descriptors(proxied, subject, true).await?.into_iter().map(referrer).collect())
     }
 
     pub(super) async fn referrer_descriptors(

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use api_types::inspect::{OriginKind, TransferKind};
 use bytes::Bytes;
 use client::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
-use futures::future::BoxFuture;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
@@ -211,32 +210,30 @@ impl Inner {
 
     /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
     /// served.
-    pub(super) fn fetch<'a>(
-        self: &'a Arc<Self>,
-        proxied: &'a ProxiedRepository,
-        reference: &'a Reference,
+    #[base::boxed]
+    pub(super) async fn fetch(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
+        reference: &Reference,
         known: Option<Digest>,
-    ) -> BoxFuture<'a, Result<Brought, CacheError>> {
-        Box::pin(async move {
-            let key = proxied.key(reference);
-            if let Some(why) = self.known_absent(&key) {
-                return Err(why);
-            }
-            let question = || {
-                let (cache, proxied, reference) = (Arc::clone(self), proxied.clone(), reference.clone());
-                async move {
-                    cache.numbers.uses.miss(&proxied);
-                    let sites = Box::pin(cache.manifest_from_sites(&proxied, &reference, known));
-                    let fetched =
-                        cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
-                    if let Err(why) = &fetched {
-                        cache.record_absent(&proxied, &reference, why);
-                    }
-                    fetched
+    ) -> Result<Brought, CacheError> {
+        let key = proxied.key(reference);
+        if let Some(why) = self.known_absent(&key) {
+            return Err(why);
+        }
+        let question = || {
+            let (cache, proxied, reference) = (Arc::clone(self), proxied.clone(), reference.clone());
+            async move {
+                cache.numbers.uses.miss(&proxied);
+                let sites = Box::pin(cache.manifest_from_sites(&proxied, &reference, known));
+                let fetched = cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
+                if let Err(why) = &fetched {
+                    cache.record_absent(&proxied, &reference, why);
                 }
-            };
-            self.manifests.ask(&self.parts.scope, key, question).await?
-        })
+                fetched
+            }
+        };
+        self.manifests.ask(&self.parts.scope, key, question).await?
     }
 
     /// Tries the upstreams in order until one has the manifest.

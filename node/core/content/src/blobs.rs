@@ -2,7 +2,6 @@
 
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository};
-use futures::future::BoxFuture;
 use protocol::{Digest, RepositoryName};
 use storage::blobs::OpenBlob;
 use storage::error::InternalError;
@@ -224,20 +223,14 @@ impl Content {
 
     /// Marks the blob as damaged, so that HEAD agrees with GET and the next push uploads it again. Completes even if
     /// the reader disconnects. A read-only store can't record it, but the result is the same.
-    fn quarantine_blob<'a>(&'a self, digest: &'a Digest) -> BoxFuture<'a, Result<bool, BlobError>> {
-        Box::pin(async move {
-            let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
-            if store.health().read_only().is_some() || store.meta().is_follower() {
-                return Ok(true);
-            }
-            let work = async move { store.take_out_if_not_whole(&digest).await };
-            Ok(self
-                .scope
-                .run("take out blob", work)
-                .await
-                .map_err(InternalError::from)?
-                .map_err(InternalError::from)?)
-        })
+    #[base::boxed]
+    async fn quarantine_blob(&self, digest: &Digest) -> Result<bool, BlobError> {
+        let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
+        if store.health().read_only().is_some() || store.meta().is_follower() {
+            return Ok(true);
+        }
+        let work = async move { store.take_out_if_not_whole(&digest).await };
+        Ok(self.scope.run("take out blob", work).await.map_err(InternalError::from)?.map_err(InternalError::from)?)
     }
 
     /// Converts the row of a blob, refusing an absent or damaged one.

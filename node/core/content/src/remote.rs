@@ -1,6 +1,5 @@
 //! Reads of manifests whose bytes may be stored only at other sites.
 
-use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
 use transfer::FetchError;
@@ -38,14 +37,9 @@ impl Content {
     }
 
     /// See `Transfers::manifests_for_page`.
-    pub fn fetch_for_page<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        digests: &'a [Digest],
-    ) -> BoxFuture<'a, Result<bool, ManifestError>> {
-        Box::pin(async move {
-            let items = digests.iter().map(|digest| (name.clone(), *digest)).collect();
-            Ok(self.transfers.manifests_for_page(items).await?)
-        })
+    #[base::boxed]
+    pub async fn fetch_for_page(&self, name: &RepositoryName, digests: &[Digest]) -> Result<bool, ManifestError> {
+        let items = digests.iter().map(|digest| (name.clone(), *digest)).collect();
+        Ok(self.transfers.manifests_for_page(items).await?)
     }
 }

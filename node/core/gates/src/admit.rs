@@ -11,7 +11,6 @@ use auth::PrincipalKind;
 use auth::policy::{AccessTarget, Permission, Permit, PullRight, Resource, Verb, rights};
 use cache::{CachedManifest, Served};
 use content::{BlobError, ManifestError, PullRefusal, ReadableBlob};
-use futures::future::BoxFuture;
 use protocol::pull_gate::GateObjection;
 use protocol::record::ScopeId;
 use protocol::record::governed::{GateMode, PullGate};
@@ -107,16 +106,11 @@ impl Gates {
     }
 
     /// Whether a gate objects to a stored manifest, by the signatures and verdicts that are here now.
-    pub fn objects_to<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        digest: &'a Digest,
-    ) -> BoxFuture<'a, Result<bool, ManifestError>> {
-        Box::pin(async move {
-            let Some(at) = self.guarded(permit) else { return Ok(false) };
-            let Some(facts) = self.facts(&at, digest, None).await? else { return Ok(false) };
-            Ok(!self.evaluate(&at, &facts, Question::Pull).await?.is_empty())
-        })
+    #[base::boxed]
+    pub async fn objects_to(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<bool, ManifestError> {
+        let Some(at) = self.guarded(permit) else { return Ok(false) };
+        let Some(facts) = self.facts(&at, digest, None).await? else { return Ok(false) };
+        Ok(!self.evaluate(&at, &facts, Question::Pull).await?.is_empty())
     }
 
     /// Refuses a blocked digest, of which this site need not have the bytes.
@@ -193,50 +187,49 @@ impl Gates {
     }
 
     /// Waits for missing signatures and verdicts, then refuses or returns a warning.
-    fn decide<'a>(
-        &'a self,
-        at: &'a GuardedRepository,
-        stored: &'a StoredManifest,
+    #[base::boxed]
+    async fn decide(
+        &self,
+        at: &GuardedRepository,
+        stored: &StoredManifest,
         (standing, part): (GateExemption, Part),
         (mut facts, mut objections): (Arc<ManifestFacts>, Vec<Objection>),
-    ) -> BoxFuture<'a, Result<Option<String>, ManifestError>> {
-        Box::pin(async move {
-            let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
-            while facts.denied.is_none() && !objections.is_empty() {
-                let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
-                let waits = standing == GateExemption::Puller || objections.iter().any(is_bound);
-                if !std::mem::replace(&mut has_fetched, true) {
-                    // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.
-                    let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
-                    self.try_evidence(at, &facts, wait).await;
-                } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| waits) {
-                    tokio::select! {
-                        _ = commits.changed() => {}
-                        () = self.clock.sleep(left) => {}
-                        () = self.scope.stopping() => break,
-                    }
-                } else {
-                    break;
+    ) -> Result<Option<String>, ManifestError> {
+        let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
+        while facts.denied.is_none() && !objections.is_empty() {
+            let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
+            let waits = standing == GateExemption::Puller || objections.iter().any(is_bound);
+            if !std::mem::replace(&mut has_fetched, true) {
+                // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.
+                let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
+                self.try_evidence(at, &facts, wait).await;
+            } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| waits) {
+                tokio::select! {
+                    _ = commits.changed() => {}
+                    () = self.clock.sleep(left) => {}
+                    () = self.scope.stopping() => break,
                 }
-                facts = self.facts(at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
-                objections = self.evaluate(at, &facts, Question::Pull).await?;
+            } else {
+                break;
             }
-            if objections.iter().any(|objection| standing.is_bound(at, objection, part)) {
-                objections.retain(|objection| standing.is_bound(at, objection, part));
-                return Err(self.refusal(at, &facts, &objections).into());
+            facts = self.facts(at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
+            objections = self.evaluate(at, &facts, Question::Pull).await?;
+        }
+        if objections.iter().any(|objection| standing.is_bound(at, objection, part)) {
+            objections.retain(|objection| standing.is_bound(at, objection, part));
+            return Err(self.refusal(at, &facts, &objections).into());
+        }
+        if objections.iter().all(|objection| !objection.refuses) {
+            self.record_witness(at, &facts);
+        }
+        Ok(objections.first().map(|first| {
+            let sentence = content::sentence(&format::objection(at, &facts, first, self.clock.now()));
+            if first.refuses {
+                format!("served only because this account may push or scan here: {sentence}")
+            } else {
+                sentence
             }
-            if objections.iter().all(|objection| !objection.refuses) {
-                self.record_witness(at, &facts);
-            }
-            Ok(objections.first().map(|first| {
-                let sentence = content::sentence(&format::objection(at, &facts, first, self.clock.now()));
-                if first.refuses {
-                    format!("served only because this account may push or scan here: {sentence}")
-                } else {
-                    sentence
-                }
-            }))
-        })
+        }))
     }
 
     /// Fetches the signatures that are not here yet. Usually they arrived before the pull.
@@ -337,85 +330,79 @@ impl Gates {
         Err(refusal.into())
     }
 
-    fn evaluate_blob<'a>(
-        &'a self,
-        at: &'a GuardedRepository,
+    #[base::boxed]
+    async fn evaluate_blob(
+        &self,
+        at: &GuardedRepository,
         standing: GateExemption,
-        blob: &'a Digest,
-    ) -> BoxFuture<'a, Result<(), ManifestError>> {
-        Box::pin(async move {
-            Self::check_denial(at, blob)?;
-            let binds = |gate: &PullGate| {
-                standing == GateExemption::Puller || (standing == GateExemption::Pusher && gate.bind_pushers)
+        blob: &Digest,
+    ) -> Result<(), ManifestError> {
+        Self::check_denial(at, blob)?;
+        let binds = |gate: &PullGate| {
+            standing == GateExemption::Puller || (standing == GateExemption::Pusher && gate.bind_pushers)
+        };
+        let is_bound =
+            at.gates().map(|gate| &at.rules.gates[gate].gate).any(|gate| gate.mode == GateMode::Enforce && binds(gate));
+        // Signatures share the empty configuration with artifacts.
+        if (!is_bound && at.rules.denied.is_empty()) || *blob == Digest::sha256(b"{}") {
+            return Ok(());
+        }
+        let manifests = self.manifests_needing(at, blob).await?;
+        // A truncated list may hide a runnable manifest.
+        let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_REFERENCES);
+        let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
+        for manifest in manifests {
+            base::workers::yield_now().await;
+            let Some(facts) = self.facts(at, &manifest, None).await? else {
+                refusal = refusal.or(Self::check_denial(at, &manifest).err());
+                continue;
             };
-            let is_bound = at
-                .gates()
-                .map(|gate| &at.rules.gates[gate].gate)
-                .any(|gate| gate.mode == GateMode::Enforce && binds(gate));
-            // Signatures share the empty configuration with artifacts.
-            if (!is_bound && at.rules.denied.is_empty()) || *blob == Digest::sha256(b"{}") {
-                return Ok(());
+            let mut objections = facts.objections(&at.rules, Question::Pull, self.clock.now());
+            if objections.iter().all(|objection| !objection.refuses) {
+                self.record_witness(at, &facts);
             }
-            let manifests = self.manifests_needing(at, blob).await?;
-            // A truncated list may hide a runnable manifest.
-            let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_REFERENCES);
-            let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
-            for manifest in manifests {
-                base::workers::yield_now().await;
-                let Some(facts) = self.facts(at, &manifest, None).await? else {
-                    refusal = refusal.or(Self::check_denial(at, &manifest).err());
-                    continue;
-                };
-                let mut objections = facts.objections(&at.rules, Question::Pull, self.clock.now());
-                if objections.iter().all(|objection| !objection.refuses) {
-                    self.record_witness(at, &facts);
+            objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
+            match (objections.is_empty(), facts.class) {
+                // A manifest can label any blob a signature, so it admits only blobs that no refused image names.
+                (true, ContentClass::Evidence) => {
+                    is_evidence = true;
+                    could_run |= facts.is_runnable;
                 }
-                objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
-                match (objections.is_empty(), facts.class) {
-                    // A manifest can label any blob a signature, so it admits only blobs that no refused image names.
-                    (true, ContentClass::Evidence) => {
-                        is_evidence = true;
-                        could_run |= facts.is_runnable;
-                    }
-                    (true, class) if at.opens_any_blob(class) => return Ok(()),
-                    (true, _) => {
-                        is_of_artifact = true;
-                        could_run |= facts.is_runnable;
-                    }
-                    (false, class) => {
-                        is_of_refused_image |= class == ContentClass::Image;
-                        refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections)));
-                    }
+                (true, class) if at.opens_any_blob(class) => return Ok(()),
+                (true, _) => {
+                    is_of_artifact = true;
+                    could_run |= facts.is_runnable;
+                }
+                (false, class) => {
+                    is_of_refused_image |= class == ContentClass::Image;
+                    refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections)));
                 }
             }
-            if is_of_artifact && !is_of_refused_image {
-                // podman would run an image whose layers are merely called parts of a model.
-                if is_bound && could_run && is_archive(&self.start_of_blob(at, blob).await?) {
-                    let message = "this blob is an archive that no scanner has read: its manifest calls it otherwise";
-                    let advice = "push the image with the media type of a file system for this layer";
-                    return Err(Self::bare_refusal(blob, "unscanned", message.into(), advice.into()).into());
-                }
-                return Ok(());
+        }
+        if is_of_artifact && !is_of_refused_image {
+            // podman would run an image whose layers are merely called parts of a model.
+            if is_bound && could_run && is_archive(&self.start_of_blob(at, blob).await?) {
+                let message = "this blob is an archive that no scanner has read: its manifest calls it otherwise";
+                let advice = "push the image with the media type of a file system for this layer";
+                return Err(Self::bare_refusal(blob, "unscanned", message.into(), advice.into()).into());
             }
-            if refusal.is_none() && self.denied_image_of(&at.rules, blob).await?.is_some() {
-                // The image may be another project's, so neither it nor the reason is named.
-                let message =
-                    "this blob belongs to a blocked image, and to no image that this repository serves".to_owned();
-                return Err(
-                    Self::bare_refusal(blob, "denied", message, "pull an image that needs it".to_owned()).into()
-                );
-            }
-            // podman would run an image whose layers are merely called signatures.
-            if is_bound && could_run && refusal.is_none() {
-                is_evidence = is_document(&self.start_of_blob(at, blob).await?);
-            }
-            let unnamed = || {
-                let message =
-                    "this blob belongs to no image that has passed the project's gates at this site".to_owned();
-                Self::bare_refusal(blob, "unnamed", message, "pull the manifest of its image first".to_owned())
-            };
-            refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
-        })
+            return Ok(());
+        }
+        if refusal.is_none() && self.denied_image_of(&at.rules, blob).await?.is_some() {
+            // The image may be another project's, so neither it nor the reason is named.
+            let message =
+                "this blob belongs to a blocked image, and to no image that this repository serves".to_owned();
+            return Err(Self::bare_refusal(blob, "denied", message, "pull an image that needs it".to_owned()).into());
+        }
+        // podman would run an image whose layers are merely called signatures.
+        if is_bound && could_run && refusal.is_none() {
+            is_evidence = is_document(&self.start_of_blob(at, blob).await?);
+        }
+        let unnamed = || {
+            let message = "this blob belongs to no image that has passed the project's gates at this site".to_owned();
+            Self::bare_refusal(blob, "unnamed", message, "pull the manifest of its image first".to_owned())
+        };
+        refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
     /// Returns the first 512 bytes of a blob, after fetching all of it.

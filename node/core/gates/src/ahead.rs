@@ -1,7 +1,6 @@
 //! The gates' answer to a pull that nobody has made yet, by an account that may only pull.
 
 use content::{ImageParts, ManifestError, PartRole};
-use futures::future::BoxFuture;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 
@@ -48,26 +47,25 @@ impl Gates {
     }
 
     /// The refusal of any of the parts that a pull requests.
-    pub fn refusal_of<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        image: &'a ImageParts,
+    #[base::boxed]
+    pub async fn refusal_of(
+        &self,
+        name: &RepositoryName,
+        image: &ImageParts,
         source: EvidenceSource,
-    ) -> BoxFuture<'a, Result<Option<Refusal>, ManifestError>> {
-        Box::pin(async move {
-            let Some(rules) = self.guarded_scope(name).and_then(|scope| self.guarding_rules(scope)) else {
-                return Ok(None);
-            };
-            let (at, mut all) = (GuardedRepository::new(rules, name, self.cache.proxied(name)), Vec::new());
-            for part in image.parts.iter().filter(|part| part.is_judged()) {
-                if let Some((reason, _)) = format::denial(&at.rules, &part.digest) {
-                    return Ok(Some(Refusal { kind: RefusalKind::Final, reason }));
-                } else if part.is_manifest && (part.is_here || part.role == PartRole::Runtime) {
-                    all.extend(self.refusal_of_manifest(&at, &part.digest, source).await?);
-                }
+    ) -> Result<Option<Refusal>, ManifestError> {
+        let Some(rules) = self.guarded_scope(name).and_then(|scope| self.guarding_rules(scope)) else {
+            return Ok(None);
+        };
+        let (at, mut all) = (GuardedRepository::new(rules, name, self.cache.proxied(name)), Vec::new());
+        for part in image.parts.iter().filter(|part| part.is_judged()) {
+            if let Some((reason, _)) = format::denial(&at.rules, &part.digest) {
+                return Ok(Some(Refusal { kind: RefusalKind::Final, reason }));
+            } else if part.is_manifest && (part.is_here || part.role == PartRole::Runtime) {
+                all.extend(self.refusal_of_manifest(&at, &part.digest, source).await?);
             }
-            Ok(all.into_iter().rev().max_by_key(|refusal| refusal.kind))
-        })
+        }
+        Ok(all.into_iter().rev().max_by_key(|refusal| refusal.kind))
     }
 
     async fn refusal_of_manifest(

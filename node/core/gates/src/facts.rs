@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use auth::policy::rights::matches;
 use cache::ProxiedRepository;
 use content::ManifestError;
-use futures::future::BoxFuture;
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Manifest, RepositoryName};
 use storage::error::InternalError;
@@ -135,56 +134,55 @@ impl Gates {
     }
 
     /// Reads the facts from the store.
-    pub(super) fn read_facts<'a>(
-        &'a self,
-        at: &'a GuardedRepository,
-        digest: &'a Digest,
-        served: Option<&'a StoredManifest>,
+    #[base::boxed]
+    pub(super) async fn read_facts(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+        served: Option<&StoredManifest>,
         with_signatures: bool,
-    ) -> BoxFuture<'a, Result<Option<ManifestFacts>, ManifestError>> {
-        Box::pin(async move {
-            let manifest = match (self.manifest_here(&at.repository, digest).await?, served) {
-                (Some(manifest), _) => manifest,
-                (None, Some(served)) => Manifest::parse(&served.bytes, Some(&served.media_type))?,
-                (None, None) => return Ok(None),
-            };
-            let (rules, class) = (&at.rules, ContentClass::of(&manifest));
-            let blobs: Vec<_> = manifest.blobs().map(|blob| blob.digest).collect();
-            let children = manifest.children().iter().map(|child| child.digest).collect();
-            let (is_runnable, unscannable) = (is_runnable(&manifest), why_unscannable(&manifest));
-            drop(manifest);
-            let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
-            let is_evaluated = with_signatures || !gates.is_empty();
-            let (digests, claimed) = self.indexes_above(at, digest, is_evaluated).await?;
-            let denied = claimed.iter().chain(&blobs).find(|one| rules.denied.contains_key(one)).copied();
-            let mut attachments = Vec::new();
-            if with_signatures && class != ContentClass::Evidence {
-                for subject in &digests {
-                    attachments.extend(self.attachments(at, subject).await?);
-                }
+    ) -> Result<Option<ManifestFacts>, ManifestError> {
+        let manifest = match (self.manifest_here(&at.repository, digest).await?, served) {
+            (Some(manifest), _) => manifest,
+            (None, Some(served)) => Manifest::parse(&served.bytes, Some(&served.media_type))?,
+            (None, None) => return Ok(None),
+        };
+        let (rules, class) = (&at.rules, ContentClass::of(&manifest));
+        let blobs: Vec<_> = manifest.blobs().map(|blob| blob.digest).collect();
+        let children = manifest.children().iter().map(|child| child.digest).collect();
+        let (is_runnable, unscannable) = (is_runnable(&manifest), why_unscannable(&manifest));
+        drop(manifest);
+        let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
+        let is_evaluated = with_signatures || !gates.is_empty();
+        let (digests, claimed) = self.indexes_above(at, digest, is_evaluated).await?;
+        let denied = claimed.iter().chain(&blobs).find(|one| rules.denied.contains_key(one)).copied();
+        let mut attachments = Vec::new();
+        if with_signatures && class != ContentClass::Evidence {
+            for subject in &digests {
+                attachments.extend(self.attachments(at, subject).await?);
             }
-            let mut verdicts = Vec::new();
-            if class == ContentClass::Image && gates.iter().any(|gate| rules.gates[*gate].gate.severity.is_some()) {
-                verdicts = self.verdicts_of(rules.scope, &at.repository, digest).map_err(InternalError::from)?;
-            }
-            let exceptions =
-                rules.exceptions.iter().enumerate().filter(|(_, it)| !gates.is_empty() && at.meets(&it.repository));
-            let (exceptions, is_noted) = (exceptions.map(|(at, _)| at).collect(), AtomicBool::new(false));
-            Ok(Some(ManifestFacts {
-                class,
-                is_runnable,
-                unscannable,
-                digests,
-                denied,
-                blobs,
-                children,
-                attachments,
-                verdicts,
-                gates,
-                exceptions,
-                is_noted,
-            }))
-        })
+        }
+        let mut verdicts = Vec::new();
+        if class == ContentClass::Image && gates.iter().any(|gate| rules.gates[*gate].gate.severity.is_some()) {
+            verdicts = self.verdicts_of(rules.scope, &at.repository, digest).map_err(InternalError::from)?;
+        }
+        let exceptions =
+            rules.exceptions.iter().enumerate().filter(|(_, it)| !gates.is_empty() && at.meets(&it.repository));
+        let (exceptions, is_noted) = (exceptions.map(|(at, _)| at).collect(), AtomicBool::new(false));
+        Ok(Some(ManifestFacts {
+            class,
+            is_runnable,
+            unscannable,
+            digests,
+            denied,
+            blobs,
+            children,
+            attachments,
+            verdicts,
+            gates,
+            exceptions,
+            is_noted,
+        }))
     }
 
     /// A manifest and the indexes above it: those whose bytes prove that (if `proves`), and those that records claim. A

@@ -8,7 +8,6 @@ use api_types::security::HeldTagInfo;
 use auth::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Verb, Visibility};
 use base::cost::Mutex;
 use content::{ArtifactError, FetchedImage, ImageFetch, MAX_HELD_TAGS, ManifestError, proven};
-use futures::future::BoxFuture;
 use model::ModelError;
 use protocol::pull_gate::GateObjection;
 use protocol::record::governed::{GateMode, HeldTag};
@@ -89,21 +88,20 @@ impl Gates {
     }
 
     /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
-    pub fn publish_or_hold(&self, publish: PublishManifest) -> BoxFuture<'_, Result<bool, ManifestError>> {
-        Box::pin(async move {
-            self.projects.refuse_second_digest(&publish)?;
-            let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
-            let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
-            let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
-            let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
-                return self.content.publish_with_parts(publish).await.map(|()| false);
-            };
-            // Stopping halfway would leave an image with neither its tag nor a waiting tag, so this continues if the client
-            // disconnects.
-            let gates = self.clone();
-            let work = Box::pin(async move { gates.publish_held(&at, publish).await });
-            self.scope.run("publish a tag that may wait", work).await.map_err(InternalError::from)?
-        })
+    #[base::boxed]
+    pub async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
+        self.projects.refuse_second_digest(&publish)?;
+        let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
+        let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
+        let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
+        let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
+            return self.content.publish_with_parts(publish).await.map(|()| false);
+        };
+        // Stopping halfway would leave an image with neither its tag nor a waiting tag, so this continues if the client
+        // disconnects.
+        let gates = self.clone();
+        let work = Box::pin(async move { gates.publish_held(&at, publish).await });
+        self.scope.run("publish a tag that may wait", work).await.map_err(InternalError::from)?
     }
 
     async fn publish_held(&self, at: &GuardedRepository, publish: PublishManifest) -> Result<bool, ManifestError> {

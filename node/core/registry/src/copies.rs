@@ -13,7 +13,6 @@ use auth::policy::{Permit, PullRight, PushRight};
 use base::backoff::Backoff;
 use content::{ArtifactError, ImageFetch, ImageParts};
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::identity::NodeKey;
 use protocol::record::value::TagMode;
@@ -122,25 +121,20 @@ fn parse_row(row: &str) -> Option<(RepositoryName, Digest, Option<Tag>)> {
 
 impl Registry {
     /// Waits until a pushed manifest is at as many sites as its project requires.
-    pub fn await_copies<'a>(
-        &'a self,
-        permit: &'a Permit<PushRight>,
-        pushed: &'a PushedManifest,
-    ) -> BoxFuture<'a, Result<(), CopiesError>> {
-        Box::pin(async move {
-            let Some(mut copying) = self.copying(permit.repository(), pushed.digest, &pushed.tags) else {
-                return Ok(());
-            };
-            let mode = self.model.read(|snapshot| Some(snapshot.project_of(&copying.scope)?.settings.mode.clone()));
-            if let Some(TagMode::Home(home)) = mode {
-                copying.awaited_home = Some(home).filter(|home| !pushed.is_held && *home != self.site.name());
-            }
-            self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
-            self.owed.is_used.store(true, Ordering::Relaxed);
-            self.owed.added.notify_one();
-            copying.within(PUSH_WAITS).await?;
-            Ok(self.store.meta().put_locals(copying.rows(None)).await?)
-        })
+    #[base::boxed]
+    pub async fn await_copies(&self, permit: &Permit<PushRight>, pushed: &PushedManifest) -> Result<(), CopiesError> {
+        let Some(mut copying) = self.copying(permit.repository(), pushed.digest, &pushed.tags) else {
+            return Ok(());
+        };
+        let mode = self.model.read(|snapshot| Some(snapshot.project_of(&copying.scope)?.settings.mode.clone()));
+        if let Some(TagMode::Home(home)) = mode {
+            copying.awaited_home = Some(home).filter(|home| !pushed.is_held && *home != self.site.name());
+        }
+        self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
+        self.owed.is_used.store(true, Ordering::Relaxed);
+        self.owed.added.notify_one();
+        copying.within(PUSH_WAITS).await?;
+        Ok(self.store.meta().put_locals(copying.rows(None)).await?)
     }
 
     /// Whether a `HEAD` with this permit may concern an image that lacks copies. Cheap enough for every pull.
@@ -165,20 +159,14 @@ impl Registry {
     }
 
     /// Whether an image has its copies, or gets them in a moment, so that a client may skip its push.
-    pub fn has_copies<'a>(
-        &'a self,
-        permit: &'a Permit<PushRight>,
-        reference: &'a Reference,
-        image: Digest,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            let tags: &[Tag] = match reference {
-                Reference::Tag(tag) => std::slice::from_ref(tag),
-                Reference::Digest(_) => &[],
-            };
-            let Some(mut copying) = self.copying(permit.repository(), image, tags) else { return true };
-            copying.within(HEAD_WAITS).await.is_ok()
-        })
+    #[base::boxed]
+    pub async fn has_copies(&self, permit: &Permit<PushRight>, reference: &Reference, image: Digest) -> bool {
+        let tags: &[Tag] = match reference {
+            Reference::Tag(tag) => std::slice::from_ref(tag),
+            Reference::Digest(_) => &[],
+        };
+        let Some(mut copying) = self.copying(permit.repository(), image, tags) else { return true };
+        copying.within(HEAD_WAITS).await.is_ok()
     }
 
     /// Finishes the copies of unacknowledged pushes, for as long as it is polled.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use protocol::Digest;
 use storage::recheck::Rechecks;
 use wiring::Handles;
@@ -64,11 +63,10 @@ impl Registry {
     }
 
     /// Starts a check of a blob, and returns whether it was found damaged within a short wait.
-    pub fn is_found_damaged(&self, digest: Digest) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let checks = Arc::clone(&self.damage.checks);
-            let check = self.scope.run("check of a blob", async move { checks.check(digest).await });
-            self.clock.within(CHECK_WAIT, check).await.is_some_and(|is_damaged| is_damaged.ok().flatten() == Some(true))
-        })
+    #[base::boxed]
+    pub async fn is_found_damaged(&self, digest: Digest) -> bool {
+        let checks = Arc::clone(&self.damage.checks);
+        let check = self.scope.run("check of a blob", async move { checks.check(digest).await });
+        self.clock.within(CHECK_WAIT, check).await.is_some_and(|is_damaged| is_damaged.ok().flatten() == Some(true))
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use auth::Actor;
 use auth::policy::{DeleteRight, Permit};
 use content::{BlobError, ManifestError};
-use futures::future::BoxFuture;
 use model::ModelError;
 use model::draft::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName, Tag};
@@ -28,37 +27,36 @@ impl Registry {
     ///
     /// # Errors
     /// `ManifestError::Unknown`.
-    pub fn delete_manifest<'a>(
-        &'a self,
-        permit: &'a Permit<DeleteRight>,
-        digest: &'a Digest,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<Deleted, ManifestError>> {
-        Box::pin(async move {
-            let act = self.audit.act(permit.actor(), request);
-            self.store.make_room();
-            let due = self.store.due();
-            let outcome = self
-                .store
-                .meta()
-                .delete_manifest(permit.repository(), digest, due, act.clone())
-                .await
-                .map_err(InternalError::from)?;
-            match outcome {
-                DeletedManifest::Done { tags, kept_by } => {
-                    self.forget_labels(permit.repository(), digest, &act).await;
-                    Ok(Deleted { tags, kept_by })
-                }
-                DeletedManifest::Absent => {
-                    let reference = Reference::Digest(*digest);
-                    if self.delete_cached(permit.actor(), permit.repository(), Some(&reference), request).await? {
-                        return Ok(Deleted { tags: Vec::new(), kept_by: None });
-                    }
-                    Err(ManifestError::Unknown)
-                }
-                DeletedManifest::NotHome(site) => Err(ManifestError::NotHome(site)),
+    #[base::boxed]
+    pub async fn delete_manifest(
+        &self,
+        permit: &Permit<DeleteRight>,
+        digest: &Digest,
+        request: &Arc<str>,
+    ) -> Result<Deleted, ManifestError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.store.make_room();
+        let due = self.store.due();
+        let outcome = self
+            .store
+            .meta()
+            .delete_manifest(permit.repository(), digest, due, act.clone())
+            .await
+            .map_err(InternalError::from)?;
+        match outcome {
+            DeletedManifest::Done { tags, kept_by } => {
+                self.forget_labels(permit.repository(), digest, &act).await;
+                Ok(Deleted { tags, kept_by })
             }
-        })
+            DeletedManifest::Absent => {
+                let reference = Reference::Digest(*digest);
+                if self.delete_cached(permit.actor(), permit.repository(), Some(&reference), request).await? {
+                    return Ok(Deleted { tags: Vec::new(), kept_by: None });
+                }
+                Err(ManifestError::Unknown)
+            }
+            DeletedManifest::NotHome(site) => Err(ManifestError::NotHome(site)),
+        }
     }
 
     /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.

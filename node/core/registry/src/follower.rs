@@ -5,7 +5,6 @@
 use auth::policy::{Permit, PullRight};
 use cache::SharedIndex;
 use content::ArtifactError;
-use futures::future::BoxFuture;
 use protocol::{Digest, Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 use storage::audit::{AuditDraft, AuditEvent};
@@ -65,32 +64,31 @@ impl Registry {
         self.is_proxied(permit.repository()) || self.pushed_needs_leader(permit, reference, head).await.unwrap_or(true)
     }
 
-    fn pushed_needs_leader<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        reference: &'a Reference,
+    #[base::boxed]
+    async fn pushed_needs_leader(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
         head: bool,
-    ) -> BoxFuture<'a, Result<bool, ArtifactError>> {
-        Box::pin(async move {
-            let (meta, name) = (self.store.meta(), permit.repository());
-            let overridden = match reference {
-                Reference::Tag(tag) if permit.has_overrides() && !(head && permit.is_for_push()) => {
-                    self.overridden_version(name, tag).await?.map(Reference::Digest)
-                }
-                Reference::Tag(_) | Reference::Digest(_) => None,
-            };
-            let reference = overridden.as_ref().unwrap_or(reference);
-            let digest = match reference {
-                Reference::Digest(digest) => *digest,
-                Reference::Tag(_) => match meta.manifest(name, reference).map_err(InternalError::from)? {
-                    Some(stored) => stored.digest,
-                    None => return Ok(meta.absent_manifest(name, reference).map_err(InternalError::from)?.is_some()),
-                },
-            };
-            Ok((head && self.copies_need_leader(permit, &digest))
-                || self.lacks_parts(name, digest).await?
-                || (self.gates.is_guarded(permit) && self.gates.objects_to(permit, &digest).await?))
-        })
+    ) -> Result<bool, ArtifactError> {
+        let (meta, name) = (self.store.meta(), permit.repository());
+        let overridden = match reference {
+            Reference::Tag(tag) if permit.has_overrides() && !(head && permit.is_for_push()) => {
+                self.overridden_version(name, tag).await?.map(Reference::Digest)
+            }
+            Reference::Tag(_) | Reference::Digest(_) => None,
+        };
+        let reference = overridden.as_ref().unwrap_or(reference);
+        let digest = match reference {
+            Reference::Digest(digest) => *digest,
+            Reference::Tag(_) => match meta.manifest(name, reference).map_err(InternalError::from)? {
+                Some(stored) => stored.digest,
+                None => return Ok(meta.absent_manifest(name, reference).map_err(InternalError::from)?.is_some()),
+            },
+        };
+        Ok((head && self.copies_need_leader(permit, &digest))
+            || self.lacks_parts(name, digest).await?
+            || (self.gates.is_guarded(permit) && self.gates.objects_to(permit, &digest).await?))
     }
 
     /// Whether a blob of a proxy project has to be fetched, or judged by the leader's index of the cache.

@@ -9,7 +9,6 @@ use auth::policy::{Permit, ProjectPermit, PullRight};
 use cache::{Plan, Served};
 use client::preset::RegistryVendor;
 use content::{Blob, BlobError, ManifestError, PullRefusal, ReadableBlob};
-use futures::future::BoxFuture;
 use model::entry::ProjectEntry;
 use model::proxied::ProxySettings;
 use projects::IN_PATH;
@@ -204,15 +203,10 @@ impl Registry {
     }
 
     /// Returns a signed URL of a blob that the gates admit; `None` if the node has to serve it.
-    pub fn blob_url<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        digest: &'a Digest,
-    ) -> BoxFuture<'a, Result<Option<String>, BlobError>> {
-        Box::pin(async move {
-            self.gates.admit_blob(permit, digest).await?;
-            Ok(self.content.blob_url(permit, digest).await?.inspect(|_| self.watch_blob(permit, digest)))
-        })
+    #[base::boxed]
+    pub async fn blob_url(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Option<String>, BlobError> {
+        self.gates.admit_blob(permit, digest).await?;
+        Ok(self.content.blob_url(permit, digest).await?.inspect(|_| self.watch_blob(permit, digest)))
     }
 
     /// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.

@@ -10,7 +10,6 @@ use base::config::ProjectCreation;
 use bytes::Bytes;
 use client::source_time::SourceTime;
 use content::{Blob, BlobError, Content, MAX_TAGS, ManifestError, SMALL_BLOB};
-use futures::future::BoxFuture;
 use model::ModelError;
 use projects::NewProject;
 use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
@@ -62,77 +61,67 @@ impl Registry {
     ///
     /// # Errors
     /// [`ManifestError`]; nothing was written then.
-    pub fn push_manifest<'a>(
-        &'a self,
-        permit: &'a Permit<PushRight>,
+    #[base::boxed]
+    pub async fn push_manifest(
+        &self,
+        permit: &Permit<PushRight>,
         push: ManifestPush,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<PushedManifest, ManifestError>> {
-        Box::pin(async move {
-            self.projects.check_region(permit.repository())?;
-            let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
-            let (digest, tags) = Self::name(&push)?;
-            if let Some(cache) = self.cache.proxied(permit.repository()).filter(|_| permit.fills_cache()) {
-                let stored =
-                    storage::meta::StoredManifest { digest, media_type: parsed.kind().media_type(), bytes: push.body };
-                let dated = Vec::from_iter(tags.iter().map(|tag| (tag.clone(), self.store.now())));
-                let blobs = self.cache.fill(&cache, &stored, &parsed, &dated).await?;
-                if !blobs.is_empty() {
-                    return Err(ManifestError::Missing { blobs, children: Vec::new() });
-                }
-                self.cache.save().await?;
-                let told = AuditEvent::done(
-                    Operation::Create,
-                    AuditResource::Artifact,
-                    format!("{}@{digest}", cache.repository),
-                );
-                self.audit.record(
-                    permit.actor(),
-                    request,
-                    AuditEvent { after: Some(serde_json::json!({ "cached_from_file": tags })), ..told },
-                );
-                return Ok(PushedManifest {
-                    digest,
-                    subject: parsed.subject().map(|it| it.digest),
-                    tags,
-                    is_held: false,
-                });
+        request: &Arc<str>,
+    ) -> Result<PushedManifest, ManifestError> {
+        self.projects.check_region(permit.repository())?;
+        let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
+        let (digest, tags) = Self::name(&push)?;
+        if let Some(cache) = self.cache.proxied(permit.repository()).filter(|_| permit.fills_cache()) {
+            let stored =
+                storage::meta::StoredManifest { digest, media_type: parsed.kind().media_type(), bytes: push.body };
+            let dated = Vec::from_iter(tags.iter().map(|tag| (tag.clone(), self.store.now())));
+            let blobs = self.cache.fill(&cache, &stored, &parsed, &dated).await?;
+            if !blobs.is_empty() {
+                return Err(ManifestError::Missing { blobs, children: Vec::new() });
             }
-            if push.refuses_blocked {
-                let blobs = Vec::from_iter(parsed.blobs().map(|blob| blob.digest));
-                self.gates.admit_push(permit.repository(), &digest, &blobs).await?;
-            }
-            let act = self.audit.act(permit.actor(), request);
-            let project = self.project_for_push(&permit.repository().project(), &act).await?;
-            let project = project.ok_or(ManifestError::NoProject)?;
-            let mut publish =
-                PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
-            if let Some(source) = push.source_time {
-                let dated = Box::pin(self.content.time_of_copy((permit.repository(), &digest), &parsed, source));
-                publish.source_pushed = Some(dated.await?);
-            }
-            if push.is_partial && !project.sparse {
-                self.content.omit_absent_children(&mut publish, true)?;
-            }
-            let publish = PublishManifest {
-                project: permit.project(),
-                tags: tags.clone(),
-                sparse: project.sparse,
-                quota: self.projects.quota_of(&project.name),
-                ..publish
-            };
-            let (subject, quota) = (publish.subject, publish.quota);
-            let outcome = self.gates.publish_or_hold(publish).await;
-            if let Some(limit) = quota {
-                let push = (tags.as_slice(), &*permit.actor().name);
-                self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err());
-            }
-            let is_held = outcome?;
-            if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
-                self.complete_pushed_index(scope, permit.repository(), digest).await.map_err(InternalError::from)?;
-            }
-            Ok(PushedManifest { digest, subject, tags, is_held })
-        })
+            self.cache.save().await?;
+            let told =
+                AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{}@{digest}", cache.repository));
+            self.audit.record(
+                permit.actor(),
+                request,
+                AuditEvent { after: Some(serde_json::json!({ "cached_from_file": tags })), ..told },
+            );
+            return Ok(PushedManifest { digest, subject: parsed.subject().map(|it| it.digest), tags, is_held: false });
+        }
+        if push.refuses_blocked {
+            let blobs = Vec::from_iter(parsed.blobs().map(|blob| blob.digest));
+            self.gates.admit_push(permit.repository(), &digest, &blobs).await?;
+        }
+        let act = self.audit.act(permit.actor(), request);
+        let project = self.project_for_push(&permit.repository().project(), &act).await?;
+        let project = project.ok_or(ManifestError::NoProject)?;
+        let mut publish = PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
+        if let Some(source) = push.source_time {
+            let dated = Box::pin(self.content.time_of_copy((permit.repository(), &digest), &parsed, source));
+            publish.source_pushed = Some(dated.await?);
+        }
+        if push.is_partial && !project.sparse {
+            self.content.omit_absent_children(&mut publish, true)?;
+        }
+        let publish = PublishManifest {
+            project: permit.project(),
+            tags: tags.clone(),
+            sparse: project.sparse,
+            quota: self.projects.quota_of(&project.name),
+            ..publish
+        };
+        let (subject, quota) = (publish.subject, publish.quota);
+        let outcome = self.gates.publish_or_hold(publish).await;
+        if let Some(limit) = quota {
+            let push = (tags.as_slice(), &*permit.actor().name);
+            self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err());
+        }
+        let is_held = outcome?;
+        if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
+            self.complete_pushed_index(scope, permit.repository(), digest).await.map_err(InternalError::from)?;
+        }
+        Ok(PushedManifest { digest, subject, tags, is_held })
     }
 
     /// Returns the digest that the body must have, and the push's tags without duplicates.

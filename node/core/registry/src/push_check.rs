@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use auth::policy::{Permit, PullRight};
 use content::{ImageFetch, ManifestError};
-use futures::future::BoxFuture;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::StoredManifest;
@@ -18,41 +17,40 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
 impl Registry {
     /// The manifest of a reference, if pushing it again would change nothing here. It asks no other site.
     /// `may_be_partial`: whether an index may name children that nobody has pushed. A sparse project allows that for all parts.
-    pub fn whole_manifest<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        reference: &'a Reference,
+    #[base::boxed]
+    pub async fn whole_manifest(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
         may_be_partial: bool,
-    ) -> BoxFuture<'a, Result<Option<StoredManifest>, ManifestError>> {
-        Box::pin(async move {
-            let (meta, name) = (self.store.meta(), permit.repository());
-            let Some(stored) = meta.manifest(name, reference).map_err(InternalError::from)? else {
+    ) -> Result<Option<StoredManifest>, ManifestError> {
+        let (meta, name) = (self.store.meta(), permit.repository());
+        let Some(stored) = meta.manifest(name, reference).map_err(InternalError::from)? else {
+            return Ok(None);
+        };
+        let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
+            return Ok(None);
+        };
+        let is_sparse = self.model.read(|it| it.project_of_repository(name).is_some_and(|it| it.settings.sparse));
+        for part in image.missing() {
+            if !is_sparse || part.is_manifest || self.was_uploaded(name, &part.digest).await? {
                 return Ok(None);
-            };
-            let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
+            }
+        }
+        for part in image.parts.iter().filter(|part| part.is_manifest) {
+            // Pulls read a manifest from the metadata, and other sites from its file.
+            if meta.held(&part.digest).map_err(InternalError::from)?.is_some_and(|it| it.quarantined.is_some()) {
                 return Ok(None);
-            };
-            let is_sparse = self.model.read(|it| it.project_of_repository(name).is_some_and(|it| it.settings.sparse));
-            for part in image.missing() {
-                if !is_sparse || part.is_manifest || self.was_uploaded(name, &part.digest).await? {
-                    return Ok(None);
-                }
             }
-            for part in image.parts.iter().filter(|part| part.is_manifest) {
-                // Pulls read a manifest from the metadata, and other sites from its file.
-                if meta.held(&part.digest).map_err(InternalError::from)?.is_some_and(|it| it.quarantined.is_some()) {
-                    return Ok(None);
-                }
-            }
-            let blobs = Vec::from_iter(image.parts.iter().map(|part| part.digest));
-            let is_skippable = (may_be_partial || is_sparse || image.unpushed.is_empty() && image.omitted.is_empty())
+        }
+        let blobs = Vec::from_iter(image.parts.iter().map(|part| part.digest));
+        let is_skippable = (may_be_partial || is_sparse || image.unpushed.is_empty() && image.omitted.is_empty())
                 && self.projects.check_region(name).is_ok()
                 && !matches!(reference, Reference::Tag(tag) if self.is_tag_held(permit, tag))
                 // An index keeps a deleted child readable.
                 && meta.deleted_manifest(name, &stored.digest).map_err(InternalError::from)?.is_none()
                 && self.gates.admit_push(name, &stored.digest, &blobs).await.is_ok();
-            Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
-        })
+        Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
     }
 
     /// Whether a missing blob is damaged here, or was at the site that took its manifest.

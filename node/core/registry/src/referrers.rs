@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use auth::policy::{Permit, PullRight};
 use base::workers::slot_pools::without_slot;
 use content::{ManifestError, manifests_unavailable};
-use futures::future::BoxFuture;
 use protocol::{Digest, MediaType, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::{Listing, Page, Referrer};
@@ -45,24 +44,23 @@ impl Registry {
     ///
     /// # Errors
     /// [`ManifestError`] if an upstream or a site is unreachable.
-    pub fn referrers<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        subject: &'a Digest,
-        artifact_type: Option<&'a MediaType>,
+    #[base::boxed]
+    pub async fn referrers(
+        &self,
+        permit: &Permit<PullRight>,
+        subject: &Digest,
+        artifact_type: Option<&MediaType>,
         after: Option<String>,
         limit: Option<usize>,
-    ) -> BoxFuture<'a, Result<Referrers, ManifestError>> {
-        Box::pin(async move {
-            let page = self.page(after, limit);
-            let repository = permit.repository();
-            let listing = match self.content.cached_referrers(permit, subject, artifact_type, &page).await {
-                Some(listing) => listing?,
-                None => self.pushed_referrers(repository, subject, artifact_type, page).await?,
-            };
-            let listing = self.content.if_permitted(permit, listing)?.ok_or(ManifestError::Unknown)?;
-            Ok(Referrers { listing, filtered: artifact_type.is_some() })
-        })
+    ) -> Result<Referrers, ManifestError> {
+        let page = self.page(after, limit);
+        let repository = permit.repository();
+        let listing = match self.content.cached_referrers(permit, subject, artifact_type, &page).await {
+            Some(listing) => listing?,
+            None => self.pushed_referrers(repository, subject, artifact_type, page).await?,
+        };
+        let listing = self.content.if_permitted(permit, listing)?.ok_or(ManifestError::Unknown)?;
+        Ok(Referrers { listing, filtered: artifact_type.is_some() })
     }
 
     /// A referrer that can't be fetched is listed by its record, without artifact type and annotations. A page with no other

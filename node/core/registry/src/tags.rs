@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleRepositories};
 use content::TagError;
-use futures::future::BoxFuture;
 use protocol::{RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{DeletedTag, Listing, Page, Pager};
@@ -16,20 +15,19 @@ impl Registry {
     ///
     /// # Errors
     /// `TagError::UnknownRepository`.
-    pub fn tags<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
+    #[base::boxed]
+    pub async fn tags(
+        &self,
+        permit: &Permit<PullRight>,
         after: Option<String>,
         limit: Option<usize>,
-    ) -> BoxFuture<'a, Result<Listing<Tag>, TagError>> {
-        Box::pin(async move {
-            let page = self.page(after, limit);
-            if let Some(tags) = self.content.cached_tags(permit, &page).await {
-                return tags;
-            }
-            let tags = self.store.meta().tags(permit.repository(), page).map_err(InternalError::from)?;
-            self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
-        })
+    ) -> Result<Listing<Tag>, TagError> {
+        let page = self.page(after, limit);
+        if let Some(tags) = self.content.cached_tags(permit, &page).await {
+            return tags;
+        }
+        let tags = self.store.meta().tags(permit.repository(), page).map_err(InternalError::from)?;
+        self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
     }
 
     /// Removes a tag; the manifest it named stays.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use auth::Principal;
 use auth::policy::{Authorizer, Permit, PullRight, PushRight};
-use futures::future::BoxFuture;
 use protocol::{Algorithm, Digest, RepositoryName};
 use site::residency::ResidencyRefusal;
 use storage::error::InternalError;
@@ -165,25 +164,24 @@ impl Registry {
     ///
     /// # Errors
     /// [`UploadError`]; on a wrong digest the session is unchanged.
-    pub fn finish_upload<'a>(
-        &'a self,
-        permit: &'a Permit<PushRight>,
+    #[base::boxed]
+    pub async fn finish_upload(
+        &self,
+        permit: &Permit<PushRight>,
         writer: Writer,
         expected: Digest,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<ReceivedBlob, UploadError>> {
-        Box::pin(async move {
-            let (store, repository, project) = (Arc::clone(&self.store), permit.repository().clone(), permit.project());
-            let (act, quota) = (self.audit.act(permit.actor(), request), self.projects.quota_of(&repository.project()));
-            let commit = async move {
-                let staged = writer.finish(&expected).await?;
-                store.commit_within(staged, (&repository, project), quota, act).await.map_err(UploadError::from)
-            };
-            match self.scope.run("commit blob", commit).await.map_err(InternalError::from)?? {
-                true => Ok(ReceivedBlob { digest: expected }),
-                false => Err(UploadError::NoProject),
-            }
-        })
+        request: &Arc<str>,
+    ) -> Result<ReceivedBlob, UploadError> {
+        let (store, repository, project) = (Arc::clone(&self.store), permit.repository().clone(), permit.project());
+        let (act, quota) = (self.audit.act(permit.actor(), request), self.projects.quota_of(&repository.project()));
+        let commit = async move {
+            let staged = writer.finish(&expected).await?;
+            store.commit_within(staged, (&repository, project), quota, act).await.map_err(UploadError::from)
+        };
+        match self.scope.run("commit blob", commit).await.map_err(InternalError::from)?? {
+            true => Ok(ReceivedBlob { digest: expected }),
+            false => Err(UploadError::NoProject),
+        }
     }
 
     /// Mounts a blob from another repository. Any failure to mount yields a new session, which reveals nothing about
@@ -191,57 +189,55 @@ impl Registry {
     ///
     /// # Errors
     /// [`UploadError`], as for a new session.
-    pub fn mount<'a>(
-        &'a self,
-        permit: &'a Permit<PushRight>,
-        authorizer: &'a Authorizer,
-        principal: &'a Principal,
-        digest: &'a Digest,
-        from: Option<&'a RepositoryName>,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<MountOutcome, UploadError>> {
-        Box::pin(async move {
-            self.check_project(permit, request).await?;
-            if let Some(from) = from
-                && let Some(from) = self.mount_source(authorizer, principal, digest, from).await
-                && self.projects.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
-            {
-                self.transfers.try_small_blob(from.repository(), digest, content::SMALL_BLOB).await;
-                let mount = MountBlob {
-                    from: from.repository().clone(),
-                    from_project: from.project(),
-                    to: permit.repository().clone(),
-                    to_project: permit.project(),
-                    digest: *digest,
-                    lease: self.store.lease_end(),
-                    act: self.audit.act(permit.actor(), request),
-                    quota: self.projects.quota_of(&permit.repository().project()),
-                };
-                self.store.check_ownership().await.map_err(InternalError::from)?;
-                if self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?.is_some() {
-                    return Ok(MountOutcome::Done(ReceivedBlob { digest: *digest }));
-                }
+    #[base::boxed]
+    pub async fn mount(
+        &self,
+        permit: &Permit<PushRight>,
+        authorizer: &Authorizer,
+        principal: &Principal,
+        digest: &Digest,
+        from: Option<&RepositoryName>,
+        request: &Arc<str>,
+    ) -> Result<MountOutcome, UploadError> {
+        self.check_project(permit, request).await?;
+        if let Some(from) = from
+            && let Some(from) = self.mount_source(authorizer, principal, digest, from).await
+            && self.projects.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
+        {
+            self.transfers.try_small_blob(from.repository(), digest, content::SMALL_BLOB).await;
+            let mount = MountBlob {
+                from: from.repository().clone(),
+                from_project: from.project(),
+                to: permit.repository().clone(),
+                to_project: permit.project(),
+                digest: *digest,
+                lease: self.store.lease_end(),
+                act: self.audit.act(permit.actor(), request),
+                quota: self.projects.quota_of(&permit.repository().project()),
+            };
+            self.store.check_ownership().await.map_err(InternalError::from)?;
+            if self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?.is_some() {
+                return Ok(MountOutcome::Done(ReceivedBlob { digest: *digest }));
             }
-            Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
-        })
+        }
+        Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
     }
 
     /// Finds a source for a mount that names none. It reads all holders of the blob, so run it as a list query. With
     /// a limit, the result would reveal how many hidden repositories sort before the caller's.
-    pub fn find_mount_source<'a>(
-        &'a self,
-        authorizer: &'a Authorizer,
-        principal: &'a Principal,
-        digest: &'a Digest,
-    ) -> BoxFuture<'a, Result<Option<RepositoryName>, InternalError>> {
-        Box::pin(async move {
-            for holder in self.store.meta().blob_repositories(digest, usize::MAX)? {
-                if self.mount_source(authorizer, principal, digest, &holder).await.is_some() {
-                    return Ok(Some(holder));
-                }
+    #[base::boxed]
+    pub async fn find_mount_source(
+        &self,
+        authorizer: &Authorizer,
+        principal: &Principal,
+        digest: &Digest,
+    ) -> Result<Option<RepositoryName>, InternalError> {
+        for holder in self.store.meta().blob_repositories(digest, usize::MAX)? {
+            if self.mount_source(authorizer, principal, digest, &holder).await.is_some() {
+                return Ok(Some(holder));
             }
-            Ok(None)
-        })
+        }
+        Ok(None)
     }
 
     /// Returns a permit to read the blob in its source repository. A token's scopes limit it as they limit a pull.

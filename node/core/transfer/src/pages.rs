@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::slot_pools::without_slot;
-use futures::future::BoxFuture;
 use protocol::{Digest, RepositoryName};
 
 use crate::manifests::Outcome;
@@ -66,23 +65,17 @@ impl Transfers {
     }
 
     /// Tries to fetch a missing blob of at most `most` bytes that a manifest of the repository names.
-    pub fn try_small_blob<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        most: u64,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let Ok(Some(wanted)) = self.missing(repository, digest).await else { return };
-            if wanted.size.is_some_and(|size| size <= most) {
-                let work = async {
-                    if let Err(why) = self.whole_blob(repository, digest).await {
-                        tracing::debug!(%digest, %repository, %why, "a small blob could not be fetched");
-                    }
-                };
-                self.wait_if_connected(BLOB_WAIT, Box::pin(work)).await;
-            }
-        })
+    #[base::boxed]
+    pub async fn try_small_blob(&self, repository: &RepositoryName, digest: &Digest, most: u64) {
+        let Ok(Some(wanted)) = self.missing(repository, digest).await else { return };
+        if wanted.size.is_some_and(|size| size <= most) {
+            let work = async {
+                if let Err(why) = self.whole_blob(repository, digest).await {
+                    tracing::debug!(%digest, %repository, %why, "a small blob could not be fetched");
+                }
+            };
+            self.wait_if_connected(BLOB_WAIT, Box::pin(work)).await;
+        }
     }
 
     /// Whether `work` ran to its end.

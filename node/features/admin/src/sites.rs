@@ -8,7 +8,6 @@ use api_types::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsTo
 use api_types::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
 use auth::full_name;
 use auth::policy::AdminPermit;
-use futures::future::BoxFuture;
 use model::ModelSnapshot;
 use protocol::Timestamp;
 use protocol::record::governed::Entity;
@@ -123,35 +122,32 @@ impl Admin {
     }
 
     /// Revokes a site's rights, effective at once at every site that receives the revocation.
-    pub fn end_site<'a>(
-        &'a self,
-        permit: &'a AdminPermit,
-        site: &'a str,
+    #[base::boxed]
+    pub async fn end_site(
+        &self,
+        permit: &AdminPermit,
+        site: &str,
         ending: SiteEndReason,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<RemovedSite, MeshError>> {
-        Box::pin(async move {
-            if matches!(ending, SiteEndReason::Retired)
-                && let Some(shown) = self.site.shown().await.sites.iter().find(|it| it.site == site && it.may_answer())
-                && let Some(node) = shown.node.parse().ok().filter(|_| !shown.here)
-            {
-                // Its last changes can't be sent later. The list names it as lacking in any case.
-                self.fetch_audit_of(node).await.ok();
-            }
-            let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
-            self.artifacts.refresh_accounts();
-            self.undo_forwarded(&mut UndoProgress::default()).await?;
-            let had = self.scopes_of(&ended.node);
-            let trust = self.store.meta().trust();
-            let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
-            let rotate = match ending {
-                SiteEndReason::Retired => SecretsToRotate::default(),
-                SiteEndReason::Compromised { .. } => {
-                    self.model.read(|snapshot| to_rotate(snapshot, &had, was_authority))
-                }
-            };
-            Ok(RemovedSite { rotate, ..ended })
-        })
+        request: &Arc<str>,
+    ) -> Result<RemovedSite, MeshError> {
+        if matches!(ending, SiteEndReason::Retired)
+            && let Some(shown) = self.site.shown().await.sites.iter().find(|it| it.site == site && it.may_answer())
+            && let Some(node) = shown.node.parse().ok().filter(|_| !shown.here)
+        {
+            // Its last changes can't be sent later. The list names it as lacking in any case.
+            self.fetch_audit_of(node).await.ok();
+        }
+        let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
+        self.artifacts.refresh_accounts();
+        self.undo_forwarded(&mut UndoProgress::default()).await?;
+        let had = self.scopes_of(&ended.node);
+        let trust = self.store.meta().trust();
+        let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
+        let rotate = match ending {
+            SiteEndReason::Retired => SecretsToRotate::default(),
+            SiteEndReason::Compromised { .. } => self.model.read(|snapshot| to_rotate(snapshot, &had, was_authority)),
+        };
+        Ok(RemovedSite { rotate, ..ended })
     }
 
     /// Previews the revocation of a compromised site. Changes nothing.
@@ -252,22 +248,21 @@ impl Admin {
     }
 
     /// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
-    pub fn retire_site<'a>(
-        &'a self,
-        permit: &'a AdminPermit,
-        site: &'a str,
+    #[base::boxed]
+    pub async fn retire_site(
+        &self,
+        permit: &AdminPermit,
+        site: &str,
         force: bool,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<RemovedSite, MeshError>> {
-        Box::pin(async move {
-            let _turn = self.placement.lock_departures().await;
-            self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
-            let removed = self.end_site(permit, site, SiteEndReason::Retired, request).await?;
-            if force {
-                self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
-            }
-            Ok(removed)
-        })
+        request: &Arc<str>,
+    ) -> Result<RemovedSite, MeshError> {
+        let _turn = self.placement.lock_departures().await;
+        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
+        let removed = self.end_site(permit, site, SiteEndReason::Retired, request).await?;
+        if force {
+            self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
+        }
+        Ok(removed)
     }
 }
 

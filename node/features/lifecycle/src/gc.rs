@@ -7,7 +7,6 @@ use api_types::deleted::HoldTotals;
 use api_types::node::LeasedGarbage;
 use auth::policy::AdminPermit;
 use base::config::{Config, Period};
-use futures::future::BoxFuture;
 use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
@@ -149,30 +148,30 @@ impl JobKind for GcJob {
 
 impl Lifecycle {
     /// Collects garbage now and returns the report. A dry run is not a job: it changes nothing and waits for nothing.
-    pub fn collect_garbage<'a>(
-        &'a self,
-        permit: &'a AdminPermit,
+    #[base::boxed]
+    pub async fn collect_garbage(
+        &self,
+        permit: &AdminPermit,
         haste: GcMode,
         untagged: Option<UntaggedFilter>,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<GcReport, JobWaitError<InternalError>>> {
-        Box::pin(async move {
-            let act = self.audit.act(permit.actor(), request);
-            if haste == GcMode::Dry {
-                return self
-                    .count_garbage(untagged, &act, &|| self.scope.is_stopping())
-                    .await
-                    .map_err(JobWaitError::Failed);
-            }
-            if untagged.is_some() && self.model.is_read_only() {
-                let why = "the system is set read-only, so untagged manifests can't be deleted: turn read-only mode off first";
-                return Err(JobError::Denied(why.into()).into());
-            }
-            let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
-            let project = untagged.and_then(|untagged| untagged.project);
-            let job = GcJob { now: haste == GcMode::Now, untagged_after, project, ..GcJob::default() };
-            self.jobs.run(self, job, act).await
-        })
+        request: &Arc<str>,
+    ) -> Result<GcReport, JobWaitError<InternalError>> {
+        let act = self.audit.act(permit.actor(), request);
+        if haste == GcMode::Dry {
+            return self
+                .count_garbage(untagged, &act, &|| self.scope.is_stopping())
+                .await
+                .map_err(JobWaitError::Failed);
+        }
+        if untagged.is_some() && self.model.is_read_only() {
+            let why =
+                "the system is set read-only, so untagged manifests can't be deleted: turn read-only mode off first";
+            return Err(JobError::Denied(why.into()).into());
+        }
+        let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
+        let project = untagged.and_then(|untagged| untagged.project);
+        let job = GcJob { now: haste == GcMode::Now, untagged_after, project, ..GcJob::default() };
+        self.jobs.run(self, job, act).await
     }
 
     async fn count_garbage(

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use artifacts::RecordsError;
 use auth::policy::AdminPermit;
 use content::{CopyError, CopyPlan, ManifestError};
-use futures::future::BoxFuture;
 use protocol::record::ScopeId;
 use protocol::record::value::ManifestValue;
 use protocol::view::Topic;
@@ -42,37 +41,36 @@ impl Lifecycle {
     ///
     /// # Errors
     /// [`RecordsError`]. See [`CopyError`] for the state after a failure.
-    pub fn undelete_from<'a>(
-        &'a self,
-        permit: &'a AdminPermit,
-        (repository, reference): (&'a RepositoryName, Reference),
-        id: &'a str,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<Digest, CopyError<RecordsError>>> {
-        Box::pin(async move {
-            let act = self.audit.act(permit.actor(), request);
-            let place = self.same_name(repository, id, act).map_err(CopyError::Refused)?;
-            let rescue = self.plan_rescue(&place, reference).await;
-            let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
-            let copy = async {
-                for digest in order {
-                    let projects = (repository, place.from, place.into);
-                    let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
-                    taken.map_err(InternalError::from)?;
-                    let pushed = self.last_push(&place, digest)?;
-                    let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
-                    let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
-                    let tags = tag.iter().filter(|_| digest == image).cloned().collect();
-                    let (project, quota) = (Some(place.into), self.projects.quota_of(&repository.project()));
-                    self.content
-                        .publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
-                        .await?;
-                }
-                Ok(())
-            };
-            self.content.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
-            Ok(image)
-        })
+    #[base::boxed]
+    pub async fn undelete_from(
+        &self,
+        permit: &AdminPermit,
+        (repository, reference): (&RepositoryName, Reference),
+        id: &str,
+        request: &Arc<str>,
+    ) -> Result<Digest, CopyError<RecordsError>> {
+        let act = self.audit.act(permit.actor(), request);
+        let place = self.same_name(repository, id, act).map_err(CopyError::Refused)?;
+        let rescue = self.plan_rescue(&place, reference).await;
+        let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
+        let copy = async {
+            for digest in order {
+                let projects = (repository, place.from, place.into);
+                let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
+                taken.map_err(InternalError::from)?;
+                let pushed = self.last_push(&place, digest)?;
+                let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
+                let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
+                let tags = tag.iter().filter(|_| digest == image).cloned().collect();
+                let (project, quota) = (Some(place.into), self.projects.quota_of(&repository.project()));
+                self.content
+                    .publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
+                    .await?;
+            }
+            Ok(())
+        };
+        self.content.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
+        Ok(image)
     }
 
     fn same_name<'a>(

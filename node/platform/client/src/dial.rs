@@ -9,7 +9,6 @@ use std::time::Duration;
 use base::egress::cidr::{AddressBlock, is_open};
 use base::egress::{EgressTarget, ProxyServer};
 use base::os::{Network, socket_addresses};
-use futures::future::BoxFuture;
 use metering::{CountedStream, Meter};
 use protocol::io::Clock;
 use rustls::ClientConfig;
@@ -52,21 +51,20 @@ impl Dial {
     }
 
     /// An HTTP connection to this origin, through the proxy if one applies.
-    pub(super) fn open<'a>(&'a self, to: &'a RemoteOrigin) -> BoxFuture<'a, Result<Connection, UpstreamError>> {
-        Box::pin(async move {
-            let proxy = self.terms.proxy_for(to, &*self.network, &*self.clock).await;
-            let stream = match proxy {
-                None => self.connect(to).await?,
-                Some(proxy) => {
-                    let entering = Box::pin(self.enter(proxy, to));
-                    let entered = within(&*self.clock, to, Stage::Connect, self.terms.patience.connect, entering).await;
-                    entered.map_err(|_| unreachable(to, proxy.late()))??
-                }
-            };
-            let forwarder = proxy.filter(|_| !to.is_secure()).cloned();
-            let opened = Connection::open(stream, forwarder, self.guards).await;
-            opened.map_err(|error| UpstreamError::Broken { host: to.host().into(), source: Arc::new(error) })
-        })
+    #[base::boxed]
+    pub(super) async fn open(&self, to: &RemoteOrigin) -> Result<Connection, UpstreamError> {
+        let proxy = self.terms.proxy_for(to, &*self.network, &*self.clock).await;
+        let stream = match proxy {
+            None => self.connect(to).await?,
+            Some(proxy) => {
+                let entering = Box::pin(self.enter(proxy, to));
+                let entered = within(&*self.clock, to, Stage::Connect, self.terms.patience.connect, entering).await;
+                entered.map_err(|_| unreachable(to, proxy.late()))??
+            }
+        };
+        let forwarder = proxy.filter(|_| !to.is_secure()).cloned();
+        let opened = Connection::open(stream, forwarder, self.guards).await;
+        opened.map_err(|error| UpstreamError::Broken { host: to.host().into(), source: Arc::new(error) })
     }
 
     /// A direct connection to this origin, TLS included.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base::workers::slots::Tenant;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http::{HeaderMap, Method};
 
 use crate::ping::check_registry;
@@ -49,22 +48,17 @@ impl Inner {
     }
 
     /// Makes one attempt, and checks a refusal.
-    pub(super) fn checked<'a>(
-        &'a self,
-        tenant: Tenant,
-        ask: &'a UpstreamRequest<'_>,
-    ) -> BoxFuture<'a, Result<Answer, UpstreamError>> {
-        Box::pin(async move {
-            if !self.terms.checks_refusals {
-                return self.once(tenant, ask).await;
-            }
-            self.check_login(false).await?;
-            let outcome = self.once(tenant, ask).await;
-            if matches!(outcome, Err(UpstreamError::Denied { .. })) {
-                self.check_login(true).await?;
-            }
-            outcome
-        })
+    #[base::boxed]
+    pub(super) async fn checked(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
+        if !self.terms.checks_refusals {
+            return self.once(tenant, ask).await;
+        }
+        self.check_login(false).await?;
+        let outcome = self.once(tenant, ask).await;
+        if matches!(outcome, Err(UpstreamError::Denied { .. })) {
+            self.check_login(true).await?;
+        }
+        outcome
     }
 
     /// Ends a 404. Fails unless it is the registry's word: it has the registry's header or error, or the registry is there.

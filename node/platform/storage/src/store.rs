@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::TaskScope;
-use futures::future::BoxFuture;
 use protocol::io::Clock;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
@@ -358,30 +357,30 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
-    pub fn commit_within<'a>(
-        &'a self,
+    #[base::boxed]
+    pub async fn commit_within(
+        &self,
         staged: StagedBlob,
-        (repository, project): (&'a RepositoryName, Option<ScopeId>),
+        (repository, project): (&RepositoryName, Option<ScopeId>),
         quota: Option<u64>,
         act: AuditContext,
-    ) -> BoxFuture<'a, Result<bool, StoreError>> {
-        Box::pin(async move { self.commit(staged, (repository, project), (self.lease_end(), quota), act).await })
+    ) -> Result<bool, StoreError> {
+        self.commit(staged, (repository, project), (self.lease_end(), quota), act).await
     }
 
     /// Commits a blob that this site fetched itself. No client was promised that it outlives its references.
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
-    pub fn commit_fetched<'a>(
-        &'a self,
+    #[base::boxed]
+    pub async fn commit_fetched(
+        &self,
         staged: StagedBlob,
-        (repository, project): (&'a RepositoryName, Option<ScopeId>),
+        (repository, project): (&RepositoryName, Option<ScopeId>),
         act: AuditContext,
-    ) -> BoxFuture<'a, Result<bool, StoreError>> {
-        Box::pin(async move {
-            let lease = self.lease_of_fetched(repository, staged.digest())?;
-            self.commit(staged, (repository, project), (lease, None), act).await
-        })
+    ) -> Result<bool, StoreError> {
+        let lease = self.lease_of_fetched(repository, staged.digest())?;
+        self.commit(staged, (repository, project), (lease, None), act).await
     }
 
     /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
@@ -461,38 +460,36 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`]; then nothing is promised.
-    pub fn publish(&self, publish: PublishManifest) -> BoxFuture<'_, Result<PublishOutcome, StoreError>> {
-        Box::pin(async move {
-            let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
-            let digest = publish.digest;
-            let _lock = self.locks.lock(&digest).await;
-            self.place(staged).await?;
-            let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
-            let published = self.meta().publish_manifest(publish).await;
-            if matches!(published, Ok(PublishOutcome::Done { .. })) {
-                blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
-            }
-            if nothing_written(&published, |published| matches!(published, PublishOutcome::Done { .. })) {
-                self.leave_none(&digest).await;
-            }
-            Ok(published?)
-        })
+    #[base::boxed]
+    pub async fn publish(&self, publish: PublishManifest) -> Result<PublishOutcome, StoreError> {
+        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+        let digest = publish.digest;
+        let _lock = self.locks.lock(&digest).await;
+        self.place(staged).await?;
+        let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
+        let published = self.meta().publish_manifest(publish).await;
+        if matches!(published, Ok(PublishOutcome::Done { .. })) {
+            blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
+        }
+        if nothing_written(&published, |published| matches!(published, PublishOutcome::Done { .. })) {
+            self.leave_none(&digest).await;
+        }
+        Ok(published?)
     }
 
     /// Stores a manifest that another site published. Returns `false` if it is not alive. See
     /// [`MetaStore::receive_manifest`].
-    pub fn receive(&self, publish: PublishManifest) -> BoxFuture<'_, Result<bool, StoreError>> {
-        Box::pin(async move {
-            let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
-            let digest = publish.digest;
-            let _lock = self.locks.lock(&digest).await;
-            self.place(staged).await?;
-            let received = self.meta().receive_manifest(publish).await;
-            if nothing_written(&received, |received| *received) {
-                self.leave_none(&digest).await;
-            }
-            Ok(received?)
-        })
+    #[base::boxed]
+    pub async fn receive(&self, publish: PublishManifest) -> Result<bool, StoreError> {
+        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+        let digest = publish.digest;
+        let _lock = self.locks.lock(&digest).await;
+        self.place(staged).await?;
+        let received = self.meta().receive_manifest(publish).await;
+        if nothing_written(&received, |received| *received) {
+            self.leave_none(&digest).await;
+        }
+        Ok(received?)
     }
 
     /// Links stored bytes into another repository. Returns `false` if they or the intended project are gone. The caller

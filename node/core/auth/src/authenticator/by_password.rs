@@ -8,7 +8,6 @@ use std::net::IpAddr;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use model::{DirectoryLogin, ModelSnapshot, RobotEntry, UserEntry, may_name_a_user};
 use protocol::Timestamp;
 use sha2::{Digest as _, Sha256};
@@ -206,30 +205,29 @@ impl Authenticator {
     }
 
     /// Checks a password against a directory, or against its stored verifier.
-    fn ask_directory<'a>(
-        &'a self,
-        login: &'a DirectoryLogin,
-        marks: &'a Marks,
-        password: &'a ClientSecret,
+    #[base::boxed]
+    async fn ask_directory(
+        &self,
+        login: &DirectoryLogin,
+        marks: &Marks,
+        password: &ClientSecret,
         tenant: Option<IpAddr>,
-    ) -> BoxFuture<'a, Result<Checking, AuthError>> {
-        Box::pin(async move {
-            let found = self.by_directory(login, password, tenant).await?;
-            let now = self.parts.clock.monotonic();
-            let Some((user, credential)) = found else {
-                self.checked().was_wrong_for_now(marks, now);
-                return Ok(Checking::Guessed);
-            };
-            let Some(principal) = self.if_unchanged(&user, credential) else { return Ok(Checking::Wrong) };
-            // The marks are those of the account as it was before.
-            if login.user.as_ref().is_some_and(|before| before.stamp() == user.stamp()) {
-                let left = self.parts.model.read(|snapshot| snapshot.password_kept_until(&user));
-                let left = left.filter(|_| credential == Credential::KeptPassword);
-                let left = left.map_or(Duration::MAX, |until| until.since(self.parts.clock.now()));
-                self.checked().was_right(marks, self.parts.rules.cache_ttl.min(left), now);
-            }
-            Ok(Checking::Right(principal))
-        })
+    ) -> Result<Checking, AuthError> {
+        let found = self.by_directory(login, password, tenant).await?;
+        let now = self.parts.clock.monotonic();
+        let Some((user, credential)) = found else {
+            self.checked().was_wrong_for_now(marks, now);
+            return Ok(Checking::Guessed);
+        };
+        let Some(principal) = self.if_unchanged(&user, credential) else { return Ok(Checking::Wrong) };
+        // The marks are those of the account as it was before.
+        if login.user.as_ref().is_some_and(|before| before.stamp() == user.stamp()) {
+            let left = self.parts.model.read(|snapshot| snapshot.password_kept_until(&user));
+            let left = left.filter(|_| credential == Credential::KeptPassword);
+            let left = left.map_or(Duration::MAX, |until| until.since(self.parts.clock.now()));
+            self.checked().was_right(marks, self.parts.rules.cache_ttl.min(left), now);
+        }
+        Ok(Checking::Right(principal))
     }
 
     fn if_unchanged(&self, user: &UserEntry, credential: Credential) -> Option<Principal> {

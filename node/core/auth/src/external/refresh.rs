@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use model::{ExternalUser, ModelError, UserEntry};
 use protocol::record::governed::{ExternalAccount, LdapDirectory, SourceId, SourceRefusal};
 use tokio::sync::mpsc;
@@ -126,27 +125,23 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`LoginFailure::Unavailable`] if this site can't query the directory, or is not an authority.
-    pub fn refresh_directory<'a>(
-        &'a self,
-        directory: &'a LdapDirectory,
-    ) -> BoxFuture<'a, Result<RefreshOutcome, LoginFailure>> {
-        Box::pin(async move {
-            if !self.parts.model.may_govern() {
-                return Err(ModelError::NotHere.into());
-            }
-            let users =
-                self.parts.model.read(|snapshot| snapshot.users_of(SourceId::Ldap(directory.id)).cloned().collect());
-            let outcome = self.refresh_users(directory, users).await;
-            let mut contacts = self.reach()?.contacts.directories();
-            let contact = contacts.entry(directory.id).or_default();
-            match &outcome {
-                // Without users the directory was not queried.
-                Ok(outcome) if *outcome == RefreshOutcome::default() => {}
-                Ok(_) => (contact.refreshed, contact.refresh_failure) = (Some(self.parts.clock.now()), None),
-                Err(failure) => contact.refresh_failure = Some(format!("the last refresh failed: {failure}")),
-            }
-            outcome
-        })
+    #[base::boxed]
+    pub async fn refresh_directory(&self, directory: &LdapDirectory) -> Result<RefreshOutcome, LoginFailure> {
+        if !self.parts.model.may_govern() {
+            return Err(ModelError::NotHere.into());
+        }
+        let users =
+            self.parts.model.read(|snapshot| snapshot.users_of(SourceId::Ldap(directory.id)).cloned().collect());
+        let outcome = self.refresh_users(directory, users).await;
+        let mut contacts = self.reach()?.contacts.directories();
+        let contact = contacts.entry(directory.id).or_default();
+        match &outcome {
+            // Without users the directory was not queried.
+            Ok(outcome) if *outcome == RefreshOutcome::default() => {}
+            Ok(_) => (contact.refreshed, contact.refresh_failure) = (Some(self.parts.clock.now()), None),
+            Err(failure) => contact.refresh_failure = Some(format!("the last refresh failed: {failure}")),
+        }
+        outcome
     }
 
     /// Reads the given users from a directory now.

@@ -16,7 +16,6 @@ use base::telemetry::Counter;
 use base::workers::slot_pools::without_slot;
 use cache::SingleFlight;
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::identity::NodeKey;
 use protocol::overlay::Role;
@@ -78,33 +77,31 @@ impl Content {
     }
 
     /// Reads a manifest that was not listed here a moment ago, if its records are on their way.
-    pub(crate) fn manifest_after_miss<'a>(
-        &'a self,
-        permit: &'a Permit<PullRight>,
-        reference: &'a Reference,
-    ) -> BoxFuture<'a, Result<Option<StoredManifest>, ManifestError>> {
-        Box::pin(async move {
-            let name = permit.repository();
-            let Some(scope) = permit.project().filter(|_| self.site.member().is_some()) else { return Ok(None) };
-            let lookup =
-                Lookup { scope, repository: name.clone(), reference: reference.to_string(), is_relayed: false };
-            let arrival = async {
-                let records = tokio::select! {
-                    biased;
-                    arrived = self.await_records(name, reference, &[]) => return Some(arrived),
-                    records = self.look_up(lookup, None) => records,
-                };
-                if records.is_empty() {
-                    return Some(Ok(()));
-                }
-                self.clock.within(ARRIVAL_TIMEOUT, self.await_records(name, reference, &records)).await
+    #[base::boxed]
+    pub(crate) async fn manifest_after_miss(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<Option<StoredManifest>, ManifestError> {
+        let name = permit.repository();
+        let Some(scope) = permit.project().filter(|_| self.site.member().is_some()) else { return Ok(None) };
+        let lookup = Lookup { scope, repository: name.clone(), reference: reference.to_string(), is_relayed: false };
+        let arrival = async {
+            let records = tokio::select! {
+                biased;
+                arrived = self.await_records(name, reference, &[]) => return Some(arrived),
+                records = self.look_up(lookup, None) => records,
             };
-            let late = || FetchError::Unreachable("its records have not arrived from the site that has them".into());
-            without_slot(Box::pin(arrival)).await.map_err(|_| manifests_unavailable())?.ok_or_else(late)??;
-            // A block or a gate may have come with them.
-            self.model.refresh().map_err(InternalError::from)?;
-            self.pushed_manifest(name, reference).await
-        })
+            if records.is_empty() {
+                return Some(Ok(()));
+            }
+            self.clock.within(ARRIVAL_TIMEOUT, self.await_records(name, reference, &records)).await
+        };
+        let late = || FetchError::Unreachable("its records have not arrived from the site that has them".into());
+        without_slot(Box::pin(arrival)).await.map_err(|_| manifests_unavailable())?.ok_or_else(late)??;
+        // A block or a gate may have come with them.
+        self.model.refresh().map_err(InternalError::from)?;
+        self.pushed_manifest(name, reference).await
     }
 
     /// Waits until a reference is listed, or until these records are here without that effect, as after a delete.

@@ -109,44 +109,43 @@ impl Registry {
     }
 
     /// The same. With [`EvidenceSource::Remote`] it first fetches the manifests and signatures that gates read.
-    pub fn availability_with<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        reference: &'a Reference,
-        platforms: &'a BTreeSet<String>,
+    #[base::boxed]
+    pub async fn availability_with(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        platforms: &BTreeSet<String>,
         source: EvidenceSource,
-    ) -> BoxFuture<'a, Result<Availability, ArtifactError>> {
-        Box::pin(async move {
-            let (cache, mut digests, mut is_deleted) = (self.cache.proxied(name), Vec::new(), false);
-            match reference {
-                Reference::Digest(digest) => digests.push(*digest),
-                Reference::Tag(tag) => {
-                    is_deleted = cache.as_ref().is_some_and(|cache| self.cache.is_tag_deleted(cache, tag));
-                    if let Some(overridden) = self.overridden_version(name, tag).await? {
-                        digests.push(overridden);
-                    } else if let Some(newest) = self.newest_version(name, tag)? {
-                        digests.push(newest);
-                        digests.extend(self.fallback_for(name, tag, newest).await?.map(|it| it.digest));
-                    }
+    ) -> Result<Availability, ArtifactError> {
+        let (cache, mut digests, mut is_deleted) = (self.cache.proxied(name), Vec::new(), false);
+        match reference {
+            Reference::Digest(digest) => digests.push(*digest),
+            Reference::Tag(tag) => {
+                is_deleted = cache.as_ref().is_some_and(|cache| self.cache.is_tag_deleted(cache, tag));
+                if let Some(overridden) = self.overridden_version(name, tag).await? {
+                    digests.push(overridden);
+                } else if let Some(newest) = self.newest_version(name, tag)? {
+                    digests.push(newest);
+                    digests.extend(self.fallback_for(name, tag, newest).await?.map(|it| it.digest));
                 }
             }
-            let mut versions = Vec::new();
-            for digest in digests {
-                let parts = self.parts_for_gates(name, digest, platforms, source).await?;
-                let refusal = self.gates.refusal_of(name, &parts, source).await?;
-                let obstacle = self.gravest_obstacle(&parts, refusal.clone(), platforms.len());
-                versions.push(LocalVersion { digest, parts, obstacle, refusal });
-            }
-            let excluded = self.projects.check_region(name).err().map(ManifestError::from);
-            let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
-            let offline = match (excluded, versions.last()) {
-                (Some(why), _) => Err(PullObstacle::Excluded(why.summary())),
-                _ if is_deleted => Err(PullObstacle::DeletedUpstream),
-                (None, Some(served)) => served.obstacle.clone().map_or(Ok(served.digest), Err),
-                (None, None) => Err(if cache.is_some() { PullObstacle::NotStored } else { PullObstacle::Unknown }),
-            };
-            Ok(Availability { versions, offline })
-        })
+        }
+        let mut versions = Vec::new();
+        for digest in digests {
+            let parts = self.parts_for_gates(name, digest, platforms, source).await?;
+            let refusal = self.gates.refusal_of(name, &parts, source).await?;
+            let obstacle = self.gravest_obstacle(&parts, refusal.clone(), platforms.len());
+            versions.push(LocalVersion { digest, parts, obstacle, refusal });
+        }
+        let excluded = self.projects.check_region(name).err().map(ManifestError::from);
+        let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
+        let offline = match (excluded, versions.last()) {
+            (Some(why), _) => Err(PullObstacle::Excluded(why.summary())),
+            _ if is_deleted => Err(PullObstacle::DeletedUpstream),
+            (None, Some(served)) => served.obstacle.clone().map_or(Ok(served.digest), Err),
+            (None, None) => Err(if cache.is_some() { PullObstacle::NotStored } else { PullObstacle::Unknown }),
+        };
+        Ok(Availability { versions, offline })
     }
 
     async fn parts_for_gates(

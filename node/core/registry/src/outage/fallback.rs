@@ -12,7 +12,6 @@ use api_types::images::StaleTag;
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository, Served};
 use content::{ANY_PLATFORM, ArtifactError, ImageFetch, ImageParts, ManifestError, Purpose};
-use futures::future::BoxFuture;
 use gates::RefusalKind;
 use projects::{COMPLETE_PULLS, TAG_FALLBACK};
 use protocol::selection::attachment_subject;
@@ -161,13 +160,12 @@ impl Registry {
     }
 
     /// Whether this site has no link, or hears only from neighbours and from no authority.
-    fn is_cut_off(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let Some(member) = self.site.member() else { return true };
-            let (Some(picture), roster) = (member.picture().await, self.site.records().present()) else { return true };
-            let mut heard = picture.sites.iter().filter(|site| site.link.is_some() || !site.is_lost);
-            picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
-        })
+    #[base::boxed]
+    async fn is_cut_off(&self) -> bool {
+        let Some(member) = self.site.member() else { return true };
+        let (Some(picture), roster) = (member.picture().await, self.site.records().present()) else { return true };
+        let mut heard = picture.sites.iter().filter(|site| site.link.is_some() || !site.is_lost);
+        picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
     }
 
     /// Whether an image lacks something that comes over the uplink: a part, a signature or a verdict.
@@ -234,15 +232,14 @@ impl Registry {
         stale.insert(key, StaleTag { image: format!("{name}:{tag}"), served, newest, since: since.unwrap_or(now) });
     }
 
-    fn patience<'a>(&'a self, name: &'a RepositoryName, tag: &'a Tag) -> BoxFuture<'a, Duration> {
-        Box::pin(async move {
-            let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
-            let is_alone = match self.site.member().filter(|_| self.cache.proxied(name).is_none()) {
-                Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
-                None => false,
-            };
-            if was_stale || is_alone { SHORT_PATIENCE } else { PATIENCE }
-        })
+    #[base::boxed]
+    async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
+        let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
+        let is_alone = match self.site.member().filter(|_| self.cache.proxied(name).is_none()) {
+            Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
+            None => false,
+        };
+        if was_stale || is_alone { SHORT_PATIENCE } else { PATIENCE }
     }
 
     /// Whether a source confirms in time that it has what the newest version lacks here. It downloads only manifests.
@@ -298,39 +295,38 @@ impl Registry {
 
     /// The newest earlier version of a tag that can be pulled here for a platform for which `newest` awaits the uplink, and
     /// for all for which it does not.
-    pub fn fallback_for<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        tag: &'a Tag,
+    #[base::boxed]
+    pub async fn fallback_for(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
         newest: Digest,
-    ) -> BoxFuture<'a, Result<Option<Fallback>, ArtifactError>> {
-        Box::pin(async move {
-            let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-            let is_pushed = meta.artifact(name, &reference).map_err(InternalError::from)?.is_some();
-            let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
-            let has_moved = match &cached {
-                Some(versions) => versions.iter().any(|digest| *digest != newest),
-                None => {
-                    meta.tag_history(name, tag, 2).map_err(InternalError::from)?.len() > 1
-                        || !meta.former_targets(name, tag).map_err(InternalError::from)?.is_empty()
-                }
-            };
-            if !has_moved || !self.may_fall_back(name, tag) {
-                return Ok(None);
+    ) -> Result<Option<Fallback>, ArtifactError> {
+        let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
+        let is_pushed = meta.artifact(name, &reference).map_err(InternalError::from)?.is_some();
+        let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
+        let has_moved = match &cached {
+            Some(versions) => versions.iter().any(|digest| *digest != newest),
+            None => {
+                meta.tag_history(name, tag, 2).map_err(InternalError::from)?.len() > 1
+                    || !meta.former_targets(name, tag).map_err(InternalError::from)?.is_empty()
             }
-            let platforms = self.platforms_here(name).await?;
-            let image = self.content.parts_for(name, newest, &platforms, Purpose::Run).await?;
-            if !self.awaits_uplink(name, newest, &image).await? {
-                return Ok(None);
-            }
-            let mut versions = match cached {
-                Some(versions) => versions,
-                None => self.valid_versions(name, tag)?.into_iter().map(|(digest, _)| digest).collect(),
-            };
-            versions.retain(|digest| *digest != newest);
-            let best = self.best_version(name, newest, versions, platforms).await?;
-            Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
-        })
+        };
+        if !has_moved || !self.may_fall_back(name, tag) {
+            return Ok(None);
+        }
+        let platforms = self.platforms_here(name).await?;
+        let image = self.content.parts_for(name, newest, &platforms, Purpose::Run).await?;
+        if !self.awaits_uplink(name, newest, &image).await? {
+            return Ok(None);
+        }
+        let mut versions = match cached {
+            Some(versions) => versions,
+            None => self.valid_versions(name, tag)?.into_iter().map(|(digest, _)| digest).collect(),
+        };
+        versions.retain(|digest| *digest != newest);
+        let best = self.best_version(name, newest, versions, platforms).await?;
+        Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
     }
 
     async fn best_version(

@@ -9,7 +9,6 @@ use std::time::Duration;
 use auth::policy::{Permit, PullRight};
 use cache::Served;
 use content::{ArtifactError, ManifestError, Purpose};
-use futures::future::BoxFuture;
 use protocol::placement::override_at;
 use protocol::record::ScopeId;
 use protocol::record::governed::TagOverride;
@@ -106,28 +105,23 @@ impl Registry {
     }
 
     /// The version that a pull gets because of an override; `None` if the tag is served as usual.
-    pub fn overridden_version<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        tag: &'a Tag,
-    ) -> BoxFuture<'a, Result<Option<Digest>, ArtifactError>> {
-        Box::pin(async move {
-            let Some(TagOverride { digest: Some(wanted), hold, .. }) = self.override_here(name, tag) else {
-                return Ok(None);
-            };
-            let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
-            let key = key(scope.ok_or(ArtifactError::UnknownRepository)?, name, tag);
-            let last = CHANGEOVERS.get(self.store.meta(), &key).map_err(InternalError::from)?;
-            let last = last.filter(|it| it.ended.is_none()).and_then(|it| it.served);
-            if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
-                return Ok(Some(wanted));
-            }
-            let current = if last.is_some() { last } else { self.ordinary_version(name, tag).await? };
-            Ok(match current {
-                Some(current) if self.runs_here(name, current, Purpose::Run).await? => Some(current),
-                // Every version needs the uplink. A site that has left the tag's course does not return to it.
-                Some(_) | None => (hold || last.is_some()).then_some(wanted),
-            })
+    #[base::boxed]
+    pub async fn overridden_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
+        let Some(TagOverride { digest: Some(wanted), hold, .. }) = self.override_here(name, tag) else {
+            return Ok(None);
+        };
+        let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
+        let key = key(scope.ok_or(ArtifactError::UnknownRepository)?, name, tag);
+        let last = CHANGEOVERS.get(self.store.meta(), &key).map_err(InternalError::from)?;
+        let last = last.filter(|it| it.ended.is_none()).and_then(|it| it.served);
+        if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
+            return Ok(Some(wanted));
+        }
+        let current = if last.is_some() { last } else { self.ordinary_version(name, tag).await? };
+        Ok(match current {
+            Some(current) if self.runs_here(name, current, Purpose::Run).await? => Some(current),
+            // Every version needs the uplink. A site that has left the tag's course does not return to it.
+            Some(_) | None => (hold || last.is_some()).then_some(wanted),
         })
     }
 

@@ -6,7 +6,6 @@ use api_types::identity::{GroupLinkReq, UserLinkReq};
 use api_types::users::UserGroupReq;
 use auth::policy::{AdminPermit, SystemPermit, recheck_admin_permit};
 use auth::{Authenticator, ClientSecret, check_rules};
-use futures::future::BoxFuture;
 use model::{AccountLink, LDAP_GROUP, ModelError};
 use protocol::record::governed::SourceId;
 use resources::invalid;
@@ -110,37 +109,36 @@ impl Accounts {
     }
 
     /// Creates a group, of a source if the request names or implies one. Returns its id.
-    pub fn create_any_group<'a>(
-        &'a self,
-        permit: &'a SystemPermit,
-        auth: &'a Authenticator,
-        wanted: &'a UserGroupReq,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<u32, SourceRequestError>> {
-        Box::pin(async move {
-            if !self.model.may_govern() {
-                return Err(ModelError::NotHere.into());
+    #[base::boxed]
+    pub async fn create_any_group(
+        &self,
+        permit: &SystemPermit,
+        auth: &Authenticator,
+        wanted: &UserGroupReq,
+        request: &Arc<str>,
+    ) -> Result<u32, SourceRequestError> {
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere.into());
+        }
+        let (name, dn) = (wanted.group_name.as_deref().unwrap_or_default(), filled(wanted.ldap_group_dn.as_ref()));
+        // An invalid group type is rejected as such.
+        let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
+        let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
+        let source = self.model.read(|snapshot| match filled(wanted.source.as_ref()) {
+            Some(source) => snapshot.source_or_local(source),
+            None => snapshot.implied_source(origin, theirs),
+        })?;
+        let Some(source) = source else {
+            if filled(wanted.source_group.as_ref()).is_some() {
+                return Err(invalid("source_group needs a source").into());
             }
-            let (name, dn) = (wanted.group_name.as_deref().unwrap_or_default(), filled(wanted.ldap_group_dn.as_ref()));
-            // An invalid group type is rejected as such.
-            let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
-            let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
-            let source = self.model.read(|snapshot| match filled(wanted.source.as_ref()) {
-                Some(source) => snapshot.source_or_local(source),
-                None => snapshot.implied_source(origin, theirs),
-            })?;
-            let Some(source) = source else {
-                if filled(wanted.source_group.as_ref()).is_some() {
-                    return Err(invalid("source_group needs a source").into());
-                }
-                return Ok(self.create_group(permit, name, (origin, dn.unwrap_or_default()), request).await?);
-            };
-            let theirs = self.full_group_name(auth, source, theirs).await?;
-            // Harbor's clients may give only the distinguished name.
-            let name = if name.is_empty() { &theirs } else { name };
-            let act = self.audit.act(permit.actor(), request);
-            Ok(self.model.change(&act, |draft| draft.create_external_group(name, source, &theirs)).await?)
-        })
+            return Ok(self.create_group(permit, name, (origin, dn.unwrap_or_default()), request).await?);
+        };
+        let theirs = self.full_group_name(auth, source, theirs).await?;
+        // Harbor's clients may give only the distinguished name.
+        let name = if name.is_empty() { &theirs } else { name };
+        let act = self.audit.act(permit.actor(), request);
+        Ok(self.model.change(&act, |draft| draft.create_external_group(name, source, &theirs)).await?)
     }
 
     /// Returns a group's full name at its source. A short name is resolved to a distinguished name in the directory.

@@ -8,7 +8,6 @@ use auth::external::refusal_words;
 use auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
 use auth::policy::{ProjectPermit, SystemPermit, rights};
 use auth::{Actor, Authenticator};
-use futures::future::BoxFuture;
 use model::dn::normal_dn;
 use model::{LDAP_GROUP, ModelError, ModelSnapshot, group_key};
 use protocol::record::governed::{LdapDirectory, SourceId};
@@ -174,33 +173,32 @@ impl Accounts {
     }
 
     /// Gives a new member of a project an account or a group first, if only a directory knows them so far.
-    pub fn onboard_member<'a>(
-        &'a self,
-        permit: &'a ProjectPermit,
-        auth: &'a Authenticator,
+    #[base::boxed]
+    pub async fn onboard_member(
+        &self,
+        permit: &ProjectPermit,
+        auth: &Authenticator,
         (who, role): (MemberSelector, u32),
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<MemberSelector, SourceRequestError>> {
-        Box::pin(async move {
-            let is_unknown = |snapshot: &ModelSnapshot| {
-                matches!(who.find(snapshot), Err(ModelError::Absent(_))) && snapshot.ldap_directories().next().is_some()
-            };
-            if !self.model.may_govern() || !self.model.read(is_unknown) {
-                return Ok(who);
+        request: &Arc<str>,
+    ) -> Result<MemberSelector, SourceRequestError> {
+        let is_unknown = |snapshot: &ModelSnapshot| {
+            matches!(who.find(snapshot), Err(ModelError::Absent(_))) && snapshot.ldap_directories().next().is_some()
+        };
+        if !self.model.may_govern() || !self.model.read(is_unknown) {
+            return Ok(who);
+        }
+        // A request that will be refused leaves no account or group behind.
+        self.model.read(|snapshot| check_role(snapshot, permit, role))?;
+        let is_administrator = self.model.read(|snapshot| rights::is_administrator(snapshot, permit.holder()));
+        match self.import_member(permit, auth, who, request).await {
+            // The reason names the directory's servers and accounts, and anybody can have a project.
+            Err(SourceRequestError::Unavailable(why)) if !is_administrator => {
+                tracing::info!(why, "a new member can't be looked up in a directory");
+                let told = "this name is not known here, and a directory that may know it can't be asked now";
+                Err(SourceRequestError::Unavailable(told.into()))
             }
-            // A request that will be refused leaves no account or group behind.
-            self.model.read(|snapshot| check_role(snapshot, permit, role))?;
-            let is_administrator = self.model.read(|snapshot| rights::is_administrator(snapshot, permit.holder()));
-            match self.import_member(permit, auth, who, request).await {
-                // The reason names the directory's servers and accounts, and anybody can have a project.
-                Err(SourceRequestError::Unavailable(why)) if !is_administrator => {
-                    tracing::info!(why, "a new member can't be looked up in a directory");
-                    let told = "this name is not known here, and a directory that may know it can't be asked now";
-                    Err(SourceRequestError::Unavailable(told.into()))
-                }
-                outcome => outcome,
-            }
-        })
+            outcome => outcome,
+        }
     }
 
     async fn import_member(

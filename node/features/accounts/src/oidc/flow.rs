@@ -107,23 +107,22 @@ impl Accounts {
     }
 
     /// Begins the log-in of a browser that knows this site as `base`. Returns the URL to send it to.
-    pub fn begin_browser_login<'a>(
-        &'a self,
-        provider: &'a str,
-        base: &'a str,
+    #[base::boxed]
+    pub async fn begin_browser_login(
+        &self,
+        provider: &str,
+        base: &str,
         tenant: Tenant,
-    ) -> BoxFuture<'a, Result<(BrowserLogin, String), OidcError>> {
-        Box::pin(async move {
-            let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
-            self.entropy.fill(&mut random);
-            let seed = URL_SAFE_NO_PAD.encode(random);
-            let redirect_uri = format!("{base}{}", self.callback_path_of(provider)?);
-            let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri };
-            let StepOutcome::Redirect(url) = self.login_step(provider, &step, tenant).await? else {
-                return Err(unexpected());
-            };
-            Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
-        })
+    ) -> Result<(BrowserLogin, String), OidcError> {
+        let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
+        self.entropy.fill(&mut random);
+        let seed = URL_SAFE_NO_PAD.encode(random);
+        let redirect_uri = format!("{base}{}", self.callback_path_of(provider)?);
+        let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri };
+        let StepOutcome::Redirect(url) = self.login_step(provider, &step, tenant).await? else {
+            return Err(unexpected());
+        };
+        Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
     }
 
     /// Completes a browser's log-in with the provider's response.
@@ -164,39 +163,30 @@ impl Accounts {
     }
 
     /// Begins a log-in of the command line.
-    pub fn begin_device_login<'a>(
-        &'a self,
-        provider: &'a str,
-        tenant: Tenant,
-    ) -> BoxFuture<'a, Result<DeviceLogin, OidcError>> {
-        Box::pin(async move {
-            let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, tenant).await?;
-            if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
-        })
+    #[base::boxed]
+    pub async fn begin_device_login(&self, provider: &str, tenant: Tenant) -> Result<DeviceLogin, OidcError> {
+        let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, tenant).await?;
+        if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
     }
 
     /// Polls once for the user's confirmation. If it is confirmed, the response has their new key, and their principal
     /// is returned too.
-    pub fn poll_device_login<'a>(
-        &'a self,
-        auth: &'a Authenticator,
+    #[base::boxed]
+    pub async fn poll_device_login(
+        &self,
+        auth: &Authenticator,
         asked: DevicePollReq,
         tenant: Tenant,
-    ) -> BoxFuture<'a, Result<(DevicePoll, Option<Principal>), OidcError>> {
-        Box::pin(async move {
-            let step = LoginStep::PollDevice { ticket: asked.ticket };
-            match self.login_step(self.provider_called(&asked.provider)?, &step, tenant).await? {
-                StepOutcome::Pending { slow_down } => Ok((DevicePoll { slow_down, ..DevicePoll::default() }, None)),
-                StepOutcome::Admitted(admission) => {
-                    let principal = self.await_admission(auth, &admission).await?;
-                    Ok((
-                        DevicePoll { key: admission.key, slow_down: false, warning: admission.warning },
-                        Some(principal),
-                    ))
-                }
-                StepOutcome::Redirect(_) | StepOutcome::Device(_) => Err(unexpected()),
+    ) -> Result<(DevicePoll, Option<Principal>), OidcError> {
+        let step = LoginStep::PollDevice { ticket: asked.ticket };
+        match self.login_step(self.provider_called(&asked.provider)?, &step, tenant).await? {
+            StepOutcome::Pending { slow_down } => Ok((DevicePoll { slow_down, ..DevicePoll::default() }, None)),
+            StepOutcome::Admitted(admission) => {
+                let principal = self.await_admission(auth, &admission).await?;
+                Ok((DevicePoll { key: admission.key, slow_down: false, warning: admission.warning }, Some(principal)))
             }
-        })
+            StepOutcome::Redirect(_) | StepOutcome::Device(_) => Err(unexpected()),
+        }
     }
 
     /// The principal of an admission, once its records are at this site.
@@ -222,29 +212,20 @@ impl Accounts {
 
     /// Returns the URL that also logs a user out at their provider, if the provider is configured for that and
     /// reachable.
-    pub fn provider_logout_url<'a>(
-        &'a self,
-        principal: &'a Principal,
-        back_to: &'a str,
-        tenant: Tenant,
-    ) -> BoxFuture<'a, Option<String>> {
-        Box::pin(async move {
-            let PrincipalKind::User(user) = principal.kind() else { return None };
-            let provider =
-                self.model.read(|snapshot| match snapshot.user_by_id(user)?.is.outside.as_ref()?.source {
-                    SourceId::Oidc(id) => snapshot.oidc_provider(id).filter(|provider| provider.logout).cloned(),
-                    SourceId::Ldap(_) => None,
-                })?;
-            let outcome =
-                self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, tenant).await;
-            let outcome =
-                outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
-            let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
-            // The ID token has the user's groups and address, so it is never sent to another site.
-            Some(match self.last_id_token(&provider, user) {
-                Some(token) => with_query(&url, [("id_token_hint", token.as_str())]),
-                None => url,
-            })
+    #[base::boxed]
+    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, tenant: Tenant) -> Option<String> {
+        let PrincipalKind::User(user) = principal.kind() else { return None };
+        let provider = self.model.read(|snapshot| match snapshot.user_by_id(user)?.is.outside.as_ref()?.source {
+            SourceId::Oidc(id) => snapshot.oidc_provider(id).filter(|provider| provider.logout).cloned(),
+            SourceId::Ldap(_) => None,
+        })?;
+        let outcome = self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, tenant).await;
+        let outcome = outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
+        let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
+        // The ID token has the user's groups and address, so it is never sent to another site.
+        Some(match self.last_id_token(&provider, user) {
+            Some(token) => with_query(&url, [("id_token_hint", token.as_str())]),
+            None => url,
         })
     }
 }

@@ -25,7 +25,6 @@ use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{MeshLinks, MeshProblem, MeshProblems, SiteProjects};
 use api_types::sites::MeshOverview;
 use auth::policy::AdminPermit;
-use futures::future::BoxFuture;
 use model::ModelSnapshot;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -47,11 +46,10 @@ pub(crate) struct FoundProblems {
 
 impl Admin {
     /// Lists the problems, the most serious first. Queries no other site.
-    pub fn problems<'a>(&'a self, _permit: &'a AdminPermit) -> BoxFuture<'a, Result<MeshProblems, InternalError>> {
-        Box::pin(async move {
-            let FoundProblems { problems, closed_sites, .. } = self.find_problems().await?;
-            Ok(MeshProblems { closed_sites, ..problem::ranked(problems) })
-        })
+    #[base::boxed]
+    pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalError> {
+        let FoundProblems { problems, closed_sites, .. } = self.find_problems().await?;
+        Ok(MeshProblems { closed_sites, ..problem::ranked(problems) })
     }
 
     pub(crate) async fn find_problems(&self) -> Result<FoundProblems, InternalError> {

@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicU64;
 use api_types::copies::{LastCopies, LastCopy, first_of};
 use auth::policy::AdminPermit;
 use content::ArtifactError;
-use futures::future::BoxFuture;
 use jobs::JobHandle;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -145,50 +144,47 @@ impl Placement {
         })
     }
 
-    pub(super) fn check_departure<'a>(
-        &'a self,
+    #[base::boxed]
+    pub(super) async fn check_departure(
+        &self,
         node: NodeKey,
-        job: Option<&'a JobHandle>,
-    ) -> BoxFuture<'a, Result<DepartureCheck, MeshError>> {
-        Box::pin(async move {
-            let (site, checked_by) = (self.site.name_of(&node), self.site.name());
-            let summary = LastCopies {
-                site,
-                checked_by,
-                reachable: true,
-                dependents: self.dependents_of(node),
-                ..LastCopies::default()
-            };
-            let (mut found, is_here) =
-                (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
-            let is_removed = self.site.records().trust().lasting(&node).is_none();
-            if is_here && (is_removed || taken_out(&self.site.shown().await).is_some()) {
-                return Ok(found);
-            }
-            let mut survey = CopySurvey::new(self, Some(node)).await;
-            if is_removed || !is_here && !self.site.await_records_of(node).await? {
-                survey.offline.insert(node);
-            }
-            self.model.refresh().map_err(|error| MetaError::Engine(error.to_string()))?;
-            let walked = self.find_endangered(&mut survey, node, job, &mut found).await;
-            walked.map_err(|error| MetaError::Engine(error.to_string()))?;
-            if is_removed {
-                // The loss has happened, so it refuses nothing.
-                let (total, lost) = (std::mem::take(&mut found.summary.total), std::mem::take(&mut found.images));
-                let names = Vec::from_iter(lost.into_iter().take(MAX_NAMED).map(|image| image.shown.image));
-                found.summary.bytes = 0;
-                found.summary.dependents.extend(
-                    (total > 0)
-                        .then(|| format!("no site that answers has all of {}: push again", first_of(&names, total))),
-                );
-                return Ok(found);
-            }
-            found.summary.reachable = !survey.offline.remove(&node);
-            found.summary.verifies_copies = found.summary.reachable;
+        job: Option<&JobHandle>,
+    ) -> Result<DepartureCheck, MeshError> {
+        let (site, checked_by) = (self.site.name_of(&node), self.site.name());
+        let summary = LastCopies {
+            site,
+            checked_by,
+            reachable: true,
+            dependents: self.dependents_of(node),
+            ..LastCopies::default()
+        };
+        let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
+        let is_removed = self.site.records().trust().lasting(&node).is_none();
+        if is_here && (is_removed || taken_out(&self.site.shown().await).is_some()) {
+            return Ok(found);
+        }
+        let mut survey = CopySurvey::new(self, Some(node)).await;
+        if is_removed || !is_here && !self.site.await_records_of(node).await? {
+            survey.offline.insert(node);
+        }
+        self.model.refresh().map_err(|error| MetaError::Engine(error.to_string()))?;
+        let walked = self.find_endangered(&mut survey, node, job, &mut found).await;
+        walked.map_err(|error| MetaError::Engine(error.to_string()))?;
+        if is_removed {
+            // The loss has happened, so it refuses nothing.
+            let (total, lost) = (std::mem::take(&mut found.summary.total), std::mem::take(&mut found.images));
+            let names = Vec::from_iter(lost.into_iter().take(MAX_NAMED).map(|image| image.shown.image));
+            found.summary.bytes = 0;
+            found.summary.dependents.extend(
+                (total > 0).then(|| format!("no site that answers has all of {}: push again", first_of(&names, total))),
+            );
+            return Ok(found);
+        }
+        found.summary.reachable = !survey.offline.remove(&node);
+        found.summary.verifies_copies = found.summary.reachable;
 
-            found.summary.offline = survey.offline_names();
-            Ok(found)
-        })
+        found.summary.offline = survey.offline_names();
+        Ok(found)
     }
 
     async fn find_endangered(

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use api_types::in_use::{ImageInUse, InUseState, MAX_IMAGES};
 use content::{ArtifactError, ImageParts, ManifestError};
-use futures::future::BoxFuture;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use registry::{Availability, PullObstacle};
@@ -85,39 +84,38 @@ fn with_rollbacks(in_use: BTreeSet<KeptVersion>, before: &[KeptVersion], now: Ti
 }
 
 impl Placement {
-    pub(super) fn review(&self, stored: StoredSet) -> BoxFuture<'_, ReviewedSet> {
-        Box::pin(async move {
-            let mut named = BTreeMap::<String, (String, BTreeSet<Digest>)>::new();
-            for entry in &stored.report.images {
-                let full = ValidName::parse(&entry.image).map_or_else(|| entry.image.clone(), |name| name.to_string());
-                named.entry(full).or_insert_with(|| (entry.image.clone(), BTreeSet::new())).1.extend(entry.digest);
-            }
-            let (images, used, to_fetch) = Default::default();
-            let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
-            for (full, (image, running)) in named {
-                let (repository, (state, reason, warning)) = match self.target_of(&image, &set.stored) {
-                    Ok(target) => {
-                        let outcome = self.review_image(&target, &running, &mut set, &mut in_use).await;
-                        (Some(target.repository.to_string()), outcome)
-                    }
-                    Err(reason) => {
-                        // The image still runs when its alias or the reporter's right has gone.
-                        let path = model::ImageName::split(&image).repository;
-                        let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
-                        in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
-                        set.used.entry(None).or_default().manifests.extend(running);
-                        (None, (InUseState::Unavailable, Some(reason), None))
-                    }
-                };
-                set.images.insert(full, ImageInUse { image, repository, state, reason, warning });
-                tokio::task::coop::consume_budget().await;
-            }
-            let kept = with_rollbacks(in_use, &set.stored.kept, self.clock.now());
-            if kept != set.stored.kept {
-                (set.stored.kept, set.stored.saved) = (kept, None);
-            }
-            set
-        })
+    #[base::boxed]
+    pub(super) async fn review(&self, stored: StoredSet) -> ReviewedSet {
+        let mut named = BTreeMap::<String, (String, BTreeSet<Digest>)>::new();
+        for entry in &stored.report.images {
+            let full = ValidName::parse(&entry.image).map_or_else(|| entry.image.clone(), |name| name.to_string());
+            named.entry(full).or_insert_with(|| (entry.image.clone(), BTreeSet::new())).1.extend(entry.digest);
+        }
+        let (images, used, to_fetch) = Default::default();
+        let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
+        for (full, (image, running)) in named {
+            let (repository, (state, reason, warning)) = match self.target_of(&image, &set.stored) {
+                Ok(target) => {
+                    let outcome = self.review_image(&target, &running, &mut set, &mut in_use).await;
+                    (Some(target.repository.to_string()), outcome)
+                }
+                Err(reason) => {
+                    // The image still runs when its alias or the reporter's right has gone.
+                    let path = model::ImageName::split(&image).repository;
+                    let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
+                    in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
+                    set.used.entry(None).or_default().manifests.extend(running);
+                    (None, (InUseState::Unavailable, Some(reason), None))
+                }
+            };
+            set.images.insert(full, ImageInUse { image, repository, state, reason, warning });
+            tokio::task::coop::consume_budget().await;
+        }
+        let kept = with_rollbacks(in_use, &set.stored.kept, self.clock.now());
+        if kept != set.stored.kept {
+            (set.stored.kept, set.stored.saved) = (kept, None);
+        }
+        set
     }
 
     fn target_of(&self, image: &str, set: &StoredSet) -> Result<Target, String> {

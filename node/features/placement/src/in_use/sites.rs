@@ -16,7 +16,6 @@ use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{AdminPermit, ProjectPermit};
 use base::backoff::Backoff;
 use base::workers::report;
-use futures::future::BoxFuture;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;
@@ -336,18 +335,12 @@ impl Placement {
     }
 
     /// Their complete answers.
-    fn ask_about_use<'a>(
-        &'a self,
-        sites: Vec<NodeKey>,
-        request: &'a Request,
-    ) -> BoxFuture<'a, BTreeMap<NodeKey, Answer>> {
-        Box::pin(async move {
-            let (sites, total) = (self.reachable(sites).await, AtomicUsize::new(0));
-            let responses = ROUND
-                .call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total)))
-                .await;
-            responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
-        })
+    #[base::boxed]
+    async fn ask_about_use(&self, sites: Vec<NodeKey>, request: &Request) -> BTreeMap<NodeKey, Answer> {
+        let (sites, total) = (self.reachable(sites).await, AtomicUsize::new(0));
+        let responses =
+            ROUND.call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total))).await;
+        responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
     }
 
     /// `total` counts the digests of all answers.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use content::PlacementView;
-use futures::future::BoxFuture;
 use jobs::JobHandle;
 use mesh::member::CandidateGround;
 use protocol::Digest;
@@ -43,86 +42,81 @@ fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
 
 impl Placement {
     /// Drops the blobs that enough other sites promise to keep.
-    pub(super) fn drop_unwanted<'a>(
-        &'a self,
-        view: &'a PlacementView,
+    #[base::boxed]
+    pub(super) async fn drop_unwanted(
+        &self,
+        view: &PlacementView,
         mut unwanted: UnwantedBlobs,
-        job: Option<&'a JobHandle>,
-        tally: &'a mut PruneTally,
-    ) -> BoxFuture<'a, Result<(), InternalError>> {
-        Box::pin(async move {
-            let log = |line: String| match job {
-                Some(job) => job.log(line),
-                None => tracing::debug!("{line}"),
-            };
-            let own = || AuditContext {
-                actor: "portolan".into(),
-                at: self.clock.now(),
-                request: if unwanted.policy.is_empty() { "disk-pressure" } else { "hand-over" }.into(),
-                via: ActorOrigin::default(),
-            };
-            let mut manifests = std::mem::take(&mut unwanted.manifests);
-            let (name, all) = (&unwanted.repository, manifests.len());
-            let marked = self.begin_dropping(manifests.values().flatten().copied().collect()).await?;
-            manifests.values_mut().for_each(|blobs| blobs.retain(|blob| marked.contains(blob)));
-            manifests.retain(|_, blobs| !blobs.is_empty());
-            if manifests.len() < all {
-                tally.promised += (all - manifests.len()) as u64;
-                log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
+        job: Option<&JobHandle>,
+        tally: &mut PruneTally,
+    ) -> Result<(), InternalError> {
+        let log = |line: String| match job {
+            Some(job) => job.log(line),
+            None => tracing::debug!("{line}"),
+        };
+        let own = || AuditContext {
+            actor: "portolan".into(),
+            at: self.clock.now(),
+            request: if unwanted.policy.is_empty() { "disk-pressure" } else { "hand-over" }.into(),
+            via: ActorOrigin::default(),
+        };
+        let mut manifests = std::mem::take(&mut unwanted.manifests);
+        let (name, all) = (&unwanted.repository, manifests.len());
+        let marked = self.begin_dropping(manifests.values().flatten().copied().collect()).await?;
+        manifests.values_mut().for_each(|blobs| blobs.retain(|blob| marked.contains(blob)));
+        manifests.retain(|_, blobs| !blobs.is_empty());
+        if manifests.len() < all {
+            tally.promised += (all - manifests.len()) as u64;
+            log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
+        }
+        // A blob that several manifests share is dropped with the last of them. The store reads all its pins for that,
+        // so it gets each blob once.
+        let mut unreleased = BTreeMap::<Digest, usize>::new();
+        manifests.values().flatten().for_each(|blob| *unreleased.entry(*blob).or_default() += 1);
+        let (mut released, mut since) = (Arc::new(BTreeSet::new()), self.clock.monotonic());
+        for batch in batches(manifests) {
+            if self.clock.monotonic() > since + PROMISED_FOR / 2 {
+                (released, since) = (Arc::default(), self.clock.monotonic());
             }
-            // A blob that several manifests share is dropped with the last of them. The store reads all its pins for that,
-            // so it gets each blob once.
-            let mut unreleased = BTreeMap::<Digest, usize>::new();
-            manifests.values().flatten().for_each(|blob| *unreleased.entry(*blob).or_default() += 1);
-            let (mut released, mut since) = (Arc::new(BTreeSet::new()), self.clock.monotonic());
-            for batch in batches(manifests) {
-                if self.clock.monotonic() > since + PROMISED_FOR / 2 {
-                    (released, since) = (Arc::default(), self.clock.monotonic());
-                }
-                let keepers = self.gather_promises(view, &unwanted, &batch).await;
-                if job.is_some_and(JobHandle::should_stop) || !self.model.placement_rules().is_same(view.rules()) {
-                    return Ok(());
-                }
-                let (kept, short): (Vec<_>, Vec<_>) =
-                    batch.into_iter().zip(keepers).partition(|(_, sites)| sites.len() >= unwanted.copies);
-                for ((manifest, _), sites) in short {
-                    tally.too_few_copies += 1;
-                    let (given, needed) = (sites.len(), unwanted.copies);
-                    log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
-                }
-                Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
-                for blob in kept.iter().flat_map(|((_, blobs), _)| blobs) {
-                    unreleased.entry(*blob).and_modify(|manifests| *manifests -= 1);
-                }
-                for ((manifest, mut blobs), kept_at) in kept {
-                    blobs.retain(|blob| unreleased.get(blob) == Some(&0) && unreleased.remove(blob).is_some());
-                    let (sites, released, policy) =
-                        (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
-                    let (repository, project, act) =
-                        (name.clone(), unwanted.scope, job.map_or_else(own, JobHandle::act));
-                    let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
-                    // The marks last until the transaction has ended, even if this job is cancelled.
-                    let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
-                    let pruned = if prune.blobs.is_empty() {
-                        Vec::new()
-                    } else {
-                        self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?.0?
-                    };
-                    if pruned.is_empty() {
-                        log(format!(
-                            "{name}@{manifest} frees nothing: its layers are shared, or a push relies on them"
-                        ));
-                        continue;
-                    }
-                    self.registry.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
-                    let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
-                    (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
-                    job.inspect(|job| job.progress(tally.pruned, None, "manifests"));
-                    log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
-                }
+            let keepers = self.gather_promises(view, &unwanted, &batch).await;
+            if job.is_some_and(JobHandle::should_stop) || !self.model.placement_rules().is_same(view.rules()) {
+                return Ok(());
             }
-            Ok(())
-        })
+            let (kept, short): (Vec<_>, Vec<_>) =
+                batch.into_iter().zip(keepers).partition(|(_, sites)| sites.len() >= unwanted.copies);
+            for ((manifest, _), sites) in short {
+                tally.too_few_copies += 1;
+                let (given, needed) = (sites.len(), unwanted.copies);
+                log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
+            }
+            Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
+            for blob in kept.iter().flat_map(|((_, blobs), _)| blobs) {
+                unreleased.entry(*blob).and_modify(|manifests| *manifests -= 1);
+            }
+            for ((manifest, mut blobs), kept_at) in kept {
+                blobs.retain(|blob| unreleased.get(blob) == Some(&0) && unreleased.remove(blob).is_some());
+                let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
+                let (repository, project, act) = (name.clone(), unwanted.scope, job.map_or_else(own, JobHandle::act));
+                let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
+                // The marks last until the transaction has ended, even if this job is cancelled.
+                let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
+                let pruned = if prune.blobs.is_empty() {
+                    Vec::new()
+                } else {
+                    self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?.0?
+                };
+                if pruned.is_empty() {
+                    log(format!("{name}@{manifest} frees nothing: its layers are shared, or a push relies on them"));
+                    continue;
+                }
+                self.registry.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
+                let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
+                (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
+                job.inspect(|job| job.progress(tally.pruned, None, "manifests"));
+                log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
+            }
+        }
+        Ok(())
     }
 
     /// For each manifest, the names of the sites that promised to keep it.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use api_types::node::{ContentShare, ContentUsage};
 use content::{ArtifactError, KeepReason};
-use futures::future::BoxFuture;
 use protocol::Digest;
 use storage::error::InternalError;
 
@@ -29,24 +28,23 @@ pub(super) struct UsageCount {
 
 impl Placement {
     /// The last count; `None` until the first has ended, and after one that failed.
-    pub fn content_usage(&self) -> BoxFuture<'_, Option<ContentUsage>> {
-        Box::pin(async move {
-            let (state, began) = (&self.pruning.usage, self.clock.monotonic());
-            if let Some(mut due) = Arc::clone(&state.due).try_lock_owned().ok().filter(|due| began >= **due) {
-                let this = self.clone();
-                let count = async move {
-                    let usage = tokio::select! {
-                        usage = Box::pin(this.count_usage()) => usage,
-                        () = this.scope.stopping() => return,
-                    };
-                    *this.pruning.usage.last.lock() =
-                        usage.inspect_err(|error| tracing::debug!(%error, "the stored bytes can't be counted")).ok();
-                    *due = began + this.clock.monotonic().saturating_sub(began) * REST;
+    #[base::boxed]
+    pub async fn content_usage(&self) -> Option<ContentUsage> {
+        let (state, began) = (&self.pruning.usage, self.clock.monotonic());
+        if let Some(mut due) = Arc::clone(&state.due).try_lock_owned().ok().filter(|due| began >= **due) {
+            let this = self.clone();
+            let count = async move {
+                let usage = tokio::select! {
+                    usage = Box::pin(this.count_usage()) => usage,
+                    () = this.scope.stopping() => return,
                 };
-                self.clock.within(WAIT, self.scope.run("count the stored bytes", count)).await;
-            }
-            state.last.lock().clone()
-        })
+                *this.pruning.usage.last.lock() =
+                    usage.inspect_err(|error| tracing::debug!(%error, "the stored bytes can't be counted")).ok();
+                *due = began + this.clock.monotonic().saturating_sub(began) * REST;
+            };
+            self.clock.within(WAIT, self.scope.run("count the stored bytes", count)).await;
+        }
+        state.last.lock().clone()
     }
 
     async fn count_usage(&self) -> Result<ContentUsage, ArtifactError> {

@@ -7,7 +7,6 @@ use api_types::inspect::RepositoryTag;
 use api_types::release::{TagReach, TagSiteState, TagStatus};
 use auth::policy::{AdminPermit, ProjectPermit};
 use content::{ArtifactError, proven};
-use futures::future::BoxFuture;
 use model::ProjectEntry;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
@@ -86,50 +85,48 @@ impl Placement {
     }
 
     /// Gives each of a page of tags its status, apart from scans. The reach comes from reports.
-    pub fn add_tag_status<'a>(
-        &'a self,
-        (permit, admin): (&'a ProjectPermit, Option<&'a AdminPermit>),
-        name: &'a RepositoryName,
-        tags: &'a mut [RepositoryTag],
-    ) -> BoxFuture<'a, Result<(), ArtifactError>> {
-        Box::pin(async move {
-            proven(permit, artifacts::READ_ARTIFACT, name)?;
-            let (digests, mut reach) = (Vec::from_iter(tags.iter().map(|it| it.digest)), BTreeMap::new());
-            if admin.is_some() {
-                let view = self.content.placement_view().await;
-                let mut releases = self.releases(&view, permit.project(), name, Some(&digests)).await?;
-                releases.retain(|it| !it.rules.is_empty() && digests.contains(&it.image.digest));
-                if !releases.is_empty() {
-                    self.refresh_reports().await;
-                }
-                let survey = Survey::new(self, &view, Reach::Here, admin).await;
-                for release in &releases {
-                    let Rollout { stored, total, targeted, .. } =
-                        survey.rollout(permit.project(), release, None).await?;
-                    reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));
-                }
+    #[base::boxed]
+    pub async fn add_tag_status(
+        &self,
+        (permit, admin): (&ProjectPermit, Option<&AdminPermit>),
+        name: &RepositoryName,
+        tags: &mut [RepositoryTag],
+    ) -> Result<(), ArtifactError> {
+        proven(permit, artifacts::READ_ARTIFACT, name)?;
+        let (digests, mut reach) = (Vec::from_iter(tags.iter().map(|it| it.digest)), BTreeMap::new());
+        if admin.is_some() {
+            let view = self.content.placement_view().await;
+            let mut releases = self.releases(&view, permit.project(), name, Some(&digests)).await?;
+            releases.retain(|it| !it.rules.is_empty() && digests.contains(&it.image.digest));
+            if !releases.is_empty() {
+                self.refresh_reports().await;
             }
-            let immutable = self.projects.immutable_tags(name);
-            for tag in tags {
-                let version = match self.gates.guarded_scope(name) {
-                    Some(_) => self
-                        .registry
-                        .availability(name, &Reference::Digest(tag.digest), &BTreeSet::new())
-                        .await?
-                        .versions
-                        .pop(),
-                    None => None,
-                };
-                tag.status = Some(TagStatus {
-                    blocked: version.as_ref().is_some_and(|it| matches!(it.obstacle, Some(PullObstacle::Blocked))),
-                    refusal: version.and_then(|it| it.refusal).map(|it| it.reason),
-                    immutable: immutable.rule_for(name, &tag.name).is_some(),
-                    overrides: tag.name.parse().map_or(0, |tag| self.registry.overrides_of(name, &tag).len() as u64),
-                    scan_overview: None,
-                    reach: reach.get(&tag.digest).copied(),
-                });
+            let survey = Survey::new(self, &view, Reach::Here, admin).await;
+            for release in &releases {
+                let Rollout { stored, total, targeted, .. } = survey.rollout(permit.project(), release, None).await?;
+                reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));
             }
-            Ok(())
-        })
+        }
+        let immutable = self.projects.immutable_tags(name);
+        for tag in tags {
+            let version = match self.gates.guarded_scope(name) {
+                Some(_) => self
+                    .registry
+                    .availability(name, &Reference::Digest(tag.digest), &BTreeSet::new())
+                    .await?
+                    .versions
+                    .pop(),
+                None => None,
+            };
+            tag.status = Some(TagStatus {
+                blocked: version.as_ref().is_some_and(|it| matches!(it.obstacle, Some(PullObstacle::Blocked))),
+                refusal: version.and_then(|it| it.refusal).map(|it| it.reason),
+                immutable: immutable.rule_for(name, &tag.name).is_some(),
+                overrides: tag.name.parse().map_or(0, |tag| self.registry.overrides_of(name, &tag).len() as u64),
+                scan_overview: None,
+                reach: reach.get(&tag.digest).copied(),
+            });
+        }
+        Ok(())
     }
 }

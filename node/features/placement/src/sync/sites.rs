@@ -11,7 +11,6 @@ use std::time::Duration;
 use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 use auth::policy::AdminPermit;
 use base::workers::slots::WorkSlot;
-use futures::future::BoxFuture;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
@@ -180,115 +179,109 @@ impl Placement {
         Some(self.ask_sites(policies, Some(self.clock.now()), Asked::All, Some(turn)).await)
     }
 
-    pub(super) fn ask_sites(
+    #[base::boxed]
+    pub(super) async fn ask_sites(
         &self,
         mut policies: Vec<(PolicyKey, Option<String>, PlacementRule)>,
         start: Option<Timestamp>,
         asked: Asked,
         turn: Option<WorkSlot>,
-    ) -> BoxFuture<'_, ReplicationStatus> {
-        Box::pin(async move {
-            policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
-            let (view, roster) = (self.content.placement_view().await, self.site.records().present());
-            let (me, is_background) = (*view.me(), matches!(asked, Asked::Outdated(_)));
-            let may_hold = |site: &NodeKey, scope: &ScopeId| *site == me || roster.may_hold(site, scope);
-            let selects = |site: &PlacedSite, (scope, _): &PolicyKey, rule: &PlacementRule| {
-                rule.selects_site(site) && scope.is_none_or(|scope| may_hold(&site.key, &scope))
-            };
-            let (mut answers, mut questions) = (BTreeMap::<NodeKey, Answer>::new(), VecDeque::new());
-            let shown = self.site.shown().await.sites;
-            let shown: BTreeMap<NodeKey, _> =
-                shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
-            let (began, is_caught_up) = (self.clock.now(), self.catch_up().await);
-            for site in view.sites() {
-                let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
-                let question =
-                    Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
-                match shown.get(&site.key) {
-                    _ if question.policies.is_empty() => {}
-                    _ if site.key == me => {
-                        self.start_as_asked(&question).await;
-                        let reports = self.reports(&question, is_caught_up, &|_| true);
-                        answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
-                    }
-                    Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
-                    Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && is_background => {
-                        answers.insert(site.key, Err(State::NotAsked));
-                    }
-                    Some(_) | None => questions.push_back((site.key, question)),
+    ) -> ReplicationStatus {
+        policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
+        let (view, roster) = (self.content.placement_view().await, self.site.records().present());
+        let (me, is_background) = (*view.me(), matches!(asked, Asked::Outdated(_)));
+        let may_hold = |site: &NodeKey, scope: &ScopeId| *site == me || roster.may_hold(site, scope);
+        let selects = |site: &PlacedSite, (scope, _): &PolicyKey, rule: &PlacementRule| {
+            rule.selects_site(site) && scope.is_none_or(|scope| may_hold(&site.key, &scope))
+        };
+        let (mut answers, mut questions) = (BTreeMap::<NodeKey, Answer>::new(), VecDeque::new());
+        let shown = self.site.shown().await.sites;
+        let shown: BTreeMap<NodeKey, _> =
+            shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
+        let (began, is_caught_up) = (self.clock.now(), self.catch_up().await);
+        for site in view.sites() {
+            let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
+            let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
+            match shown.get(&site.key) {
+                _ if question.policies.is_empty() => {}
+                _ if site.key == me => {
+                    self.start_as_asked(&question).await;
+                    let reports = self.reports(&question, is_caught_up, &|_| true);
+                    answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
+                }
+                Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
+                Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && is_background => {
+                    answers.insert(site.key, Err(State::NotAsked));
+                }
+                Some(_) | None => questions.push_back((site.key, question)),
+            }
+        }
+        let bases = self.bases(&policies, &Vec::from_iter(questions.iter().map(|(site, _)| *site)), &may_hold);
+        let mut last =
+            self.last_reports(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()).collect()).await;
+        if let Asked::Outdated(again) = asked {
+            questions.retain(|(site, question)| {
+                !question
+                    .policies
+                    .iter()
+                    .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again)))
+            });
+        }
+        answers.extend(self.ask_all(questions, turn).await);
+        for (site, answer) in answers.iter().filter(|(site, _)| **site != me && is_caught_up) {
+            for (key, _, rule) in &policies {
+                let report = answer.as_ref().ok().and_then(|all| LastReport::new(rule.policy(), began, all.get(key)?));
+                if let Some(report) = report.filter(|report| bases.get(&(*site, *key)) == Some(&report.basis)) {
+                    last.insert(*site, *key, report);
                 }
             }
-            let bases = self.bases(&policies, &Vec::from_iter(questions.iter().map(|(site, _)| *site)), &may_hold);
-            let mut last = self
-                .last_reports(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()).collect())
-                .await;
-            if let Asked::Outdated(again) = asked {
-                questions.retain(|(site, question)| {
-                    !question
-                        .policies
-                        .iter()
-                        .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again)))
-                });
-            }
-            answers.extend(self.ask_all(questions, turn).await);
-            for (site, answer) in answers.iter().filter(|(site, _)| **site != me && is_caught_up) {
-                for (key, _, rule) in &policies {
-                    let report =
-                        answer.as_ref().ok().and_then(|all| LastReport::new(rule.policy(), began, all.get(key)?));
-                    if let Some(report) = report.filter(|report| bases.get(&(*site, *key)) == Some(&report.basis)) {
-                        last.insert(*site, *key, report);
-                    }
-                }
-            }
-            self.save_reports(&view, &last).await;
-            let is_silent = |site: &&PlacedSite| match answers.get(&site.key) {
-                Some(Err(State::Away | State::Silent)) => true,
-                Some(_) => false,
-                None => policies.iter().any(|(key, _, rule)| selects(site, key, rule)),
+        }
+        self.save_reports(&view, &last).await;
+        let is_silent = |site: &&PlacedSite| match answers.get(&site.key) {
+            Some(Err(State::Away | State::Silent)) => true,
+            Some(_) => false,
+            None => policies.iter().any(|(key, _, rule)| selects(site, key, rule)),
+        };
+        let lost = |site: &PlacedSite| (site.key, shown.get(&site.key).and_then(|it| it.absence.as_ref()?.since));
+        let silent = view.sites().iter().filter(|_| !is_background).filter(is_silent).map(lost).collect();
+        let last_known = self.last_known_figures(&view, &policies, &silent, &last).await;
+        let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
+            let named = self.projects_named_by(&key, &rule);
+            let is_left_out = |site: &PlacedSite| {
+                !named.is_empty() && rule.selects_site(site) && !named.iter().any(|scope| may_hold(&site.key, scope))
             };
-            let lost = |site: &PlacedSite| (site.key, shown.get(&site.key).and_then(|it| it.absence.as_ref()?.since));
-            let silent = view.sites().iter().filter(|_| !is_background).filter(is_silent).map(lost).collect();
-            let last_known = self.last_known_figures(&view, &policies, &silent, &last).await;
-            let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
-                let named = self.projects_named_by(&key, &rule);
-                let is_left_out = |site: &PlacedSite| {
-                    !named.is_empty()
-                        && rule.selects_site(site)
-                        && !named.iter().any(|scope| may_hold(&site.key, scope))
+            let row = |site: &PlacedSite| {
+                let known = || last_known.get(&(site.key, key)).cloned().unwrap_or_default();
+                let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
+                    _ if is_left_out(site) => PolicyAtSite {
+                        state: State::Failing,
+                        last_error: Some("it was not invited for the project".into()),
+                        ..PolicyAtSite::default()
+                    },
+                    Some(Ok(Some(Report { basis, figures, .. }))) => {
+                        let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
+                        let current = is_caught_up && basis.is_some() && agrees;
+                        let is_doubtful = !current && matches!(figures.state, State::Complete | State::Refused);
+                        let state = if is_doubtful { State::CatchingUp } else { figures.state };
+                        PolicyAtSite { current, state, as_of: None, ..figures.clone() }
+                    }
+                    Some(Err(state)) => PolicyAtSite { state: *state, ..known() },
+                    Some(Ok(None)) | None => known(),
                 };
-                let row = |site: &PlacedSite| {
-                    let known = || last_known.get(&(site.key, key)).cloned().unwrap_or_default();
-                    let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
-                        _ if is_left_out(site) => PolicyAtSite {
-                            state: State::Failing,
-                            last_error: Some("it was not invited for the project".into()),
-                            ..PolicyAtSite::default()
-                        },
-                        Some(Ok(Some(Report { basis, figures, .. }))) => {
-                            let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
-                            let current = is_caught_up && basis.is_some() && agrees;
-                            let is_doubtful = !current && matches!(figures.state, State::Complete | State::Refused);
-                            let state = if is_doubtful { State::CatchingUp } else { figures.state };
-                            PolicyAtSite { current, state, as_of: None, ..figures.clone() }
-                        }
-                        Some(Err(state)) => PolicyAtSite { state: *state, ..known() },
-                        Some(Ok(None)) | None => known(),
-                    };
-                    PolicyAtSite { site: site.name.clone(), region: site.region().to_owned(), ..figures }
-                };
-                let (policy, sites) =
-                    (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule) || is_left_out(site)));
-                let monthly_bytes = Some(policy.monthly_bytes).filter(|bytes| *bytes > 0);
-                PolicyStatus {
-                    id: policy.id,
-                    name: policy.name.clone(),
-                    project,
-                    monthly_bytes,
-                    sites: sites.map(row).collect(),
-                }
+                PolicyAtSite { site: site.name.clone(), region: site.region().to_owned(), ..figures }
             };
-            ReplicationStatus { policies: policies.into_iter().map(status).collect() }
-        })
+            let (policy, sites) =
+                (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule) || is_left_out(site)));
+            let monthly_bytes = Some(policy.monthly_bytes).filter(|bytes| *bytes > 0);
+            PolicyStatus {
+                id: policy.id,
+                name: policy.name.clone(),
+                project,
+                monthly_bytes,
+                sites: sites.map(row).collect(),
+            }
+        };
+        ReplicationStatus { policies: policies.into_iter().map(status).collect() }
     }
 
     /// The projects that a rule names for each of the sites that it names. A rule for all projects, or for all sites, means

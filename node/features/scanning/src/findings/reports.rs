@@ -6,7 +6,6 @@ use artifacts::{HARBOR_SBOM, MAX_DOCUMENT, SBOM_TYPES};
 use auth::policy::ProjectPermit;
 use bytes::Bytes;
 use content::{ArtifactError, proven};
-use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use scanners::{ReportedFinding, ScanReport, ScannerName};
 use serde::de::IgnoredAny;
@@ -35,67 +34,65 @@ impl Scanning {
     ///
     /// # Errors
     /// `ArtifactError::UnknownArtifact`.
-    pub fn vulnerability_report<'a>(
-        &'a self,
-        permit: &'a ProjectPermit,
-        name: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> BoxFuture<'a, Result<Option<Value>, ArtifactError>> {
-        Box::pin(async move {
-            proven(permit, READ_FINDINGS, name)?;
-            let (scope, artifact) = (permit.project().scope, self.artifacts.look_up(name, reference).await?.digest);
-            let (images, _) = self.image_scans(scope, name, &artifact).await?;
-            let evaluated: Vec<_> =
-                images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
-            let Some((_, first)) = evaluated.first() else { return Ok(None) };
-            let api_types::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
-            let mut merged = ScanReport {
-                scanner: ScannerName { name: scanner, vendor, version },
-                generated: images.iter().filter_map(|image| image.scanned).max().unwrap_or_default(),
-                gaps: merged_gaps(&images),
-                ..ScanReport::default()
-            };
-            let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
-            let deadline = self.clock.monotonic() + super::REPORT_WAIT;
-            for (at, (digest, verdict)) in evaluated.iter().enumerate() {
-                let full =
-                    if at < MAX_REPORTS { self.report_until((scope, name), verdict, deadline).await } else { None };
-                let mut findings = match full {
-                    Some(full) => {
-                        merged.scanner = full.scanner;
-                        full.findings
-                    }
-                    None => verdict.findings.iter().map(ReportedFinding::from).collect(),
-                };
-                findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
-                let digest = digest.to_string();
-                for finding in findings {
-                    let key = (finding.id.clone(), finding.package.clone(), finding.version.clone());
-                    match places.get(&key).and_then(|place: &usize| found_in.get_mut(*place)) {
-                        Some(images) if images.len() >= MAX_REPORTS || images.contains(&digest) => {}
-                        Some(images) => images.push(digest.clone()),
-                        None if merged.findings.len() < MAX_FINDINGS => {
-                            places.insert(key, merged.findings.len());
-                            merged.findings.push(finding);
-                            found_in.push(vec![digest.clone()]);
-                        }
-                        None => {}
-                    }
+    #[base::boxed]
+    pub async fn vulnerability_report(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Value>, ArtifactError> {
+        proven(permit, READ_FINDINGS, name)?;
+        let (scope, artifact) = (permit.project().scope, self.artifacts.look_up(name, reference).await?.digest);
+        let (images, _) = self.image_scans(scope, name, &artifact).await?;
+        let evaluated: Vec<_> =
+            images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
+        let Some((_, first)) = evaluated.first() else { return Ok(None) };
+        let api_types::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
+        let mut merged = ScanReport {
+            scanner: ScannerName { name: scanner, vendor, version },
+            generated: images.iter().filter_map(|image| image.scanned).max().unwrap_or_default(),
+            gaps: merged_gaps(&images),
+            ..ScanReport::default()
+        };
+        let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
+        let deadline = self.clock.monotonic() + super::REPORT_WAIT;
+        for (at, (digest, verdict)) in evaluated.iter().enumerate() {
+            let full = if at < MAX_REPORTS { self.report_until((scope, name), verdict, deadline).await } else { None };
+            let mut findings = match full {
+                Some(full) => {
+                    merged.scanner = full.scanner;
+                    full.findings
                 }
-                base::workers::yield_now().await;
+                None => verdict.findings.iter().map(ReportedFinding::from).collect(),
+            };
+            findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+            let digest = digest.to_string();
+            for finding in findings {
+                let key = (finding.id.clone(), finding.package.clone(), finding.version.clone());
+                match places.get(&key).and_then(|place: &usize| found_in.get_mut(*place)) {
+                    Some(images) if images.len() >= MAX_REPORTS || images.contains(&digest) => {}
+                    Some(images) => images.push(digest.clone()),
+                    None if merged.findings.len() < MAX_FINDINGS => {
+                        places.insert(key, merged.findings.len());
+                        merged.findings.push(finding);
+                        found_in.push(vec![digest.clone()]);
+                    }
+                    None => {}
+                }
             }
-            let mut report = merged.to_harbor(&artifact);
-            for (item, images) in report["vulnerabilities"].as_array_mut().into_iter().flatten().zip(found_in) {
-                item["artifact_digests"] = json!(images);
-            }
-            let counts = merged_counts(&evaluated.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
-            let unlisted =
-                counts.values().map(|(all, _)| all).sum::<i64>() - api_types::number(merged.findings.len() as u64);
-            if unlisted > 0 {
-                report["unlisted"] = json!(unlisted);
-            }
-            Ok(Some(report))
-        })
+            base::workers::yield_now().await;
+        }
+        let mut report = merged.to_harbor(&artifact);
+        for (item, images) in report["vulnerabilities"].as_array_mut().into_iter().flatten().zip(found_in) {
+            item["artifact_digests"] = json!(images);
+        }
+        let counts = merged_counts(&evaluated.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
+        let unlisted =
+            counts.values().map(|(all, _)| all).sum::<i64>() - api_types::number(merged.findings.len() as u64);
+        if unlisted > 0 {
+            report["unlisted"] = json!(unlisted);
+        }
+        Ok(Some(report))
     }
 
     /// The document of an SBOM, named by its own manifest or by its image; `None` if there is none that can be shown.

@@ -20,7 +20,6 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::workers::TaskScope;
 use bucket::{Bucket, BucketError};
-use futures::future::BoxFuture;
 use protocol::Digest;
 use protocol::io::{Clock, Entropy};
 use tokio::sync::OnceCell;
@@ -140,13 +139,9 @@ impl BucketBlobs {
 
     /// Puts verified bytes into the bucket. An existing object is kept unless `replace` is set. The caller holds the
     /// digest's lock.
-    pub(super) fn upload(
-        &self,
-        digest: Digest,
-        blob: OpenBlob,
-        replace: bool,
-    ) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async move { self.upload_rest(digest, blob, replace, None).await })
+    #[base::boxed]
+    pub(super) async fn upload(&self, digest: Digest, blob: OpenBlob, replace: bool) -> Result<(), StoreError> {
+        self.upload_rest(digest, blob, replace, None).await
     }
 
     fn new_object(&self, size: u64) -> StoredObject {
@@ -260,25 +255,18 @@ impl Store {
 
     /// Sends the bytes of an upload to the bucket as they arrive, and slows the client to its pace. So the answer follows
     /// the last byte closely. `rest` is the length of the request's body.
-    pub fn upload_early<'a>(
-        &'a self,
-        writer: &'a mut Writer,
-        digest: Digest,
-        rest: u64,
-    ) -> BoxFuture<'a, Result<(), StagingError>> {
-        Box::pin(async move {
-            let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy())
-            else {
-                return Ok(());
-            };
-            if matches!(self.object(&digest), Ok(None)) && objects.options.bucket.status().failure.is_none() {
-                let object = objects.new_object(writer.info().offset.saturating_add(rest));
-                let parts =
-                    objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
-                writer.early = parts.ok().map(|parts| Box::new(EarlyUpload { digest, object, parts }));
-            }
-            Ok(())
-        })
+    #[base::boxed]
+    pub async fn upload_early(&self, writer: &mut Writer, digest: Digest, rest: u64) -> Result<(), StagingError> {
+        let Some(objects) = self.objects.as_ref().filter(|_| Bucket::has_parts(rest) && self.is_working_copy()) else {
+            return Ok(());
+        };
+        if matches!(self.object(&digest), Ok(None)) && objects.options.bucket.status().failure.is_none() {
+            let object = objects.new_object(writer.info().offset.saturating_add(rest));
+            let parts =
+                objects.options.bucket.begin_parts(&object.key(&digest), writer.share().await?, object.size).await;
+            writer.early = parts.ok().map(|parts| Box::new(EarlyUpload { digest, object, parts }));
+        }
+        Ok(())
     }
 
     /// The bucket, if one is configured.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bucket::BucketError;
-use futures::future::BoxFuture;
 use protocol::{Digest, canonical};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -162,50 +161,49 @@ impl BucketBlobs {
     }
 
     /// Fails unless this metadata owns the bucket. Then no row promises an object that the site has deleted.
-    pub(super) fn check_owner(&self, occasion: Occasion) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async move {
-            let turn = timeout(TURN_WAIT, self.ownership.turn.lock()).await;
-            let _turn = turn.map_err(|_| failure("the bucket is being compared with the metadata: try again"))?;
-            if occasion == Occasion::Push && !self.needs_owner_check() {
-                return Ok(());
+    #[base::boxed]
+    pub(super) async fn check_owner(&self, occasion: Occasion) -> Result<(), StoreError> {
+        let turn = timeout(TURN_WAIT, self.ownership.turn.lock()).await;
+        let _turn = turn.map_err(|_| failure("the bucket is being compared with the metadata: try again"))?;
+        if occasion == Occasion::Push && !self.needs_owner_check() {
+            return Ok(());
+        }
+        let (meta, tenure) = (&self.engines.meta, self.tenure());
+        let (found, row) = (self.read_owner().await?, self.read_owner_row()?);
+        let log = meta.replica_state().borrow().position.map(|position| position.log);
+        let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
+        let id = log.or(kept).unwrap_or_else(|| self.random_id());
+        let (objection, requests) = (objection(found, row, id), meta.requests());
+        let is_overruled = requests.is_open(RecoveryRequest::OverruleBucket);
+        match (objection, occasion) {
+            (None, _) | (_, Occasion::Rebuild) | (Some(Verdict::Older), Occasion::Healing) => {}
+            (Some(Verdict::Older), _) if is_overruled => {}
+            (Some(verdict), _) => return self.conclude(verdict),
+        }
+        self.check_writer(found.is_none_or(|found| found.id != id)).await?;
+        let (standing, batch) =
+            (self.succession.lock().standing, found.filter(|_| objection.is_none()).map(|found| found.batch));
+        match standing {
+            Standing::Writer => {}
+            Standing::SecondCopy => return self.conclude(Verdict::SecondCopy),
+            // New objects have names of their own, so pushes need not wait.
+            _ if batch.is_some() && occasion != Occasion::Batch => return self.conclude(Verdict::Owned(tenure)),
+            Standing::Unknown | Standing::Claiming(_) => {
+                return Err(failure("another copy of this site may be running: try again in two minutes"));
             }
-            let (meta, tenure) = (&self.engines.meta, self.tenure());
-            let (found, row) = (self.read_owner().await?, self.read_owner_row()?);
-            let log = meta.replica_state().borrow().position.map(|position| position.log);
-            let kept = row.filter(|row| !row.is_cluster && occasion != Occasion::Rebuild).map(|row| row.owner.id);
-            let id = log.or(kept).unwrap_or_else(|| self.random_id());
-            let (objection, requests) = (objection(found, row, id), meta.requests());
-            let is_overruled = requests.is_open(RecoveryRequest::OverruleBucket);
-            match (objection, occasion) {
-                (None, _) | (_, Occasion::Rebuild) | (Some(Verdict::Older), Occasion::Healing) => {}
-                (Some(Verdict::Older), _) if is_overruled => {}
-                (Some(verdict), _) => return self.conclude(verdict),
-            }
-            self.check_writer(found.is_none_or(|found| found.id != id)).await?;
-            let (standing, batch) =
-                (self.succession.lock().standing, found.filter(|_| objection.is_none()).map(|found| found.batch));
-            match standing {
-                Standing::Writer => {}
-                Standing::SecondCopy => return self.conclude(Verdict::SecondCopy),
-                // New objects have names of their own, so pushes need not wait.
-                _ if batch.is_some() && occasion != Occasion::Batch => return self.conclude(Verdict::Owned(tenure)),
-                Standing::Unknown | Standing::Claiming(_) => {
-                    return Err(failure("another copy of this site may be running: try again in two minutes"));
-                }
-            }
-            if batch.is_none() {
-                self.conclude(Verdict::Unknown)?;
-                self.find_deleted_objects().await?;
-            }
-            let batch = batch.filter(|_| occasion != Occasion::Batch).unwrap_or_else(|| self.random_id());
-            let owner = Owner { id, batch };
-            if found != Some(owner) || row.map(|row| row.owner) != found {
-                let row = OwnerRow { owner, previous: found, is_cluster: log.is_some() };
-                meta.put_setting(OWNER_SETTING, canonical::encode(&row)).await?;
-                self.options.bucket.put(&self.owner_key(), canonical::encode(&owner).into()).await?;
-            }
-            self.conclude(Verdict::Owned(tenure))
-        })
+        }
+        if batch.is_none() {
+            self.conclude(Verdict::Unknown)?;
+            self.find_deleted_objects().await?;
+        }
+        let batch = batch.filter(|_| occasion != Occasion::Batch).unwrap_or_else(|| self.random_id());
+        let owner = Owner { id, batch };
+        if found != Some(owner) || row.map(|row| row.owner) != found {
+            let row = OwnerRow { owner, previous: found, is_cluster: log.is_some() };
+            meta.put_setting(OWNER_SETTING, canonical::encode(&row)).await?;
+            self.options.bucket.put(&self.owner_key(), canonical::encode(&owner).into()).await?;
+        }
+        self.conclude(Verdict::Owned(tenure))
     }
 
     async fn read_owner(&self) -> Result<Option<Owner>, StoreError> {
