@@ -47,6 +47,8 @@ pub enum BlobError {
     Internal(#[from] InternalError),
 }
 
+storage::wraps_internal!(BlobError);
+
 impl BlobError {
     /// Whether the blob should exist but can't be served now.
     pub const fn is_unavailable(&self) -> bool {
@@ -110,7 +112,7 @@ impl Content {
     }
 
     fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
-        let row = self.store.meta().blob(repository, digest).map_err(InternalError::from)?;
+        let row = self.store.meta().blob(repository, digest)?;
         Self::usable(digest, row)
     }
 
@@ -157,7 +159,7 @@ impl Content {
         if self.cache.proxied(permit.repository()).is_some() || self.blob_here(permit.repository(), digest).is_err() {
             return Ok(None);
         }
-        let url = self.store.signed_url(digest).await.map_err(InternalError::from)?;
+        let url = self.store.signed_url(digest).await?;
         Ok(self.if_permitted(permit, url)?.flatten())
     }
 
@@ -178,7 +180,7 @@ impl Content {
         // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest)?;
-            let found = self.store.open(digest).map_err(InternalError::from)?;
+            let found = self.store.open(digest)?;
             match found {
                 Some(open) if open.size == blob.size => return Ok(ReadableBlob::Local(open)),
                 Some(_) | None => {}
@@ -197,7 +199,7 @@ impl Content {
 
     /// Reads a blob from the bucket; `None` if it has no object.
     async fn read_object(&self, repository: &RepositoryName, blob: &Blob) -> Result<Option<ReadableBlob>, BlobError> {
-        let Some(mut download) = self.store.download(&blob.digest).map_err(InternalError::from)? else {
+        let Some(mut download) = self.store.download(&blob.digest)? else {
             return Ok(None);
         };
         let is_streamed = blob.size > STREAMED_ABOVE;
@@ -206,7 +208,7 @@ impl Content {
         } else {
             |progress| matches!(progress, ObjectProgress::Verified(_))
         };
-        let Some(open) = download.wait(is_enough).await.map_err(InternalError::from)? else {
+        let Some(open) = download.wait(is_enough).await? else {
             // It may have been collected meanwhile.
             return self.blob_here(repository, &blob.digest).and(Err(BlobError::Damaged));
         };
@@ -230,7 +232,7 @@ impl Content {
             return Ok(true);
         }
         let work = async move { store.take_out_if_not_whole(&digest).await };
-        Ok(self.scope.run("take out blob", work).await.map_err(InternalError::from)?.map_err(InternalError::from)?)
+        Ok(self.scope.run("take out blob", work).await??)
     }
 
     /// Converts the row of a blob, refusing an absent or damaged one.

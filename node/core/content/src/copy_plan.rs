@@ -97,13 +97,13 @@ impl Content {
                 Some(&actual) if actual != claimed => return Err(ManifestError::WrongSize { digest, claimed, actual }),
                 Some(_) => {}
                 None if plan.sparse || plan.sizes.contains_key(&digest) => {}
-                None if self.blob_size(&plan.to, &digest).map_err(InternalError::from)?.is_some() => {}
+                None if self.blob_size(&plan.to, &digest)?.is_some() => {}
                 None if self.transfers.wanted(&plan.to, &digest).await?.is_some() => {}
                 None => blobs.push(digest),
             }
         }
         for child in manifest.children().iter().filter(|child| !plan.sparse && !plan.has(&child.digest)) {
-            if !self.lists(&plan.to, &Reference::Digest(child.digest)).map_err(InternalError::from)? {
+            if !self.lists(&plan.to, &Reference::Digest(child.digest))? {
                 children.push(child.digest);
             }
         }
@@ -111,11 +111,11 @@ impl Content {
             return Err(ManifestError::Missing { blobs, children });
         }
         for blob in offered.keys() {
-            if self.blob_size(&plan.to, blob).map_err(InternalError::from)?.is_none() {
+            if self.blob_size(&plan.to, blob)?.is_none() {
                 new_blobs.push(*blob);
             }
         }
-        if !self.lists(&plan.to, &Reference::Digest(digest)).map_err(InternalError::from)? {
+        if !self.lists(&plan.to, &Reference::Digest(digest))? {
             plan.new_manifests.insert(digest);
         }
         plan.new_blobs.extend(new_blobs);
@@ -159,8 +159,8 @@ impl Content {
     fn check_quota(&self, plan: &CopyPlan) -> Result<(), ManifestError> {
         let (meta, project) = (self.store.meta(), plan.to.project());
         let Some(limit) = self.projects.quota_of(&project) else { return Ok(()) };
-        let adds = meta.added_bytes(&project, &plan.sizes).map_err(InternalError::from)?;
-        let used = meta.project_totals(&project).map_err(InternalError::from)?.bytes;
+        let adds = meta.added_bytes(&project, &plan.sizes)?;
+        let used = meta.project_totals(&project)?.bytes;
         if adds > 0 && used.saturating_add(adds) > limit {
             return Err(ManifestError::OverQuota { used, adds, limit });
         }

@@ -131,6 +131,8 @@ pub enum ArtifactError {
     Internal(#[from] InternalError),
 }
 
+storage::wraps_internal!(ArtifactError);
+
 /// Checks that a permit covers an operation.
 pub fn proven(
     permit: &ProjectPermit,

@@ -120,7 +120,7 @@ impl Content {
         for tag in &tagging.tags {
             let reference = Reference::Tag(tag.clone());
             loop {
-                let named = self.store.meta().manifest(&tagging.repository, &reference).map_err(InternalError::from)?;
+                let named = self.store.meta().manifest(&tagging.repository, &reference)?;
                 if named.is_some_and(|named| named.digest == tagging.digest) {
                     break;
                 }
@@ -140,12 +140,12 @@ impl Content {
         if !self.transfers.manifest(&repository, &digest).await? {
             return Ok(HomeReply::NotYet);
         }
-        let found = self.store.meta().manifest(&repository, &Reference::Digest(digest)).map_err(InternalError::from)?;
+        let found = self.store.meta().manifest(&repository, &Reference::Digest(digest))?;
         let Some(found) = found else { return Ok(HomeReply::NotYet) };
         let (bytes, kind) = (found.bytes.clone(), found.media_type);
         let parsed =
             self.transfers.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
-        let project = self.store.meta().project(&repository.project()).map_err(InternalError::from)?;
+        let project = self.store.meta().project(&repository.project())?;
         let project = project.ok_or(ManifestError::NoProject)?;
         let forwarded_by = Some(ForwardingSite::of(&peer));
         let via = ActorOrigin { credential: Credential::Site, forwarded_by, ..ActorOrigin::default() };

@@ -372,7 +372,7 @@ impl Content {
                 let mut is_in_index = false;
                 if let Some(index) = parents.get(&digest) {
                     // The record of a partial index omits the children that it came without.
-                    let (_, named) = self.transfers.recorded_parts(name, index).map_err(InternalError::from)?;
+                    let (_, named) = self.transfers.recorded_parts(name, index)?;
                     is_in_index = named.is_empty() || named.contains(&digest);
                 }
                 if !is_accessory && self.awaits_record(name, &digest, is_in_index)? {
@@ -390,8 +390,7 @@ impl Content {
             if role == PartRole::Sibling {
                 contents.blobs.retain(|(blob, _)| Some(*blob) == config);
             } else if is_attestation || purpose == Purpose::Placement {
-                attached =
-                    self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS).map_err(InternalError::from)?;
+                attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS)?;
             }
             if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
                 let referrers = self.cache.known_referrers(cache, &digest).await;
@@ -405,7 +404,7 @@ impl Content {
             for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
                 let mut is_here = false;
                 for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
-                    is_here |= self.blob_size(name, &digest).map_err(InternalError::from)?.is_some();
+                    is_here |= self.blob_size(name, &digest)?.is_some();
                 }
                 found.parts.push(ImagePart { digest, size, is_manifest: false, is_here, ..manifest });
                 tokio::task::coop::consume_budget().await;
@@ -465,7 +464,7 @@ impl Content {
         cache: Option<&ProxiedRepository>,
         digest: &Digest,
     ) -> Result<Option<StoredManifest>, ArtifactError> {
-        let pushed = self.store.meta().manifest(name, &Reference::Digest(*digest)).map_err(InternalError::from)?;
+        let pushed = self.store.meta().manifest(name, &Reference::Digest(*digest))?;
         if pushed.is_some() || cache.is_none() {
             return Ok(pushed);
         }
@@ -482,13 +481,12 @@ impl Content {
         purpose: Purpose,
     ) -> Result<Option<ManifestContents>, ArtifactError> {
         let recorded = async || {
-            let (blobs, children) = self.transfers.recorded_contents(name, &digest).map_err(InternalError::from)?;
+            let (blobs, children) = self.transfers.recorded_contents(name, &digest)?;
             let children = children.into_iter().map(|child| (child, PartRole::Runtime)).collect();
             Ok::<_, InternalError>(ManifestContents { blobs, children, ..ManifestContents::default() })
         };
         let Some(stored) = self.stored_manifest(name, cache, &digest).await? else {
-            let listed = self.store.meta().artifact(name, &Reference::Digest(digest));
-            let Some(listed) = listed.map_err(InternalError::from)? else {
+            let Some(listed) = self.store.meta().artifact(name, &Reference::Digest(digest))? else {
                 // Cached content has no records, so the upstream may have it.
                 return Ok(cache.map(|_| ManifestContents::default()));
             };

@@ -110,11 +110,7 @@ pub enum ManifestError {
     Internal(#[from] InternalError),
 }
 
-impl From<StoreError> for ManifestError {
-    fn from(error: StoreError) -> Self {
-        Self::Internal(error.into())
-    }
-}
+storage::wraps_internal!(ManifestError);
 
 impl Content {
     /// Reads a manifest without applying gates. `proxied`: the upstream repository that the permit's repository proxies.
@@ -170,15 +166,15 @@ impl Content {
     ) -> Result<Option<StoredManifest>, ManifestError> {
         self.projects.check_region(name)?;
         let meta = self.store.meta();
-        if let Some(found) = meta.manifest(name, reference).map_err(InternalError::from)? {
+        if let Some(found) = meta.manifest(name, reference)? {
             return Ok(Some(found));
         }
         // Also finds a manifest that was stored just now.
-        let Some(listed) = meta.artifact(name, reference).map_err(InternalError::from)? else { return Ok(None) };
+        let Some(listed) = meta.artifact(name, reference)? else { return Ok(None) };
         without_slot(Box::pin(self.transfers.manifest(name, &listed.digest)))
             .await
             .map_err(|_| manifests_unavailable())??;
-        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).map_err(InternalError::from)?)
+        Ok(meta.manifest(name, &Reference::Digest(listed.digest))?)
     }
 
     /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
@@ -251,7 +247,7 @@ impl Content {
         }
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
-        match published.map_err(InternalError::from)?? {
+        match published?? {
             PublishOutcome::Done { .. } => Ok(()),
             PublishOutcome::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),
             PublishOutcome::WrongSize { digest, claimed, actual } => {

@@ -23,7 +23,7 @@ impl Content {
     pub(super) fn check_included(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
         let Err(excluded) = proxied.check_included() else { return Ok(()) };
         for name in proxied.repositories() {
-            if self.store.meta().pinned_by(name, digest).map_err(InternalError::from)?.is_some() {
+            if self.store.meta().pinned_by(name, digest)?.is_some() {
                 return Ok(());
             }
         }

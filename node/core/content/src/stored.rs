@@ -60,12 +60,12 @@ impl Content {
 
     /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
     pub async fn config(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<bytes::Bytes>, ArtifactError> {
-        let row = self.store.meta().blob(name, digest).map_err(InternalError::from)?;
+        let row = self.store.meta().blob(name, digest)?;
         let row = row.filter(|_| self.projects.check_region(name).is_ok());
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).is_err() {
             return Ok(None);
         }
-        let read = self.store.read_small(digest, MAX_CONFIG, &self.scope).await.map_err(InternalError::from)?;
+        let read = self.store.read_small(digest, MAX_CONFIG, &self.scope).await?;
         Ok(match read {
             SmallBlobRead::Whole(bytes) => Some(bytes),
             SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,

@@ -131,7 +131,7 @@ impl Gates {
         let at = GuardedRepository::new(rules, name, None);
         for blob in blobs.iter().filter(|blob| at.rules.denied.contains_key(blob)) {
             // Naming a digest must not reveal its block to a caller who lacks the bytes.
-            if self.content.blob_size(name, blob).map_err(InternalError::from)?.is_some() {
+            if self.content.blob_size(name, blob)?.is_some() {
                 Self::check_denial(&at, blob)?;
             }
         }
@@ -423,7 +423,7 @@ impl Gates {
             let mut start = [0; 512];
             file.read_full_at(&mut start, 0).map(|length| start[..length].to_vec())
         };
-        let read = self.scope.run_blocking("read the start of a blob", read).await.map_err(InternalError::from)?;
+        let read = self.scope.run_blocking("read the start of a blob", read).await?;
         read.map_err(|why| unread(why.to_string()))
     }
 
@@ -431,11 +431,11 @@ impl Gates {
     async fn manifests_needing(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<Digest>, ManifestError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         for name in at.names().collect::<Vec<_>>() {
-            found.extend(meta.pins_of(name, blob, MAX_REFERENCES).map_err(InternalError::from)?);
+            found.extend(meta.pins_of(name, blob, MAX_REFERENCES)?);
         }
         found.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, blob, MAX_REFERENCES)));
         if found.is_empty() {
-            let recorded = meta.recorded_blob(&at.repository, blob).map_err(InternalError::from)?;
+            let recorded = meta.recorded_blob(&at.repository, blob)?;
             found.extend(recorded.and_then(|recorded| recorded.manifest));
             self.content.fetch_for_page(&at.repository, &found).await?;
         }

@@ -149,7 +149,7 @@ impl Gates {
         digest: &Digest,
     ) -> Result<Option<Manifest>, ManifestError> {
         let reference = Reference::Digest(*digest);
-        let mut stored = self.store.meta().manifest(repository, &reference).map_err(InternalError::from)?;
+        let mut stored = self.store.meta().manifest(repository, &reference)?;
         if stored.is_none() && self.cache.proxied(repository).is_some() {
             stored = self.cache.shown(repository, digest).await?.map(|shown| shown.manifest);
         }

@@ -54,7 +54,7 @@ impl Gates {
                 };
                 let parse = move || read_untyped_manifest(&bytes);
                 let parsed = self.scope.run_blocking("parse a denied manifest", parse).await;
-                if let Some(manifest) = parsed.map_err(InternalError::from)? {
+                if let Some(manifest) = parsed? {
                     images.extend(manifest.blobs().map(|blob| (blob.digest, denied)));
                     left.extend(manifest.children().iter().map(|child| (child.digest, denied)));
                 }

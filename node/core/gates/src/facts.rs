@@ -164,7 +164,7 @@ impl Gates {
         }
         let mut verdicts = Vec::new();
         if class == ContentClass::Image && gates.iter().any(|gate| rules.gates[*gate].gate.severity.is_some()) {
-            verdicts = self.verdicts_of(rules.scope, &at.repository, digest).map_err(InternalError::from)?;
+            verdicts = self.verdicts_of(rules.scope, &at.repository, digest)?;
         }
         let exceptions =
             rules.exceptions.iter().enumerate().filter(|(_, it)| !gates.is_empty() && at.meets(&it.repository));
@@ -196,8 +196,7 @@ impl Gates {
         let (mut proven, mut claimed, mut next) = (vec![*digest], vec![*digest], 0);
         while let Some(child) = claimed.get(next).copied().filter(|_| claimed.len() <= MAX_INDEXES) {
             next += 1;
-            let parents = self.store.meta().parents_of(&at.repository, &child, MAX_INDEXES);
-            let mut parents = parents.map_err(InternalError::from)?;
+            let mut parents = self.store.meta().parents_of(&at.repository, &child, MAX_INDEXES)?;
             parents.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, &child, MAX_INDEXES)));
             for parent in parents {
                 if proves && proven.contains(&child) && !proven.contains(&parent) {

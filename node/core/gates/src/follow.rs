@@ -137,13 +137,9 @@ impl Gates {
         loop {
             let is_idle = progress.signers.1.is_empty();
             let mut feed = meta.feed(progress.place);
-            let records = if is_idle {
-                Vec::new()
-            } else {
-                feed.next_page().await.map_err(InternalError::from)?.unwrap_or_default()
-            };
+            let records = if is_idle { Vec::new() } else { feed.next_page().await?.unwrap_or_default() };
             // The model must know the projects of these records.
-            self.model.refresh().map_err(InternalError::from)?;
+            self.model.refresh()?;
             let before = progress.place;
             self.notice_signers(progress);
             if progress.signers.1.is_empty() {

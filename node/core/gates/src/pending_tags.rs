@@ -101,7 +101,7 @@ impl Gates {
         // disconnects.
         let gates = self.clone();
         let work = Box::pin(async move { gates.publish_held(&at, publish).await });
-        self.scope.run("publish a tag that may wait", work).await.map_err(InternalError::from)?
+        self.scope.run("publish a tag that may wait", work).await?
     }
 
     async fn publish_held(&self, at: &GuardedRepository, publish: PublishManifest) -> Result<bool, ManifestError> {
@@ -224,7 +224,7 @@ impl Gates {
         // A tag that was taken over: its image may be at other sites only, which does not end the wait.
         let is_taken_over = !self.content.is_pushed_here(repository, &digest)?
             && self.clock.now().since(held.pushed) < LONGEST_WAIT
-            && self.store.meta().deleted_manifest(repository, &digest).map_err(InternalError::from)?.is_none();
+            && self.store.meta().deleted_manifest(repository, &digest)?.is_none();
         let all = BTreeSet::new();
         let fetch = || ImageFetch { is_background: true, ..ImageFetch::of(repository, digest, &all) };
         let has_arrived = |image: FetchedImage| image.obstacle.is_none() && !image.parts.parts.is_empty();
@@ -247,7 +247,7 @@ impl Gates {
             request: "promotion".into(),
             via: ActorOrigin::default(),
         };
-        let stored = self.store.meta().manifest(repository, &Reference::Digest(digest)).map_err(InternalError::from)?;
+        let stored = self.store.meta().manifest(repository, &Reference::Digest(digest))?;
         let is_current = self.tagged(repository, tag)? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
         let is_frozen = held.previous.is_some()
             && self.projects.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();

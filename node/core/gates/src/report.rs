@@ -219,7 +219,7 @@ impl Gates {
                 Some(tags) => tags,
                 None => {
                     let tags = self.store.meta().tags_of(&at.repository, &digest, MAX_TOLD);
-                    tags.map_err(InternalError::from)?.iter().map(|tag| tag.name.to_string()).collect()
+                    tags?.iter().map(|tag| tag.name.to_string()).collect()
                 }
             };
             let (repository, digest, pulled) =

@@ -209,7 +209,7 @@ impl Gates {
         }
         let (meta, name) = (self.store.meta(), format!("{}{subject}", stored_name(rules.scope, digest)));
         let size = |checked: &CheckedManifest| (CHECKS.codec.encode)(checked).len();
-        let mut checked = match CHECKS.get(meta, &name).map_err(InternalError::from)? {
+        let mut checked = match CHECKS.get(meta, &name)? {
             Some(checked) if checked.holds(rules, now) => checked,
             Some(_) | None => {
                 let Some(envelopes) = self.check_envelopes(at, digest, subject).await? else { return Ok(None) };
@@ -337,6 +337,6 @@ impl Gates {
             }
             checked
         };
-        Ok(Some(self.scope.run_blocking("verify a signature", work).await.map_err(InternalError::from)?))
+        Ok(Some(self.scope.run_blocking("verify a signature", work).await?))
     }
 }

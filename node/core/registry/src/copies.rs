@@ -89,11 +89,7 @@ pub enum CopiesError {
     Internal(#[from] InternalError),
 }
 
-impl From<MetaError> for CopiesError {
-    fn from(error: MetaError) -> Self {
-        Self::Internal(error.into())
-    }
-}
+storage::wraps_internal!(CopiesError);
 
 /// An image and its tags on their way to other sites.
 struct Copying<'a> {

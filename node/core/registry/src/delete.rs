@@ -37,12 +37,7 @@ impl Registry {
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
-        let outcome = self
-            .store
-            .meta()
-            .delete_manifest(permit.repository(), digest, due, act.clone())
-            .await
-            .map_err(InternalError::from)?;
+        let outcome = self.store.meta().delete_manifest(permit.repository(), digest, due, act.clone()).await?;
         match outcome {
             DeletedManifest::Done { tags, kept_by } => {
                 self.forget_labels(permit.repository(), digest, &act).await;
@@ -69,8 +64,7 @@ impl Registry {
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
-        let outcome =
-            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalError::from)?;
+        let outcome = self.store.meta().unlink_blob(permit.repository(), digest, due, act).await?;
         match outcome {
             UnlinkedBlob::Done => Ok(()),
             UnlinkedBlob::Absent => Err(BlobError::Unknown),
@@ -96,7 +90,7 @@ impl Registry {
         let (mirror, repository) = (self.cache.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
         // The eviction continues if the client disconnects.
-        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalError::from)?;
+        let freed = self.scope.run("delete from a cache", work).await?;
         let Some(freed) = freed? else { return Ok(false) };
         if let Some(image) = &image {
             // The store itself logs the deletion of a repository.

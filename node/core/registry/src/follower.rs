@@ -81,9 +81,9 @@ impl Registry {
         let reference = overridden.as_ref().unwrap_or(reference);
         let digest = match reference {
             Reference::Digest(digest) => *digest,
-            Reference::Tag(_) => match meta.manifest(name, reference).map_err(InternalError::from)? {
+            Reference::Tag(_) => match meta.manifest(name, reference)? {
                 Some(stored) => stored.digest,
-                None => return Ok(meta.absent_manifest(name, reference).map_err(InternalError::from)?.is_some()),
+                None => return Ok(meta.absent_manifest(name, reference)?.is_some()),
             },
         };
         Ok((head && self.copies_need_leader(permit, &digest))

@@ -164,7 +164,7 @@ impl Registry {
         repository: &RepositoryName,
         tag: &Tag,
     ) -> Result<WhyPull, ManifestError> {
-        let own = self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).map_err(InternalError::from)?;
+        let own = self.store.meta().artifact(repository, &Reference::Tag(tag.clone()))?;
         let Some(proxied) = self.cache.proxied(repository).filter(|_| own.is_none()) else {
             return (own.is_some() || self.override_here(repository, tag).is_some())
                 .then(|| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })

@@ -119,7 +119,7 @@ impl Registry {
         }
         let is_held = outcome?;
         if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
-            self.complete_pushed_index(scope, permit.repository(), digest).await.map_err(InternalError::from)?;
+            self.complete_pushed_index(scope, permit.repository(), digest).await?;
         }
         Ok(PushedManifest { digest, subject, tags, is_held })
     }
@@ -177,7 +177,7 @@ impl Registry {
         self.projects.check_region(permit.repository())?;
         self.content.check_patterns(permit.repository(), digest)?;
         self.transfers.try_small_blob(permit.repository(), digest, SMALL_BLOB).await;
-        let row = self.store.hold(permit.repository(), digest).await.map_err(InternalError::from)?;
+        let row = self.store.hold(permit.repository(), digest).await?;
         // A client that receives 404 uploads the blob again, which replaces a damaged copy.
         Content::usable(digest, row.filter(|row| row.quarantined.is_none()))
     }

@@ -25,7 +25,7 @@ impl Registry {
         may_be_partial: bool,
     ) -> Result<Option<StoredManifest>, ManifestError> {
         let (meta, name) = (self.store.meta(), permit.repository());
-        let Some(stored) = meta.manifest(name, reference).map_err(InternalError::from)? else {
+        let Some(stored) = meta.manifest(name, reference)? else {
             return Ok(None);
         };
         let Ok(image) = self.content.pushed_parts(name, stored.digest).await else {
@@ -39,7 +39,7 @@ impl Registry {
         }
         for part in image.parts.iter().filter(|part| part.is_manifest) {
             // Pulls read a manifest from the metadata, and other sites from its file.
-            if meta.held(&part.digest).map_err(InternalError::from)?.is_some_and(|it| it.quarantined.is_some()) {
+            if meta.held(&part.digest)?.is_some_and(|it| it.quarantined.is_some()) {
                 return Ok(None);
             }
         }
@@ -48,14 +48,14 @@ impl Registry {
                 && self.projects.check_region(name).is_ok()
                 && !matches!(reference, Reference::Tag(tag) if self.is_tag_held(permit, tag))
                 // An index keeps a deleted child readable.
-                && meta.deleted_manifest(name, &stored.digest).map_err(InternalError::from)?.is_none()
+                && meta.deleted_manifest(name, &stored.digest)?.is_none()
                 && self.gates.admit_push(name, &stored.digest, &blobs).await.is_ok();
         Ok(self.content.if_permitted(permit, stored)?.filter(|_| is_skippable))
     }
 
     /// Whether a missing blob is damaged here, or was at the site that took its manifest.
     async fn was_uploaded(&self, name: &RepositoryName, blob: &Digest) -> Result<bool, ManifestError> {
-        Ok(self.store.meta().blob(name, blob).map_err(InternalError::from)?.is_some()
+        Ok(self.store.meta().blob(name, blob)?.is_some()
             || self.transfers.wanted(name, blob).await?.is_some_and(|wanted| wanted.root.is_some()))
     }
 

@@ -75,18 +75,18 @@ impl Registry {
         // Without their manifests the list would lack types, and a client would conclude that there is no signature.
         self.projects.check_region(repository)?;
         let (meta, mut remote) = (self.store.meta(), BTreeSet::new());
-        if meta.remote_count().map_err(InternalError::from)? > 0 {
+        if meta.remote_count()? > 0 {
             let limit = if artifact_type.is_some() { MAX_FILTERED } else { page.limit };
             let digests = meta.referring(repository, subject, Page { after: page.after.clone(), limit });
-            let digests = digests.map_err(InternalError::from)?.items;
+            let digests = digests?.items;
             self.content.fetch_for_page(repository, &digests).await?;
             for digest in digests {
                 let absent = meta.absent_manifest(repository, &Reference::Digest(digest));
-                remote.extend(absent.map_err(InternalError::from)?);
+                remote.extend(absent?);
             }
         }
         let again = Page { after: page.after.clone(), limit: page.limit };
-        let listing = meta.referrers(repository, subject, artifact_type, page).map_err(InternalError::from)?;
+        let listing = meta.referrers(repository, subject, artifact_type, page)?;
         if remote.is_empty() || listing.items.iter().any(|entry| !remote.contains(&entry.digest)) {
             return Ok(listing);
         }
@@ -102,7 +102,7 @@ impl Registry {
         if is_partial {
             return Err(manifests_unavailable());
         }
-        let mut listing = meta.referrers(repository, subject, artifact_type, again).map_err(InternalError::from)?;
+        let mut listing = meta.referrers(repository, subject, artifact_type, again)?;
         // The next page begins after the last entry of this one.
         if !listing.more {
             listing.items.retain(|entry| !lost.contains(&entry.digest));

@@ -195,7 +195,7 @@ impl Artifacts {
         if self.projects.check_region(name).is_err() {
             return Ok(None);
         }
-        if let Some(own) = self.store.meta().manifest(name, reference).map_err(InternalError::from)? {
+        if let Some(own) = self.store.meta().manifest(name, reference)? {
             return Ok(Some(own));
         }
         let Some(image) = self.content.cached_image(name, reference) else { return Ok(None) };

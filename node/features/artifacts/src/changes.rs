@@ -130,7 +130,7 @@ impl Artifacts {
         }
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
-        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalError::from)? {
+        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await? {
             DeletedTag::Done(_) => Ok(()),
             DeletedTag::Absent => Err(ArtifactError::UnknownTag),
             DeletedTag::NotHome(site) => Err(ArtifactError::NotHome(site)),
@@ -158,7 +158,7 @@ impl Artifacts {
             }
             found => found?,
         };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest).map_err(InternalError::from)? {
+        if let Some(index) = self.store.meta().named_by(name, &root.digest)? {
             return Err(ArtifactError::Needed(index));
         }
         self.store.make_room();
@@ -171,7 +171,7 @@ impl Artifacts {
             let act = self.audit.act(permit.actor(), request);
             let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
             let gone = if depth > 0 { projects::or_skipped(gone, DeletedManifest::Absent) } else { gone };
-            let gone = gone.map_err(InternalError::from)?;
+            let gone = gone?;
             if matches!(gone, DeletedManifest::Done { .. }) {
                 self.registry.forget_labels(name, &digest, &act).await;
             }
@@ -194,7 +194,7 @@ impl Artifacts {
     async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ArtifactError> {
         let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
         for child in self.content.parts_named(name, digest)?.1 {
-            if self.store.meta().tags_of(name, &child, 1).map_err(InternalError::from)?.is_empty() {
+            if self.store.meta().tags_of(name, &child, 1)?.is_empty() {
                 goes.push(child);
             }
         }

@@ -122,13 +122,13 @@ impl Artifacts {
             return Err(ArtifactError::Unreadable("an administrator has blocked its digest"));
         }
         self.transfers.try_small_blob(name, layer, MAX_ARCHIVE).await;
-        let row = self.store.meta().blob(name, layer).map_err(InternalError::from)?;
+        let row = self.store.meta().blob(name, layer)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, layer).is_err() {
             return Err(ArtifactError::Unreadable("its archive is not here"));
         }
         // A caller that waits here holds no resources.
         let _turn = self.unpacking.acquire().await.map_err(|_| ArtifactError::Unreadable("this node is stopping"))?;
-        let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await.map_err(InternalError::from)? {
+        let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await? {
             SmallBlobRead::Whole(archive) => archive,
             SmallBlobRead::TooLarge => return Err(ArtifactError::Unreadable("its archive is larger than 4 MiB")),
             SmallBlobRead::Damaged | SmallBlobRead::Absent => {
@@ -136,7 +136,7 @@ impl Artifacts {
             }
         };
         let work = move || Ok::<_, ArtifactError>(read(&archive));
-        let found = self.scope.run_blocking("unpack a chart", work).await.map_err(InternalError::from)??;
+        let found = self.scope.run_blocking("unpack a chart", work).await??;
         found.map_err(|error| {
             tracing::debug!(%name, %error, "a layer can't be unpacked");
             ArtifactError::Unreadable("its archive is damaged or too large to unpack")

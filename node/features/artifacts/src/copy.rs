@@ -145,7 +145,7 @@ impl Artifacts {
             .stored_manifest(source.repository, self.cache.proxied(source.repository).as_ref(), &digest)
             .await?;
         // During a download, the source's name may have passed to another project.
-        let named = meta.scope(source.permit.name()).map_err(InternalError::from)?;
+        let named = meta.scope(source.permit.name())?;
         found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ArtifactError::UnknownArtifact)
     }
 
@@ -157,7 +157,7 @@ impl Artifacts {
         root: &Digest,
     ) -> Result<(Vec<Tag>, Vec<Tag>), ArtifactError> {
         let (meta, mut copied, mut taken) = (self.store.meta(), Vec::new(), Vec::new());
-        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1).map_err(InternalError::from)?;
+        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1)?;
         if pushed.len() > MAX_LOOKED {
             return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
         }
@@ -166,9 +166,9 @@ impl Artifacts {
         tags.extend(pushed.into_iter().map(|tag| tag.name));
         for tag in tags {
             let reference = Reference::Tag(tag.clone());
-            let there = match meta.artifact(to, &reference).map_err(InternalError::from)? {
+            let there = match meta.artifact(to, &reference)? {
                 Some(view) => Some(view.digest),
-                None => meta.absent_manifest(to, &reference).map_err(InternalError::from)?,
+                None => meta.absent_manifest(to, &reference)?,
             };
             let is_taken = reference != *source.reference && there.is_some_and(|other| other != *root);
             if is_taken {
@@ -263,7 +263,7 @@ impl Artifacts {
         }
         let mut sizes = BTreeMap::new();
         for blob in manifest.blobs() {
-            let size = self.content.blob_size(from, &blob.digest).map_err(InternalError::from)?;
+            let size = self.content.blob_size(from, &blob.digest)?;
             sizes.extend(size.map(|size| (blob.digest, size)));
         }
         Ok(sizes)
@@ -285,7 +285,7 @@ impl Artifacts {
             let (from, to) = (source.repository.clone(), to.clone());
             let (act, lease) = (self.audit.act(permit.actor(), request), self.store.lease_end());
             let mount = MountBlob { from, from_project, to, to_project, digest, lease, quota, act };
-            self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?;
+            self.store.meta().mount_blob(mount).await?;
         }
         Ok(())
     }

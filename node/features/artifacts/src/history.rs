@@ -86,11 +86,7 @@ impl From<ManifestError> for RecordsError {
     }
 }
 
-impl From<MetaError> for RecordsError {
-    fn from(error: MetaError) -> Self {
-        Self::Internal(error.into())
-    }
-}
+storage::wraps_internal!(RecordsError);
 
 /// Converts a record to a history entry, with the names of its sites.
 pub fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
@@ -252,12 +248,12 @@ impl Artifacts {
             let is_here = meta.manifest(repository, &Reference::Digest(*digest))?.is_some();
             return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
         };
-        self.store
-            .take_from_trash((repository, scope, scope), digest, &act, &self.scope)
-            .await
-            .map_err(InternalError::from)?;
-        let body = self.store.read_whole(digest, manifest::MAX_BYTES as u64, &self.scope).await;
-        let body = body.map_err(InternalError::from)?.ok_or(RecordsError::BytesGone)?;
+        self.store.take_from_trash((repository, scope, scope), digest, &act, &self.scope).await?;
+        let body = self
+            .store
+            .read_whole(digest, manifest::MAX_BYTES as u64, &self.scope)
+            .await?
+            .ok_or(RecordsError::BytesGone)?;
         let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
         for child in parsed.children().iter().filter(|_| levels > 0) {
             match Box::pin(self.publish_again(repository, &child.digest, act.clone(), levels - 1)).await {

@@ -116,7 +116,7 @@ impl Artifacts {
     }
 
     pub(super) fn resolve(&self, name: &RepositoryName, reference: &Reference) -> Result<ArtifactView, ArtifactError> {
-        let found = self.store.meta().artifact(name, reference).map_err(InternalError::from)?;
+        let found = self.store.meta().artifact(name, reference)?;
         found.ok_or(ArtifactError::UnknownArtifact)
     }
 
@@ -130,11 +130,11 @@ impl Artifacts {
         let (meta, name) = (self.store.meta(), &repository.name);
         // Its manifest may have been fetched since it was listed.
         if view.artifact_type.is_none() {
-            view = meta.artifact(name, &Reference::Digest(view.digest)).map_err(InternalError::from)?.unwrap_or(view);
+            view = meta.artifact(name, &Reference::Digest(view.digest))?.unwrap_or(view);
         }
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
-            tags = meta.tags_of(name, &view.digest, budget.tags()).map_err(InternalError::from)?;
+            tags = meta.tags_of(name, &view.digest, budget.tags())?;
             budget.has_tags(tags.len());
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
@@ -161,7 +161,7 @@ impl Artifacts {
             described = Described::read(&stored);
             self.add_config(name, &mut described, budget).await?;
             for child in described.children.iter_mut().filter(|_| budget.takes_child()) {
-                let view = meta.artifact(name, &Reference::Digest(child.digest)).map_err(InternalError::from)?;
+                let view = meta.artifact(name, &Reference::Digest(child.digest))?;
                 child.id = view.map_or(0, |view| view.id);
             }
         }
@@ -274,7 +274,7 @@ impl Artifacts {
     ) -> Result<Vec<Digest>, ArtifactError> {
         let referrers =
             Pager::new(|last, limit| self.store.meta().referring(name, subject, Page::after(last, limit.min(most))));
-        Ok(referrers.collect(most).await.map_err(InternalError::from)?)
+        Ok(referrers.collect(most).await?)
     }
 
     pub(super) async fn views(
@@ -285,7 +285,7 @@ impl Artifacts {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
             // It may have been deleted since its digest was read.
-            views.extend(self.store.meta().artifact(name, &Reference::Digest(*digest)).map_err(InternalError::from)?);
+            views.extend(self.store.meta().artifact(name, &Reference::Digest(*digest))?);
             yield_now().await;
         }
         Ok(views)
@@ -304,7 +304,7 @@ impl Artifacts {
         proven(permit, LIST_TAGS, name)?;
         let artifact = self.look_up(name, reference).await?;
         let repository = Arc::new(self.repository_view(name)?);
-        let mut tags = self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).map_err(InternalError::from)?;
+        let mut tags = self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
     }

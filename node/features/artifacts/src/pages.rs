@@ -30,7 +30,7 @@ impl Artifacts {
         let mut cached = self.cached_artifacts(name, false).await?;
         let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
         let shown = self.store.meta().artifacts(name, ArtifactOrder::Listed { oldest_first }, slice);
-        let CountedPage { items, total } = match shown.map_err(InternalError::from)? {
+        let CountedPage { items, total } = match shown? {
             Some(shown) if cached.is_empty() => shown,
             // The project had these artifacts before it became a proxy.
             shown => {
@@ -77,7 +77,7 @@ impl Artifacts {
         if self.content.is_proxy_project(permit.name()) {
             return Ok(None);
         }
-        Ok(self.store.meta().ordered_tags(name, order, part(page, size)).map_err(InternalError::from)?)
+        Ok(self.store.meta().ordered_tags(name, order, part(page, size))?)
     }
 
     /// The top-level artifact that a reference names, with its tags.

@@ -142,7 +142,7 @@ impl Artifacts {
     }
 
     pub(super) fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ArtifactError> {
-        let found = self.store.meta().repository(name).map_err(InternalError::from)?;
+        let found = self.store.meta().repository(name)?;
         self.with_cached(name, found).ok_or(ArtifactError::UnknownRepository)
     }
 
@@ -256,7 +256,7 @@ impl Artifacts {
             return Err(ArtifactError::TooLong { found: description.len() });
         }
         let act = self.audit.act(permit.actor(), request);
-        let there = self.store.meta().describe_repository(name, description, act).await.map_err(InternalError::from)?;
+        let there = self.store.meta().describe_repository(name, description, act).await?;
         if there { Ok(()) } else { Err(ArtifactError::UnknownRepository) }
     }
 
@@ -284,13 +284,7 @@ impl Artifacts {
             deleted
         };
         // This continues if the client disconnects.
-        match self
-            .scope
-            .run("delete a repository", work)
-            .await
-            .map_err(InternalError::from)?
-            .map_err(InternalError::from)?
-        {
+        match self.scope.run("delete a repository", work).await?? {
             DeletedRepository::Done | DeletedRepository::More(_) => Ok(()),
             DeletedRepository::Absent if was_cached => Ok(()),
             DeletedRepository::Absent => Err(ArtifactError::UnknownRepository),

@@ -130,7 +130,7 @@ impl Artifacts {
             self.images(name).iter().flat_map(cached::tags).map(|tag| (tag.name.clone(), tag)).collect();
         let mut tags =
             Pager::<TagView>::new(|last, limit| self.store.meta().tag_batch(name, last.map(|it| &it.name), limit));
-        while let Some(page) = tags.next_page().await.map_err(InternalError::from)? {
+        while let Some(page) = tags.next_page().await? {
             // A pull prefers what was pushed before the project became a cache.
             for pushed in &page {
                 cached.remove(&pushed.name);
@@ -149,7 +149,7 @@ impl Artifacts {
         let order = if fields.all { ArtifactOrder::Digest } else { ArtifactOrder::Listed { oldest_first: false } };
         let (most, mut count) = (if fields.needs_manifests() { MAX_LOOKED } else { MAX_SURVEYED }, 0);
         for RepositoryView { name, .. } in &repositories {
-            let pushed = self.store.meta().artifacts(name, order, NO_ITEMS).map_err(InternalError::from)?;
+            let pushed = self.store.meta().artifacts(name, order, NO_ITEMS)?;
             let cached = self.images(name).iter().filter(|image| fields.all || image.is_listed).count();
             count += pushed.map_or(0, |page| page.total) + cached.min(cached::MAX_IMAGES) as u64;
             check_count("artifacts", count, most)?;
@@ -179,7 +179,7 @@ impl Artifacts {
         });
         let cached = self.cached_artifacts(name, fields.all).await?;
         let mut cached = Some(Vec::from_iter(cached.into_iter().map(|view| (view, Vec::new()))));
-        while let Some(page) = pushed.next_page().await.map_err(InternalError::from)?.or_else(|| cached.take()) {
+        while let Some(page) = pushed.next_page().await?.or_else(|| cached.take()) {
             let mut candidates = Vec::with_capacity(page.len());
             for (view, mut tags) in page {
                 check_count("tags of one artifact", tags.len() as u64, MAX_LOOKED)?;
@@ -199,7 +199,7 @@ impl Artifacts {
     /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
     async fn fetch_remote_manifests(&self, name: &RepositoryName) -> Result<(), ManifestError> {
         let mut remote = self.store.meta().walk_manifests(name, ManifestLocation::Remote);
-        while let Some(page) = remote.next_page().await.map_err(InternalError::from)? {
+        while let Some(page) = remote.next_page().await? {
             if !self.content.fetch_for_page(name, &page).await? {
                 return Err(manifests_unavailable());
             }

@@ -99,22 +99,18 @@ pub enum BundleError {
     Internal(#[from] InternalError),
 }
 
-macro_rules! faults {
-    ($($error:ty => $fault:expr,)+) => {
-        $(impl From<$error> for BundleError {
-            fn from(error: $error) -> Self {
-                Self::Internal($fault(error))
-            }
-        })+
-    };
+storage::wraps_internal!(BundleError);
+
+impl From<StagingError> for BundleError {
+    fn from(error: StagingError) -> Self {
+        StoreError::Uploads(error).into()
+    }
 }
 
-faults! {
-    MetaError => InternalError::from,
-    StoreError => InternalError::from,
-    LostTask => InternalError::from,
-    StagingError => |error| InternalError::Store(StoreError::Uploads(error)),
-    std::io::Error => |error| InternalError::Store(StoreError::Uploads(StagingError::Io(error))),
+impl From<std::io::Error> for BundleError {
+    fn from(error: std::io::Error) -> Self {
+        StagingError::Io(error).into()
+    }
 }
 
 /// Truncates a list of problems to its limit, and appends the number omitted.

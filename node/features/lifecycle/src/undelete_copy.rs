@@ -57,7 +57,7 @@ impl Lifecycle {
             for digest in order {
                 let projects = (repository, place.from, place.into);
                 let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
-                taken.map_err(InternalError::from)?;
+                taken?;
                 let pushed = self.last_push(&place, digest)?;
                 let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
                 let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
@@ -129,8 +129,7 @@ impl Lifecycle {
             return Ok(());
         }
         let pushed = self.last_push(place, digest)?;
-        let offered = self.store.look_into_trash((place.repository, place.from), &digest, &self.scope).await;
-        let offered = offered.map_err(InternalError::from)?;
+        let offered = self.store.look_into_trash((place.repository, place.from), &digest, &self.scope).await?;
         let found = self.read_pushed(place.repository, digest, &pushed, &place.act).await?;
         let (manifest, publish) = found.ok_or(RecordsError::BytesGone)?;
         for child in publish.children.iter().filter(|_| levels > 0) {

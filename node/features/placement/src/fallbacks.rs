@@ -53,7 +53,7 @@ impl Placement {
         let (Some(project), Some(member)) = (project, self.site.member()) else { return Ok(BTreeSet::new()) };
         let (mut ledger, mut histories, mut tags) =
             (PartLedger::default(), Vec::new(), self.store.meta().walk_tags(name));
-        while let Some(tag) = &tags.next().await.map_err(InternalError::from)? {
+        while let Some(tag) = &tags.next().await? {
             if self.registry.may_fall_back(name, tag) {
                 histories.extend(self.live_versions((project.scope, name), tag, &mut ledger).await?);
             }
@@ -93,8 +93,10 @@ impl Placement {
         tag: &Tag,
         ledger: &mut PartLedger,
     ) -> Result<Option<Vec<Version>>, ArtifactError> {
-        let newest = self.store.meta().artifact(name, &Reference::Tag(tag.clone()));
-        let Some(newest) = newest.map_err(InternalError::from)?.map(|view| view.digest) else { return Ok(None) };
+        let Some(newest) = self.store.meta().artifact(name, &Reference::Tag(tag.clone()))?.map(|view| view.digest)
+        else {
+            return Ok(None);
+        };
         let mut history = self.registry.valid_versions(name, tag)?;
         if history.iter().all(|(digest, _)| *digest == newest) {
             return Ok(None);
@@ -102,7 +104,7 @@ impl Placement {
         history.sort_by_key(|(digest, _)| *digest != newest);
         let mut versions = Vec::new();
         for (digest, written) in history {
-            if self.content.lists(name, &Reference::Digest(digest)).map_err(InternalError::from)? {
+            if self.content.lists(name, &Reference::Digest(digest))? {
                 let parts = self.content.platform_parts(name, digest).await?;
                 for &digest in &parts.all {
                     let part = ImagePart {

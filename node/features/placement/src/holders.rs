@@ -118,12 +118,12 @@ impl Placement {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
-            let found = this.store.meta().artifact(&name, &reference).map_err(InternalError::from)?;
+            let found = this.store.meta().artifact(&name, &reference)?;
             let digest = found.ok_or(ArtifactError::UnknownArtifact)?.digest;
             let parts = Arc::new(this.content.platform_parts(&name, digest).await?);
-            let here = this.site.has(&scope, &parts.all).await.map_err(InternalError::from)?.into();
+            let here = this.site.has(&scope, &parts.all).await?.into();
             // The name may have passed to another project while this was queued.
-            let is_same = this.store.meta().scope(&name.project()).map_err(InternalError::from)? == Some(scope);
+            let is_same = this.store.meta().scope(&name.project())? == Some(scope);
             let forbidden = this.projects.check_region(&name).err().map(|refusal| refusal.to_string());
             is_same
                 .then_some(ReadableImage { scope, name, digest, parts, here, forbidden })
@@ -154,11 +154,11 @@ impl Placement {
         let parts = &image.parts.all;
         let missing = image.here.iter().filter(|had| !**had).count();
         let mut missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
-        let damaged = self.store.damaged_blobs().await.map_err(InternalError::from)?;
+        let damaged = self.store.damaged_blobs().await?;
         let mut count = 0;
         for part in parts.iter().filter(|part| damaged.contains(part)) {
             // A manifest may name a digest that only another project holds.
-            count += usize::from(self.store.meta().blob(&image.name, part).map_err(InternalError::from)?.is_some());
+            count += usize::from(self.store.meta().blob(&image.name, part)?.is_some());
         }
         if count > 0 {
             missing = format!("{missing} ({count} found damaged here)");
@@ -204,7 +204,7 @@ impl Placement {
         });
         // A site that does not answer may have any part.
         let mut anywhere = here.to_vec();
-        for (peer, has) in survey.await.map_err(InternalError::from)? {
+        for (peer, has) in survey.await? {
             let has = has.ok();
             for (at, is_held) in anywhere.iter_mut().enumerate() {
                 *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
@@ -259,7 +259,7 @@ impl Placement {
     ) -> Result<u64, ArtifactError> {
         let mut missing = 0;
         for part in self.content.parts_of(name, digest).await? {
-            let row = self.store.meta().held(&part).map_err(InternalError::from)?;
+            let row = self.store.meta().held(&part)?;
             missing += u64::from(row.is_none_or(|row| row.quarantined.is_some()));
             tokio::task::coop::consume_budget().await;
         }

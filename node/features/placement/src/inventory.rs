@@ -173,7 +173,7 @@ impl Placement {
         name: &RepositoryName,
         only: Option<&[Digest]>,
     ) -> Result<RepositoryInventory, ArtifactError> {
-        let repository = self.store.meta().repository(name).map_err(InternalError::from)?;
+        let repository = self.store.meta().repository(name)?;
         let Some(repository) = repository else { return Ok(RepositoryInventory::default()) };
         if repository.artifacts.max(repository.tags) > MAX_IMAGES as u64 {
             return Err(ArtifactError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
@@ -183,9 +183,9 @@ impl Placement {
         let found = if repository.artifacts + repository.tags <= SMALL {
             read().await
         } else {
-            self.scope.drive("list the images of a repository", read).await.map_err(InternalError::from)?
+            self.scope.drive("list the images of a repository", read).await?
         };
-        let mut found = found.map_err(InternalError::from)?;
+        let mut found = found?;
         self.model.read(|snapshot| {
             let labelled: BTreeSet<_> = snapshot.labelled().manifests(&scope, name).collect();
             for image in found.images.iter_mut().filter(|image| labelled.contains(&image.digest)) {

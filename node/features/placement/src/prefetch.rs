@@ -200,7 +200,7 @@ impl Placement {
     ) -> Result<Option<protocol::Digest>, BlobError> {
         let Some(cache) = cache else {
             self.projects.check_region(name)?;
-            return Ok(self.store.meta().artifact(name, &reference).map_err(InternalError::from)?.map(|it| it.digest));
+            return Ok(self.store.meta().artifact(name, &reference)?.map(|it| it.digest));
         };
         cache.check_included()?;
         Ok(Some(match reference {

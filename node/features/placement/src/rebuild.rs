@@ -55,7 +55,7 @@ impl JobKind for RebuildJob {
         if earlier.is_empty() {
             job.log("no removed site had this site's name, so only what policies want here is fetched");
         }
-        let written = placement.site.repositories_written_by(&earlier).await.map_err(InternalError::from)?;
+        let written = placement.site.repositories_written_by(&earlier).await?;
         let mut run = Rebuild { placement, job, earlier, written, report: SiteRebuildReport::default() };
         let mut repositories = RepositoryWalk::new(placement);
         while let Some((project, name)) = repositories.next().await? {
@@ -120,7 +120,7 @@ impl Rebuild<'_> {
         let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory)?;
         for (at, image) in inventory.images.iter().enumerate() {
             base::workers::yield_now().await;
-            let pushers = service.transfers.pushers_of(name, &image.digest).map_err(InternalError::from)?;
+            let pushers = service.transfers.pushers_of(name, &image.digest)?;
             let rules = wanted.remove(&at).unwrap_or_default();
             let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
                 BTreeSet::new()

@@ -81,7 +81,7 @@ impl ImageWalk {
         let all = Pager::<(Digest, _)>::new(|last, limit| {
             Ok(Listing::up_to(limit, placement.store.meta().last_pulls(name, last.map(|it| &it.0), limit)?))
         });
-        let all = all.collect(MAX_MANIFESTS).await.map_err(InternalError::from)?;
+        let all = all.collect(MAX_MANIFESTS).await?;
         let (unreached, mut images) = (all.into_iter().map(|(digest, _)| digest).collect(), VecDeque::new());
         for image in placement.inventory(&PlacementRules::default(), name).await?.images {
             let reference = image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));

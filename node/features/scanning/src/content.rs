@@ -120,7 +120,7 @@ impl Scanning {
         if let Some(manifest) = self.gates.manifest_here(&image.repository, &image.digest).await? {
             return Ok(ContentClass::of(&manifest) == ContentClass::Image);
         }
-        let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).map_err(InternalError::from)?;
+        let heads = self.store.meta().heads(&manifest_topic(image, &image.digest))?;
         let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
         if matches!(&value, Some(Value::Pushed(it)) if it.subject.is_some()) {
             // Mostly a signature, but a subject does not keep an image from running.
@@ -129,6 +129,6 @@ impl Scanning {
             return Ok(manifest.is_some_and(|manifest| ContentClass::of(&manifest) == ContentClass::Image));
         }
         let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty());
-        Ok(may_be && self.is_pushed(&image.repository, &image.digest).map_err(InternalError::from)?)
+        Ok(may_be && self.is_pushed(&image.repository, &image.digest)?)
     }
 }

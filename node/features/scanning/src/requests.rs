@@ -86,7 +86,7 @@ impl Scanning {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Vec<(ScanTarget, Option<String>)>, ArtifactError> {
-        let pushed = self.store.meta().artifact(name, reference).map_err(InternalError::from)?;
+        let pushed = self.store.meta().artifact(name, reference)?;
         let is_meant = |digest: &Digest, tags: &[protocol::Tag]| match reference {
             Reference::Digest(wanted) => wanted == digest,
             Reference::Tag(wanted) => tags.contains(wanted),
@@ -110,8 +110,7 @@ impl Scanning {
                     found.push((image, platform));
                     continue;
                 }
-                let mut stored =
-                    self.store.meta().manifest(name, &Reference::Digest(digest)).map_err(InternalError::from)?;
+                let mut stored = self.store.meta().manifest(name, &Reference::Digest(digest))?;
                 if stored.is_none() && self.cache.proxied(name).is_some() {
                     stored = self.cache.shown(name, &digest).await.ok().flatten().map(|shown| shown.manifest);
                 }
@@ -191,11 +190,11 @@ impl Scanning {
     /// Returns true if some site's scan of this type has left its result.
     fn has_result(&self, image: &ScanTarget, kind: ScanType) -> Result<bool, ArtifactError> {
         if kind == ScanType::Sbom {
-            let all = self.evidence_of(image).map_err(InternalError::from)?;
+            let all = self.evidence_of(image)?;
             return Ok(all.iter().any(|(kind, _)| *kind == EvidenceKind::Sbom));
         }
         let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest);
-        Ok(!verdicts.map_err(InternalError::from)?.is_empty())
+        Ok(!verdicts?.is_empty())
     }
 
     /// The scan and the verdict of each image of an artifact.
@@ -210,10 +209,9 @@ impl Scanning {
         for (image, platform) in self.images_meant(permit, name, reference).await? {
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_queue().state(&image).cloned();
-            let verdicts = self.gates.verdicts_of(image.scope, name, &image.digest).map_err(InternalError::from)?;
+            let verdicts = self.gates.verdicts_of(image.scope, name, &image.digest)?;
             let (verdict, state) = (verdicts.first(), state.as_ref());
-            let scanned =
-                self.last_scanned((image.scope, name, &image.digest), verdict).map_err(InternalError::from)?;
+            let scanned = self.last_scanned((image.scope, name, &image.digest), verdict)?;
             let shown = |at: Option<Timestamp>| at.map_or(Time::NEVER, time);
             scans.push(ImageScan {
                 digest: image.digest.to_string(),
@@ -255,7 +253,7 @@ impl Scanning {
         if log.is_some() {
             return Ok(log);
         }
-        let verdicts = self.gates.verdicts_of(image.scope, name, &image.digest).map_err(InternalError::from)?;
+        let verdicts = self.gates.verdicts_of(image.scope, name, &image.digest)?;
         let line = |one: &SiteVerdict| JobLogLine {
             at: one.verdict.scanned.0,
             text: site_shown(one, permit)

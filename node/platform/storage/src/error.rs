@@ -21,3 +21,18 @@ impl From<MetaError> for InternalError {
         Self::Store(error.into())
     }
 }
+
+/// Lets `?` convert failures of the store and lost tasks to an error that wraps an [`InternalError`].
+#[macro_export]
+macro_rules! wraps_internal {
+    ($error:ty) => {
+        $crate::wraps_internal!($error: $crate::meta::MetaError, $crate::store::StoreError, base::workers::LostTask);
+    };
+    ($error:ty: $($cause:ty),+) => {
+        $(impl From<$cause> for $error {
+            fn from(cause: $cause) -> Self {
+                $crate::error::InternalError::from(cause).into()
+            }
+        })+
+    };
+}

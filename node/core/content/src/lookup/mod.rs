@@ -100,7 +100,7 @@ impl Content {
         let late = || FetchError::Unreachable("its records have not arrived from the site that has them".into());
         without_slot(Box::pin(arrival)).await.map_err(|_| manifests_unavailable())?.ok_or_else(late)??;
         // A block or a gate may have come with them.
-        self.model.refresh().map_err(InternalError::from)?;
+        self.model.refresh()?;
         self.pushed_manifest(name, reference).await
     }
 

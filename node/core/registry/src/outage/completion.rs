@@ -257,7 +257,7 @@ impl Registry {
         }
         let is_new = |entry: &mut Retry<Entry>| !std::mem::replace(&mut entry.value.is_stored, true);
         if self.outage.queue.lock().0.get_mut(&image.key()).is_some_and(is_new) {
-            INCOMPLETE.put(self.store.meta(), image.stored_name(), image).await.map_err(InternalError::from)?;
+            INCOMPLETE.put(self.store.meta(), image.stored_name(), image).await?;
         }
         let Some(cache) = self.cache.proxied(name) else {
             let fetched = fetcher(name.clone(), *digest, platforms.clone()).await;

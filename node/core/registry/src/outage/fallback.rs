@@ -303,14 +303,11 @@ impl Registry {
         newest: Digest,
     ) -> Result<Option<Fallback>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        let is_pushed = meta.artifact(name, &reference).map_err(InternalError::from)?.is_some();
+        let is_pushed = meta.artifact(name, &reference)?.is_some();
         let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
         let has_moved = match &cached {
             Some(versions) => versions.iter().any(|digest| *digest != newest),
-            None => {
-                meta.tag_history(name, tag, 2).map_err(InternalError::from)?.len() > 1
-                    || !meta.former_targets(name, tag).map_err(InternalError::from)?.is_empty()
-            }
+            None => meta.tag_history(name, tag, 2)?.len() > 1 || !meta.former_targets(name, tag)?.is_empty(),
         };
         if !has_moved || !self.may_fall_back(name, tag) {
             return Ok(None);
@@ -345,7 +342,7 @@ impl Registry {
                 whole.extend(self.obstacle(name, &image, 1).await?.is_none().then_some(platform));
             }
             // An index that names a deleted manifest keeps it readable.
-            let deleted = self.store.meta().deleted_manifest(name, &digest).map_err(InternalError::from)?;
+            let deleted = self.store.meta().deleted_manifest(name, &digest)?;
             if whole.is_empty() || deleted.is_some() {
                 continue;
             }
@@ -384,13 +381,13 @@ impl Registry {
     /// Returns a tag's digest according to the records, or to the upstream's last response.
     pub fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        if let Some(pushed) = meta.artifact(name, &reference).map_err(InternalError::from)? {
+        if let Some(pushed) = meta.artifact(name, &reference)? {
             return Ok(Some(pushed.digest));
         }
         match self.cache.proxied(name) {
             Some(cache) => Ok(self.cache.newest(&cache, tag).map_err(ManifestError::from)?),
             // A tag's record may arrive before that of its manifest.
-            None => Ok(meta.absent_manifest(name, &reference).map_err(InternalError::from)?),
+            None => Ok(meta.absent_manifest(name, &reference)?),
         }
     }
 

@@ -112,7 +112,7 @@ impl Registry {
         };
         let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
         let key = key(scope.ok_or(ArtifactError::UnknownRepository)?, name, tag);
-        let last = CHANGEOVERS.get(self.store.meta(), &key).map_err(InternalError::from)?;
+        let last = CHANGEOVERS.get(self.store.meta(), &key)?;
         let last = last.filter(|it| it.ended.is_none()).and_then(|it| it.served);
         if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
             return Ok(Some(wanted));
@@ -149,7 +149,7 @@ impl Registry {
     pub async fn review_changeovers(&self, only: Option<&RepositoryName>) -> Result<(), ArtifactError> {
         let _turn = self.outage.changeovers.lock().await;
         let (meta, mut rows, mut outcome) = (self.store.meta(), Vec::new(), Ok(()));
-        let known = BTreeMap::from_iter(CHANGEOVERS.list(meta, "").map_err(InternalError::from)?);
+        let known = BTreeMap::from_iter(CHANGEOVERS.list(meta, "")?);
         let mut tags: BTreeSet<(ScopeId, RepositoryName, Tag)> = self.model.read(|snapshot| {
             let named = snapshot.tag_overrides().all().filter_map(|(scope, it)| {
                 let name = format!("{}/{}", snapshot.project_of(scope)?.name, it.repository);
@@ -169,7 +169,7 @@ impl Registry {
             tokio::task::coop::consume_budget().await;
         }
         if !rows.is_empty() {
-            meta.put_locals(rows).await.map_err(InternalError::from)?;
+            meta.put_locals(rows).await?;
         }
         outcome
     }

@@ -42,7 +42,7 @@ impl Registry {
             let rules = view.rules_at(view.me(), &project, name.path());
             platforms.extend(rules.iter().flat_map(|rule| &rule.policy().platforms).cloned());
         }
-        platforms.extend(self.platforms_in_use(name).map_err(InternalError::from)?);
+        platforms.extend(self.platforms_in_use(name)?);
         Ok(platforms.into_iter().take(MAX_PLATFORMS).collect())
     }
 
@@ -61,7 +61,7 @@ impl Registry {
     ) -> Result<Vec<(Digest, String)>, ArtifactError> {
         let parents = match self.cache.proxied(name) {
             Some(cache) => self.cache.naming(&cache, child, MAX_PARENTS),
-            None => self.store.meta().parents_of(name, child, MAX_PARENTS).map_err(InternalError::from)?,
+            None => self.store.meta().parents_of(name, child, MAX_PARENTS)?,
         };
         let (mut found, mut read) = (Vec::new(), 0);
         for parent in parents {

@@ -93,7 +93,7 @@ impl Registry {
             let mut is_whole = image.is_whole();
             for (at, (index, platform)) in self.indexes_of(name, &digest).await?.into_iter().enumerate() {
                 if at == 0 {
-                    self.record_platform(name, &platform).map_err(InternalError::from)?;
+                    self.record_platform(name, &platform)?;
                 }
                 is_whole &= self.parts_to_complete(name, index, &[platform].into()).await?.is_whole();
             }
@@ -146,8 +146,8 @@ impl Registry {
         for (at, (index, platform)) in self.indexes_of(name, &image.digest).await?.into_iter().enumerate() {
             let mut platforms = BTreeSet::new();
             if at == 0 {
-                platforms = self.platforms_in_use(name).map_err(InternalError::from)?;
-                self.record_platform(name, &platform).map_err(InternalError::from)?;
+                platforms = self.platforms_in_use(name)?;
+                self.record_platform(name, &platform)?;
             }
             platforms.insert(platform);
             if self.parts_to_complete(name, index, &platforms).await?.missing().any(|it| !own.contains(&it.digest)) {
@@ -161,8 +161,8 @@ impl Registry {
     pub(crate) async fn lacks_parts(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
         let Some(key) = self.outage.settled.miss((name, digest, "whole")) else { return Ok(false) };
         let (meta, reference) = (self.store.meta(), protocol::Reference::Digest(digest));
-        if meta.manifest(name, &reference).map_err(InternalError::from)?.is_none() {
-            return Ok(meta.absent_manifest(name, &reference).map_err(InternalError::from)?.is_some());
+        if meta.manifest(name, &reference)?.is_none() {
+            return Ok(meta.absent_manifest(name, &reference)?.is_some());
         }
         let platforms = self.platforms_here(name).await?;
         let lacks_parts = self.content.pull_parts(name, digest, &platforms).await?.missing().next().is_some();

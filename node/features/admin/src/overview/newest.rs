@@ -50,7 +50,7 @@ impl Admin {
     ) -> impl Future<Output = Result<NewestImages, ArtifactError>> + Send + use<> {
         let this = self.clone();
         async move {
-            let NewestImages { images: found, mut more } = this.newest_tags().await.map_err(InternalError::from)?;
+            let NewestImages { images: found, mut more } = this.newest_tags().await?;
             let (mut images, mut room) = (Vec::new(), MAX_PARTS);
             for image in found {
                 let parts = match this.content.platform_parts(&image.repository, image.artifact.digest).await {

@@ -113,7 +113,7 @@ impl Artifacts {
         if !self.content.is_stored(&self.content.names_of(name), &blob.digest)? {
             return Err(BlobError::Unknown);
         }
-        let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await.map_err(InternalError::from)?;
+        let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
         Ok(text.filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
     }

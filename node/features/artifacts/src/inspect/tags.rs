@@ -33,7 +33,7 @@ impl Artifacts {
         let (images, mut artifacts, mut shown) = (self.images(name), BTreeMap::new(), Vec::new());
         for TagView { name: tag, digest, pushed, pulled, .. } in page {
             if let Entry::Vacant(entry) = artifacts.entry(digest) {
-                let own = self.store.meta().artifact(name, &Reference::Digest(digest)).map_err(InternalError::from)?;
+                let own = self.store.meta().artifact(name, &Reference::Digest(digest))?;
                 let view = match (own, images.iter().find(|image| image.digest == digest)) {
                     (None, Some(image)) => self.cached_view(name, image).await?,
                     (own, _) => own,
@@ -71,7 +71,7 @@ impl Artifacts {
     ) -> Result<Vec<HistoryEntry>, ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
         let knows_members = self.model.read(|snapshot| visibility.has(snapshot, LIST_MEMBERS, permit.name()));
-        let mut versions = self.tag_versions(name, tag, limit).map_err(InternalError::from)?;
+        let mut versions = self.tag_versions(name, tag, limit)?;
         if versions.is_empty() || !knows_members {
             self.look_up(name, &Reference::Tag(tag.clone())).await?;
         }

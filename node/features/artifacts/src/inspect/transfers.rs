@@ -92,8 +92,12 @@ impl Artifacts {
         tag: &Tag,
         cached: Option<Digest>,
     ) -> Result<ImageDownloads, ArtifactError> {
-        let pushed = self.store.meta().artifact(repository, &Reference::Tag(tag.clone()));
-        let digest = pushed.map_err(InternalError::from)?.map(|artifact| artifact.digest).or(cached);
+        let digest = self
+            .store
+            .meta()
+            .artifact(repository, &Reference::Tag(tag.clone()))?
+            .map(|artifact| artifact.digest)
+            .or(cached);
         // Without a digest the filter would match the whole repository.
         let limit = if digest.is_some() { usize::MAX } else { 0 };
         let list =

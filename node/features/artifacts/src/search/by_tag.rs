@@ -31,7 +31,7 @@ impl Artifacts {
             .read(|snapshot| [LIST_REPOSITORIES, LIST_ARTIFACTS].map(|it| visibility.repositories(snapshot, it, only)));
         // The index lacks the tags of upstreams.
         let is_of_cache = only.is_some_and(|project| self.content.is_proxy_project(project));
-        if visible[1].is_nothing() || is_of_cache || !meta.refresh_tag_index().map_err(InternalError::from)? {
+        if visible[1].is_nothing() || is_of_cache || !meta.refresh_tag_index()? {
             return Ok(false);
         }
         let is_searched = |name: &RepositoryName| {
@@ -42,7 +42,7 @@ impl Artifacts {
             if !progress.goes_on(self.clock.monotonic()) {
                 break;
             }
-            if let Some(view) = meta.repository(&name).map_err(InternalError::from)? {
+            if let Some(view) = meta.repository(&name)? {
                 let open = open_terms(&terms, &view);
                 if tags.len() < AT_ONCE {
                     self.search_artifacts(&name, self.tagged_as(&name, tags)?, &open, progress).await?;

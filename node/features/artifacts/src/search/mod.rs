@@ -234,7 +234,7 @@ impl Artifacts {
         let mut pushed = Pager::<TaggedArtifact>::new(|last, limit| {
             self.store.meta().tagged_artifacts(name, last.map(|it| (it.pushed, it.id)), (limit, MAX_LOOKED))
         });
-        while let Some(page) = pushed.next_page().await.map_err(InternalError::from)? {
+        while let Some(page) = pushed.next_page().await? {
             if !self.search_artifacts(name, page, terms, progress).await? {
                 return Ok(());
             }

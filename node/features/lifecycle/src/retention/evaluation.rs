@@ -282,7 +282,7 @@ impl RetentionSurvey {
         };
         let evaluated =
             self.lifecycle.scope.drive("judge the images of a repository", move || judging.evaluate(images));
-        let RepositoryVerdicts { verdicts, guarded, overlooked } = evaluated.await.map_err(InternalError::from)??;
+        let RepositoryVerdicts { verdicts, guarded, overlooked } = evaluated.await??;
         for (guard, images) in guarded {
             self.count_guarded(guard, images);
         }

@@ -39,11 +39,7 @@ impl From<InternalError> for RetentionError {
     }
 }
 
-impl From<MetaError> for RetentionError {
-    fn from(error: MetaError) -> Self {
-        InternalError::from(error).into()
-    }
-}
+storage::wraps_internal!(RetentionError);
 
 /// Whether a project has what Harbor calls a retention policy.
 pub fn has_policy(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {

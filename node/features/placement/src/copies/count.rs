@@ -88,7 +88,7 @@ impl Placement {
         let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };
         while let Some((project, name)) = repositories.next().await? {
             if total(&counts) >= MAX_IMAGES {
-                let row = self.store.meta().repository(&name).map_err(InternalError::from)?;
+                let row = self.store.meta().repository(&name)?;
                 counts.uncounted += row.map_or(0, |row| row.artifacts);
                 continue;
             }

@@ -33,7 +33,7 @@ impl Placement {
     /// `announced` has the kept versions of the last review.
     async fn review_overrides(&self, announced: &mut Vec<KeptVersion>) -> Result<(), ArtifactError> {
         let (reviewed, mut targets) = (self.registry.review_changeovers(None).await, BTreeSet::new());
-        for it in self.registry.changeovers().map_err(InternalError::from)? {
+        for it in self.registry.changeovers()? {
             if let Some(version) = it.awaited.map(Version::Digest) {
                 let platforms = self.registry.platforms_here(&it.repository).await?;
                 targets.insert(Target { scope: it.scope, repository: it.repository, version, platforms });
@@ -44,7 +44,7 @@ impl Placement {
             *self.in_use.awaited.lock() = targets;
             self.in_use.fill_queue(&self.in_use.sets());
         }
-        let kept = self.kept_for_overrides().map_err(InternalError::from)?;
+        let kept = self.kept_for_overrides()?;
         if std::mem::replace(announced, kept) != *announced {
             self.in_use.send.notify_one();
         }

@@ -140,7 +140,7 @@ impl Placement {
             for (&manifest, blobs) in &unwanted.manifests {
                 let mut bytes = 0;
                 for blob in blobs {
-                    let size = self.content.blob_size(&name, blob).map_err(InternalError::from)?;
+                    let size = self.content.blob_size(&name, blob)?;
                     bytes += *found.sizes.entry(*blob).or_insert(size.unwrap_or(0));
                 }
                 found.copies.push(SpareCopy {

@@ -109,15 +109,10 @@ impl Placement {
         let mut used = BTreeMap::new();
         // Small blobs are stored with their manifests, wherever those are.
         let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
-        let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalError::from)?;
+        let mut manifests = self.stored_blobs(name, larger_than).await?;
         if !is_forbidden && !manifests.is_empty() {
             let mut reasons = self.keep_reasons(view, &placement, name, (remover, unused_for)).await?;
-            let in_sets = self
-                .kept_versions(project.scope)
-                .await
-                .map_err(InternalError::from)?
-                .into_iter()
-                .filter(|it| it.repository == *name);
+            let in_sets = self.kept_versions(project.scope).await?.into_iter().filter(|it| it.repository == *name);
             reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
             let mut kept = BTreeMap::<&str, BTreeSet<Digest>>::new();
@@ -131,8 +126,7 @@ impl Placement {
             }
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
-                let listed =
-                    self.store.meta().artifact(name, &Reference::Digest(*manifest)).map_err(InternalError::from)?;
+                let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest))?;
                 let is_pushed_here = self.content.is_pushed_here(name, manifest)?;
                 if self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for)
                     || remover.respects(KeepReason::PushedHere) && is_pushed_here
@@ -142,7 +136,7 @@ impl Placement {
                 // Otherwise the first layers of a slow download could make room for its last ones.
                 let period = if remover == Remover::Policy { unused_for } else { Duration::MAX };
                 for blob in blobs.iter().filter(|_| !is_pushed_here) {
-                    if !needed.contains(blob) && self.store.arrived_within(blob, period).map_err(InternalError::from)? {
+                    if !needed.contains(blob) && self.store.arrived_within(blob, period)? {
                         needed.insert(*blob);
                         kept.entry("recent_fetch").or_default().insert(*manifest);
                     }

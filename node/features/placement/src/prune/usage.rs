@@ -57,26 +57,22 @@ impl Placement {
         };
         let (mut kept, mut pinned) = (Vec::new(), BTreeMap::new());
         while let Some((project, name)) = repositories.next().await? {
-            let stored = self.stored_blobs(&name, None).await.map_err(InternalError::from)?;
+            let stored = self.stored_blobs(&name, None).await?;
             if stored.is_empty() {
                 continue;
             }
             for manifest in stored.keys() {
-                add(
-                    *manifest,
-                    self.store.meta().held(manifest).map_err(InternalError::from)?.map_or(0, |row| row.size),
-                    None,
-                );
+                add(*manifest, self.store.meta().held(manifest)?.map_or(0, |row| row.size), None);
             }
             for blob in stored.into_values().flatten() {
-                add(blob, self.content.blob_size(&name, &blob).map_err(InternalError::from)?.unwrap_or(0), None);
+                add(blob, self.content.blob_size(&name, &blob)?.unwrap_or(0), None);
                 tokio::task::coop::consume_budget().await;
             }
             let reasons =
                 self.keep_reasons(&view, &view.for_project(&project), &name, (Remover::Pressure, IN_FLIGHT)).await?;
             kept.push((name, reasons));
         }
-        let in_sets = self.all_kept_versions().await.map_err(InternalError::from)?;
+        let in_sets = self.all_kept_versions().await?;
         kept.extend(in_sets.iter().map(|it| (it.repository.clone(), vec![(it.digest, it.reason())])));
         for (name, reasons) in kept {
             let is_cached = self.cache.proxied(&name).is_some();
@@ -93,7 +89,7 @@ impl Placement {
         for (size, reason) in blobs.into_values() {
             *sums.entry(reason.map_or("spare", KeepReason::name)).or_default() += size;
         }
-        let total = self.store.meta().counts().map_err(InternalError::from)?.bytes;
+        let total = self.store.meta().counts()?.bytes;
         let rest = total.saturating_sub(sums.values().sum());
         // A cached layer that a pushed image shares is counted already.
         let cached = self.cache.totals().held.saturating_sub(pinned.values().sum()).min(rest);

@@ -183,7 +183,7 @@ impl Placement {
                 conflict(format!("{name}:{tag} has no earlier version that can be pulled: choose one with `tag move`"))
             })?,
             (Some(to), _) => {
-                let found = self.store.meta().artifact(name, to).map_err(InternalError::from)?;
+                let found = self.store.meta().artifact(name, to)?;
                 found.ok_or(ArtifactError::UnknownArtifact)?.digest
             }
         };
@@ -275,8 +275,8 @@ impl Placement {
     /// it, so a second rollback goes further back, and never releases the bad version again.
     async fn previous_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let (meta, current, mut line) = (self.store.meta(), self.registry.newest_version(name, tag)?, Vec::new());
-        let history = meta.tag_history(name, tag, MAX_HISTORY).map_err(InternalError::from)?;
-        let former = meta.former_targets(name, tag).map_err(InternalError::from)?;
+        let history = meta.tag_history(name, tag, MAX_HISTORY)?;
+        let former = meta.former_targets(name, tag)?;
         let valid = history.iter().filter(|it| !it.is_void).filter_map(|it| it.digest);
         for digest in valid.chain(former.iter().map(|(digest, _)| *digest)).rev().chain(current) {
             line.truncate(line.iter().position(|it| *it == digest).unwrap_or(line.len()));
@@ -284,7 +284,7 @@ impl Placement {
         }
         line.retain(|digest| Some(*digest) != current);
         for digest in line.into_iter().rev().take(MAX_TRIED) {
-            if self.content.lists(name, &Reference::Digest(digest)).map_err(InternalError::from)?
+            if self.content.lists(name, &Reference::Digest(digest))?
                 && self.refusal_to_release(name, digest, EvidenceSource::Local).await?.is_none()
             {
                 return Ok(Some(digest));

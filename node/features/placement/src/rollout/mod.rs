@@ -180,7 +180,7 @@ impl Placement {
             rules: Vec::new(),
             tagged: None,
         };
-        let pushed = self.store.meta().artifact(name, reference).map_err(InternalError::from)?;
+        let pushed = self.store.meta().artifact(name, reference)?;
         let Some(proxied) = self.cache.proxied(name).filter(|_| pushed.is_none()) else {
             let lineage = self.lineage(name, reference)?;
             let mut releases = self.releases(view, project, name, Some(lineage.as_slice())).await?;

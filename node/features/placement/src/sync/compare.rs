@@ -75,7 +75,7 @@ impl Placement {
         recheck: Recheck,
         shares: &mut Shares<'_>,
     ) -> Result<(), ArtifactError> {
-        let row = self.store.meta().repository(name).map_err(InternalError::from)?;
+        let row = self.store.meta().repository(name)?;
         let (manifests, tags, last_pull) = row.map_or((0, 0, None), |row| (row.manifests, row.tags, row.last_pull));
         let is_cache = project.proxied.is_some();
         let (inventory, now) = (self.inventory(view.rules(), name).await?, self.clock.now());
@@ -95,7 +95,7 @@ impl Placement {
         let rules: Vec<&PlacementRule> = shares.iter().map(|(_, rule, _)| *rule).collect();
         let placement = ProjectPlacement::new(project.name.as_str(), rules, near);
         let assigned = placement.at_site(view.me(), name.path(), images, now);
-        let recheck = self.with_owners(name, recheck).await.map_err(InternalError::from)?;
+        let recheck = self.with_owners(name, recheck).await?;
         for (key, rule, share) in shares {
             share.fingerprint = hash;
             let selected = images.iter().zip(rule.mismatches(images, now)).filter(|(_, mismatch)| mismatch.is_none());

@@ -58,7 +58,7 @@ impl Scanning {
         let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());
         while let Some(digest) = open.pop() {
             let row = self.store.meta().artifact(repository, &Reference::Digest(digest));
-            let children = match row.map_err(InternalError::from)? {
+            let children = match row? {
                 Some(_) => self.content.parts_named(repository, &digest)?.1,
                 None => {
                     let cached = self.gates.manifest_here(repository, &digest).await?;

@@ -127,11 +127,11 @@ impl Scanning {
             return Ok(None);
         };
         self.transfers.try_small_blob(&recorded, &digest, size).await;
-        let row = self.store.meta().blob(&recorded, &digest).map_err(InternalError::from)?;
+        let row = self.store.meta().blob(&recorded, &digest)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, &digest).is_err() {
             return Ok(None);
         }
-        let bytes = self.store.read_whole(&digest, size, &self.scope).await.map_err(InternalError::from)?;
+        let bytes = self.store.read_whole(&digest, size, &self.scope).await?;
         Ok(bytes.filter(|bytes| serde_json::from_slice::<IgnoredAny>(bytes).is_ok()))
     }
 }

@@ -245,7 +245,7 @@ impl Scanning {
         with_tags: bool,
     ) -> Result<CountedPage<VulnerabilityItem>, ArtifactError> {
         let named = self.images_named_by(scope, &query.images).await?;
-        let index = self.finding_index().await.map_err(InternalError::from)?;
+        let index = self.finding_index().await?;
         let images = self.evaluated_images(&index, (scope, &query.images), named.as_ref()).await;
         let mut found = matches(&images, &index.texts, query);
         let total = found.len() as u64;
@@ -274,7 +274,7 @@ impl Scanning {
         if choice.references.is_empty() {
             return Ok(None);
         }
-        let index = self.finding_index().await.map_err(InternalError::from)?;
+        let index = self.finding_index().await?;
         let names: Vec<_> =
             chosen_repositories(&index, scope, choice).into_iter().map(|(_, name, _)| name.clone()).collect();
         drop(index);

@@ -71,7 +71,7 @@ impl Scanning {
         parts: SummaryParts,
     ) -> Result<SecuritySummary, ArtifactError> {
         let named = self.images_named_by(scope, choice).await?;
-        let index = self.finding_index().await.map_err(InternalError::from)?;
+        let index = self.finding_index().await?;
         let images = self.evaluated_images(&index, (scope, choice), named.as_ref()).await;
         let mut cves = if parts.cves { worst_cves(&images, &index.texts) } else { Vec::new() };
         drop(index);
@@ -115,7 +115,7 @@ impl Scanning {
         let (mut total, mut in_part) = (0, BTreeSet::new());
         for project in &projects {
             if choice.repository.is_none() && scope.repositories.has_all_of(&project.name) {
-                total += self.store.meta().list_totals(Some(&project.name)).map_err(InternalError::from)?.artifacts;
+                total += self.store.meta().list_totals(Some(&project.name))?.artifacts;
             } else {
                 in_part.insert(project.name.clone());
             }
