@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::os::relaxed_verifier::RelaxedVerifier;
 use base::os::trusted_certificates::believing;
 use protocol::Timestamp;
 use protocol::io::Clock;
@@ -23,7 +24,9 @@ pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfi
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     let builder = if trust.insecure {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = RelaxedVerifier { issuer: None, checks_name: false, algorithms };
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
     } else if trust.authorities.is_empty() {
         builder.with_root_certificates(known(now))
     } else {
@@ -76,44 +79,5 @@ struct Time(Arc<dyn Clock>);
 impl TimeProvider for Time {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(Duration::from_millis(self.0.now().0)))
-    }
-}
-
-/// Accepts any certificate, but still requires the server to hold its key.
-#[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Anybody {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use base::os::relaxed_verifier::RelaxedVerifier;
 use base::os::trusted_certificates::believing;
 use protocol::io::FileSystem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -35,7 +36,7 @@ pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) ->
         }
     };
     let checks_name = settings.verification == Verification::IssuerAndName;
-    let verifier = Verifier { issuer, checks_name, algorithms: provider.signature_verification_algorithms };
+    let verifier = RelaxedVerifier { issuer, checks_name, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
@@ -44,53 +45,4 @@ pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) ->
 fn read_certificates(fs: &dyn FileSystem, path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = crate::files::read(fs, Path::new(path)).map_err(|error| error.to_string())?.ok_or("no such file")?;
     CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| error.to_string())
-}
-
-#[derive(Debug)]
-struct Verifier {
-    issuer: Option<Arc<dyn ServerCertVerifier>>,
-    checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(issuer) = &self.issuer else { return Ok(ServerCertVerified::assertion()) };
-        match issuer.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // The name is checked after the chain.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
-            outcome => outcome,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -17,6 +17,7 @@ mod machine;
 mod memory;
 mod network;
 pub mod outbound;
+pub mod relaxed_verifier;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
 mod send_queue;
