@@ -101,13 +101,8 @@ impl Services {
         };
         let admin = Admin::new(node, &core, parts);
         admin.register(registrations);
-        Self {
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            clock: Arc::clone(&node.clock),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            resources: Arc::clone(&node.resources),
+        wiring::service! {
+            ..node { model, site, clock, cache, audit, resources },
             projects: core.projects,
             gates: core.gates,
             registry: core.registry,

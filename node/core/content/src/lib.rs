@@ -66,15 +66,9 @@ impl Content {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, projects: &Arc<Projects>) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, transfers, cache, clock, scope },
             projects: Arc::clone(projects),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             home_tags: Arc::default(),
             lookups: Arc::default(),
             unseen_sites: Arc::default(),

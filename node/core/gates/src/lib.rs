@@ -77,17 +77,10 @@ impl Gates {
         content: &Arc<Content>,
         scan_requests: mpsc::Sender<(RepositoryName, Digest)>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, transfers, cache, audit, clock, scope },
             projects: Arc::clone(projects),
             content: Arc::clone(content),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             state: Arc::default(),
             scan_requests,
         })

@@ -50,14 +50,8 @@ impl Projects {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            audit: Arc::clone(&node.audit),
-            clock: Arc::clone(&node.clock),
-            entropy: Arc::clone(&node.entropy),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, transfers, audit, clock, entropy },
         })
     }
 }

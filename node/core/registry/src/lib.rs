@@ -111,20 +111,12 @@ impl Registry {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, projects: &Arc<Projects>, content: &Arc<Content>, gates: &Arc<Gates>) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            disk: node.disk.clone(),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
+        Arc::new(wiring::service! {
+            ..node { store, disk, model, site, transfers, cache, audit, clock, scope },
             projects: Arc::clone(projects),
             content: Arc::clone(content),
             gates: Arc::clone(gates),
             tag_fallbacks: Counter::default(),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             project_creation: node.config.projects.create,
             max_page: node.config.limits.page as usize,
             pulls: Arc::default(),

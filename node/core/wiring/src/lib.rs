@@ -68,6 +68,14 @@ pub struct Handles {
     pub scope: TaskScope,
 }
 
+/// Builds `Self` from clones of the named handles, and its own fields: `service! { ..node { store, clock }, queue, }`.
+#[macro_export]
+macro_rules! service {
+    ($(..$from:ident { $($handle:ident),+ },)+ $($own:ident $(: $value:expr)?,)*) => {
+        Self { $($($handle: $from.$handle.clone(),)+)+ $($own $(: $value)?,)* }
+    };
+}
+
 /// The jobs, workers and peer protocols of a node. Nothing runs until the node starts them, which a follower never does.
 #[derive(Debug)]
 pub struct Registrations {

@@ -69,17 +69,9 @@ impl Accounts {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, authenticator: &Arc<Authenticator>) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(wiring::service! {
+            ..node { store, model, site, cache, audit, resources, clock, entropy, scope },
             authenticator: Arc::clone(authenticator),
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            resources: Arc::clone(&node.resources),
-            clock: Arc::clone(&node.clock),
-            entropy: Arc::clone(&node.entropy),
-            scope: node.scope.clone(),
             key_fetches: Arc::default(),
             oidc: Arc::default(),
         })

@@ -142,18 +142,9 @@ impl Admin {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core, parts: AdminParts) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            disk: node.disk.clone(),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            jobs: Arc::clone(&node.jobs),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            registry: Arc::clone(&core.registry),
+        Arc::new(wiring::service! {
+            ..node { store, disk, model, site, transfers, cache, audit, jobs, cluster, metrics, supervisor, clock, scope, config, entropy },
+            ..core { projects, content, registry },
             artifacts: parts.artifacts,
             accounts: parts.accounts,
             scanning: parts.scanning,
@@ -161,21 +152,14 @@ impl Admin {
             lifecycle: parts.lifecycle,
             webhooks: parts.webhooks,
             has_harbor_metrics: node.config.http.harbor_metrics,
-            cluster: node.cluster.clone(),
             history_window: node.config.gc.history.0,
             delete_hold: node.config.gc.delete_hold.0,
             problem_salt: blake3::derive_key("portolan problem ids 1", &parts.secret.seed()),
             problem_report: Arc::default(),
-            metrics: Arc::clone(&node.metrics),
-            supervisor: node.supervisor.clone(),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             snapshots: parts.snapshots,
             migration: parts.migration,
             backups: Arc::new(backups::BackupParts {
-                config: Arc::clone(&node.config),
                 secret: parts.secret.clone(),
-                entropy: Arc::clone(&node.entropy),
             }),
             duplicates: DuplicateProjects::new(
                 Arc::clone(&node.store),

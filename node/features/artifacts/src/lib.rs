@@ -77,20 +77,9 @@ impl Artifacts {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            disk: node.disk.clone(),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            gates: Arc::clone(&core.gates),
-            registry: Arc::clone(&core.registry),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
+        Arc::new(wiring::service! {
+            ..node { store, disk, model, site, transfers, cache, audit, clock, scope },
+            ..core { projects, content, gates, registry },
             saving_search: Arc::default(),
             fingerprints: Arc::default(),
             unpacking: Arc::new(Semaphore::new(chart::AT_ONCE)),

@@ -130,17 +130,9 @@ impl Bundles {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core, placement: &Arc<Placement>) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, transfers, cache, audit, clock, scope },
+            ..core { projects, content },
             placement: Arc::clone(placement),
             state: Arc::default(),
         })

@@ -104,23 +104,10 @@ impl Placement {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            disk: node.disk.clone(),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            jobs: Arc::clone(&node.jobs),
-            resources: Arc::clone(&node.resources),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            gates: Arc::clone(&core.gates),
-            registry: Arc::clone(&core.registry),
+        Arc::new(wiring::service! {
+            ..node { store, disk, model, site, transfers, cache, audit, jobs, resources, clock, scope },
+            ..core { projects, content, gates, registry },
             metrics: Arc::default(),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             sync: Arc::default(),
             troubles: watch::Sender::default(),
             prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),

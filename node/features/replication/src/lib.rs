@@ -69,20 +69,10 @@ impl Replication {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core, placement: &Arc<Placement>) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            jobs: Arc::clone(&node.jobs),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            registry: Arc::clone(&core.registry),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, transfers, cache, audit, jobs, clock, scope },
+            ..core { projects, content, registry },
             placement: Arc::clone(placement),
-            clock: Arc::clone(&node.clock),
-            scope: node.scope.clone(),
             state: Arc::default(),
         })
     }

@@ -91,22 +91,10 @@ impl Scanning {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core, artifacts: &Arc<Artifacts>) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            disk: node.disk.clone(),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            transfers: node.transfers.clone(),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            jobs: Arc::clone(&node.jobs),
-            projects: Arc::clone(&core.projects),
-            content: Arc::clone(&core.content),
-            gates: Arc::clone(&core.gates),
+        Arc::new(wiring::service! {
+            ..node { store, disk, model, site, transfers, cache, audit, jobs, clock, entropy, scope },
+            ..core { projects, content, gates },
             artifacts: Arc::clone(artifacts),
-            clock: Arc::clone(&node.clock),
-            entropy: Arc::clone(&node.entropy),
-            scope: node.scope.clone(),
             state: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),

@@ -64,17 +64,9 @@ impl Webhooks {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles, core: &Core) -> Arc<Self> {
-        Arc::new(Self {
-            store: Arc::clone(&node.store),
-            model: Arc::clone(&node.model),
-            site: Arc::clone(&node.site),
-            cache: node.cache.clone(),
-            audit: Arc::clone(&node.audit),
-            resources: Arc::clone(&node.resources),
-            projects: Arc::clone(&core.projects),
-            clock: Arc::clone(&node.clock),
-            entropy: Arc::clone(&node.entropy),
-            scope: node.scope.clone(),
+        Arc::new(wiring::service! {
+            ..node { store, model, site, cache, audit, resources, clock, entropy, scope },
+            ..core { projects },
             state: Arc::default(),
         })
     }
