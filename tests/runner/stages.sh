@@ -154,7 +154,6 @@ stage_docs() {
             failed=1
         fi
     done < <(git ls-files -co --exclude-standard '*.rs')
-    for file in tests/long tests/setup; do bash -n "$file" || failed=1; done
     check_book || failed=1
     return "$failed"
 }

@@ -528,7 +528,7 @@ pub(super) fn file_or_stdin(path: &Path, most: u64) -> Result<String, Failure> {
     read.map_err(|error| unreadable(path, &error))
 }
 
-pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Code::Unreadable, format!("{}: {error}", path.display()))
 }
 

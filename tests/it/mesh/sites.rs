@@ -32,7 +32,7 @@ fn is_in(node: &TestNode, name: &str) -> bool {
     site(node, name).is_some_and(|site| site["standing"] == "in" && site["fresh"] == true)
 }
 
-fn own_name(node: &TestNode) -> String {
+pub(crate) fn own_name(node: &TestNode) -> String {
     said(node, &["mesh", "status"])["site"].as_str().unwrap().to_owned()
 }
 

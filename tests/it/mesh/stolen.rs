@@ -6,6 +6,7 @@ use tests::web::Web;
 use tests::{process, tools};
 
 use super::*;
+use crate::mesh::sites::own_name;
 
 const PAGE: &str = include_str!("../../../docs/how-to/stolen-box.md");
 
@@ -95,10 +96,6 @@ fn stands(node: &TestNode, name: &str, standing: &str) {
 
 fn until_upgraded(node: &TestNode) {
     wait::until("the level", SOON, || (said(node, &["mesh", "status"])["level"].as_u64()? > 1).then_some(()));
-}
-
-fn name_of(node: &TestNode) -> String {
-    said(node, &["mesh", "status"])["site"].as_str().unwrap().to_owned()
 }
 
 #[track_caller]
@@ -235,7 +232,7 @@ fn a_home_undoes_the_tags_that_it_signed_for_a_thief() {
 fn a_stolen_authority_is_suspended_and_its_own_suspension_ends_with_it() {
     let first = start(0, None);
     let hub = start(0, Some(invite(&first, "hub", &["--authority"])));
-    let (desk, founder) = (Desk::with_root_key(&first), name_of(&first));
+    let (desk, founder) = (Desk::with_root_key(&first), own_name(&first));
     let sign = "portolan mesh root sign - --key portolan-root | portolan mesh root apply -";
     until_upgraded(&hub);
     desk.run(&hub, &format!("portolan mesh root request authority hub | {sign}"));
@@ -269,9 +266,9 @@ fn the_root_undoes_what_a_stolen_first_site_did() {
     stands(&hub, "evil", "in");
     wait::until("the thief's verdict", SOON, || tags(&hub, "library/app").is_empty().then_some(()));
 
-    let too_early = format!("! portolan mesh root request revoke {} --since 4h", name_of(&first));
+    let too_early = format!("! portolan mesh root request revoke {} --since 4h", own_name(&first));
     assert!(desk.run(&hub, &too_early).contains("this site would be removed too"));
-    let output = desk.run(&hub, &blocks()[4].replace("FIRST-SITE", &name_of(&first)));
+    let output = desk.run(&hub, &blocks()[4].replace("FIRST-SITE", &own_name(&first)));
     for (heading, item) in
         [("goes", "site evil"), ("stays", "site hub"), ("comes back", "site shop"), ("comes back", &tag(&honest))]
     {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::archive::Archive;
 use crate::Session;
+use crate::connection::unreadable;
 use crate::doctor::{checks, facts};
 use crate::failure::{Code, Failure};
 use crate::format::table;
@@ -38,10 +39,6 @@ pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) {
         Err(Failure::new(Code::Config, facts.config_errors.join("; ")))
     };
     archive.add_text("machine/configuration.txt", configuration);
-}
-
-fn unreadable(path: &Path, error: &io::Error) -> Failure {
-    Failure::new(Code::Unreadable, format!("{}: {error}", path.display()))
 }
 
 /// Lists the top of the data directory, and opens none of its files.

@@ -211,9 +211,9 @@ impl Inner {
     /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
     /// served.
     #[base::boxed]
-    pub(super) async fn fetch(
-        self: &Arc<Self>,
-        proxied: &ProxiedRepository,
+    pub(super) async fn fetch<'a>(
+        self: &'a Arc<Self>,
+        proxied: &'a ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_types::replication_status::ReplicationState;
 use base::cost::Mutex;
 use cache::{CacheError, ProxiedRepository};
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use protocol::transfer::SMALL_BLOB;
 use protocol::{Digest, Reference, RepositoryName};
 use transfer::{DownloadPace, FetchError};
@@ -140,73 +140,66 @@ impl FetchedImage {
 impl Content {
     /// Makes one attempt to complete an image, in which each part is tried once. Gates and blocks are for the caller to
     /// check: a refused image still needs its copies.
-    pub fn complete_image<'a>(&'a self, image: ImageFetch<'a>) -> BoxFuture<'a, Result<FetchedImage, ArtifactError>> {
-        Box::pin(async move {
-            let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
-            loop {
-                attempt.parts = self.parts_for(image.name, image.digest, image.platforms, image.purpose).await?;
-                let mut missing: VecDeque<_> = attempt.parts.missing().copied().filter(image.filter).collect();
-                if missing.is_empty() {
-                    return Ok(FetchedImage { obstacle: None, ..attempt });
-                }
-                missing.retain(|part| !tried.contains(&part.digest));
-                let received = |part: &ImagePart| image.pace.as_ref().map_or(0, |pace| pace.received(&part.digest));
-                let blobs = missing.iter().filter(|part| !part.is_manifest);
-                let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
-                if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
-                    attempt.fail(FetchObstacle::DiskFull);
-                    // Anybody who may pull through a cache chooses its images, except those of policies.
-                    if image.cache.is_none() || image.pace.is_some() {
-                        self.store.await_room(bytes);
-                    }
-                }
-                // Manifests first, since they name further parts. Attestations come before the layers, which end a tag's
-                // fallback. Siblings come last, since few clients need them.
-                let stage = |part: &ImagePart| {
-                    let is_later = if part.is_manifest { part.is_accessory } else { part.role == PartRole::Runtime };
-                    (part.role == PartRole::Sibling, !part.is_manifest, is_later)
-                };
-                let Some(first) = missing.iter().map(stage).min().filter(|_| attempt.failures < MAX_FAILURES) else {
-                    attempt.obstacle.get_or_insert_with(|| {
-                        FetchError::Unkept("parts that were fetched are still missing".into()).into()
-                    });
-                    return Ok(attempt);
-                };
-                missing.retain(|part| stage(part) == first);
-                tried.extend(missing.iter().map(|part| part.digest));
-                let small = missing.iter().filter(|part| part.size <= SMALL_BLOB).count();
-                // One download saturates a rate limit, and the cache can apply a pace only between whole blobs.
-                let is_serial =
-                    image.pace.as_ref().is_some_and(|pace| pace.rank().1 < u64::MAX || image.cache.is_some());
-                let concurrency =
-                    if is_serial || image.is_background { 1 } else { CONCURRENCY.min(LARGE_CONCURRENCY + small) };
-                let shared = Mutex::new(FetchedImage { queue: missing, ..attempt });
-                join_all((0..concurrency).map(|_| self.fetch_queue(&image, &shared))).await;
-                attempt = std::mem::take(&mut *shared.lock());
+    #[base::boxed]
+    pub async fn complete_image<'a>(&'a self, image: ImageFetch<'a>) -> Result<FetchedImage, ArtifactError> {
+        let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
+        loop {
+            attempt.parts = self.parts_for(image.name, image.digest, image.platforms, image.purpose).await?;
+            let mut missing: VecDeque<_> = attempt.parts.missing().copied().filter(image.filter).collect();
+            if missing.is_empty() {
+                return Ok(FetchedImage { obstacle: None, ..attempt });
             }
-        })
+            missing.retain(|part| !tried.contains(&part.digest));
+            let received = |part: &ImagePart| image.pace.as_ref().map_or(0, |pace| pace.received(&part.digest));
+            let blobs = missing.iter().filter(|part| !part.is_manifest);
+            let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
+            if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
+                attempt.fail(FetchObstacle::DiskFull);
+                // Anybody who may pull through a cache chooses its images, except those of policies.
+                if image.cache.is_none() || image.pace.is_some() {
+                    self.store.await_room(bytes);
+                }
+            }
+            // Manifests first, since they name further parts. Attestations come before the layers, which end a tag's
+            // fallback. Siblings come last, since few clients need them.
+            let stage = |part: &ImagePart| {
+                let is_later = if part.is_manifest { part.is_accessory } else { part.role == PartRole::Runtime };
+                (part.role == PartRole::Sibling, !part.is_manifest, is_later)
+            };
+            let Some(first) = missing.iter().map(stage).min().filter(|_| attempt.failures < MAX_FAILURES) else {
+                attempt.obstacle.get_or_insert_with(|| {
+                    FetchError::Unkept("parts that were fetched are still missing".into()).into()
+                });
+                return Ok(attempt);
+            };
+            missing.retain(|part| stage(part) == first);
+            tried.extend(missing.iter().map(|part| part.digest));
+            let small = missing.iter().filter(|part| part.size <= SMALL_BLOB).count();
+            // One download saturates a rate limit, and the cache can apply a pace only between whole blobs.
+            let is_serial = image.pace.as_ref().is_some_and(|pace| pace.rank().1 < u64::MAX || image.cache.is_some());
+            let concurrency =
+                if is_serial || image.is_background { 1 } else { CONCURRENCY.min(LARGE_CONCURRENCY + small) };
+            let shared = Mutex::new(FetchedImage { queue: missing, ..attempt });
+            join_all((0..concurrency).map(|_| self.fetch_queue(&image, &shared))).await;
+            attempt = std::mem::take(&mut *shared.lock());
+        }
     }
 
     /// Fetches the signatures and other attachments of a cached image's manifests, and returns the parts of each. No
     /// record names them, and the image does without those that can't be had. `refreshes` asks the upstream anew.
-    pub fn complete_attachments<'a>(
-        &'a self,
-        image: ImageFetch<'a>,
-        refreshes: bool,
-    ) -> BoxFuture<'a, Vec<FetchedImage>> {
-        Box::pin(async move {
-            let (Some(cache), mut found, all) = (image.cache, Vec::new(), BTreeSet::new()) else { return Vec::new() };
-            let parts = self.pull_parts(image.name, image.digest, image.platforms).await.unwrap_or_default().parts;
-            for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here && part.is_judged()) {
-                for digest in self.cache.attachments(cache, &part.digest, refreshes).await {
-                    found.extend(
-                        self.complete_image(ImageFetch { digest, platforms: &all, pace: image.pace.clone(), ..image })
-                            .await,
-                    );
-                }
+    #[base::boxed]
+    pub async fn complete_attachments<'a>(&'a self, image: ImageFetch<'a>, refreshes: bool) -> Vec<FetchedImage> {
+        let (Some(cache), mut found, all) = (image.cache, Vec::new(), BTreeSet::new()) else { return Vec::new() };
+        let parts = self.pull_parts(image.name, image.digest, image.platforms).await.unwrap_or_default().parts;
+        for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here && part.is_judged()) {
+            for digest in self.cache.attachments(cache, &part.digest, refreshes).await {
+                found.extend(
+                    self.complete_image(ImageFetch { digest, platforms: &all, pace: image.pace.clone(), ..image })
+                        .await,
+                );
             }
-            found
-        })
+        }
+        found
     }
 
     async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use protocol::record::value::TagMode;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::MetaError;
 
 use crate::Content;

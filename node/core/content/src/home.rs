@@ -145,8 +145,7 @@ impl Content {
         let (bytes, kind) = (found.bytes.clone(), found.media_type);
         let parsed =
             self.transfers.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
-        let project = self.store.meta().project(&repository.project())?;
-        let project = project.ok_or(ManifestError::NoProject)?;
+        let project = self.store.meta().project(&repository.project())?.ok_or(ManifestError::NoProject)?;
         let forwarded_by = Some(ForwardingSite::of(&peer));
         let via = ActorOrigin { credential: Credential::Site, forwarded_by, ..ActorOrigin::default() };
         let act = AuditContext { actor: actor.into(), at: self.clock.now(), request: request.into(), via };

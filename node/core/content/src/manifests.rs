@@ -9,7 +9,6 @@ use protocol::record::value::MAX_CHILDREN;
 use protocol::{Digest, Reference, RepositoryName, Tag, manifest};
 use storage::error::InternalError;
 use storage::meta::{PublishManifest, PublishOutcome, StoredManifest};
-use storage::store::StoreError;
 use transfer::FetchError;
 
 use crate::Content;

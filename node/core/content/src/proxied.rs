@@ -3,7 +3,6 @@
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, CachedBlob, ProxiedRepository};
 use protocol::{Digest, MediaType, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::{Listing, Page, Referrer};
 
 use crate::Content;

@@ -15,7 +15,6 @@ use protocol::pull_gate::GateObjection;
 use protocol::record::ScopeId;
 use protocol::record::governed::{GateMode, PullGate};
 use protocol::{Digest, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::StoredManifest;
 use transfer::FetchError;
 

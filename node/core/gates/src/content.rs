@@ -2,7 +2,6 @@
 
 use content::ManifestError;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
-use storage::error::InternalError;
 
 use crate::Gates;
 

@@ -11,7 +11,6 @@ use content::ManifestError;
 use model::{ModelError, ModelTransaction};
 use protocol::Digest;
 use protocol::manifest::MAX_BYTES;
-use storage::error::InternalError;
 
 use crate::Gates;
 use crate::rules::{DenialReasons, ProjectRules};

@@ -11,7 +11,6 @@ use cache::ProxiedRepository;
 use content::ManifestError;
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Manifest, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::StoredManifest;
 
 use crate::Gates;

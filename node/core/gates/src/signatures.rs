@@ -12,7 +12,6 @@ use protocol::record::governed::{ScanVerdict, TrustEntry};
 use protocol::{Descriptor, Digest, Manifest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, Verified, VexDismissal};
-use storage::error::InternalError;
 use storage::local_table;
 use transfer::FetchError;
 

@@ -600,8 +600,7 @@ async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
     house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
     let told = async || {
-        let events = house.store.meta().outbox(1000).unwrap();
-        let told = events.into_iter().filter_map(|event| {
+        let told = house.store.meta().outbox(1000).unwrap().into_iter().filter_map(|event| {
             if let storage::meta::EventDetail::Governed(governed) = event.what { Some(*governed) } else { None }
         });
         told.collect::<Vec<_>>()

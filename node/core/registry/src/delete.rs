@@ -8,7 +8,6 @@ use content::{BlobError, ManifestError};
 use model::ModelError;
 use model::draft::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::{AuditContext, DeletedManifest, UnlinkedBlob};
 
 use crate::Registry;
@@ -90,8 +89,7 @@ impl Registry {
         let (mirror, repository) = (self.cache.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
         // The eviction continues if the client disconnects.
-        let freed = self.scope.run("delete from a cache", work).await?;
-        let Some(freed) = freed? else { return Ok(false) };
+        let Some(freed) = self.scope.run("delete from a cache", work).await?? else { return Ok(false) };
         if let Some(image) = &image {
             // The store itself logs the deletion of a repository.
             self.audit.log_eviction(actor, name, image, freed, request);

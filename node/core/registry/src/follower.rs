@@ -8,7 +8,6 @@ use content::ArtifactError;
 use protocol::{Digest, Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 use storage::audit::{AuditDraft, AuditEvent};
-use storage::error::InternalError;
 use storage::meta::AuditContext;
 
 use crate::Registry;

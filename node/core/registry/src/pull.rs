@@ -15,7 +15,6 @@ use projects::IN_PATH;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::json;
 use storage::audit::{AuditDraft, AuditEvent};
-use storage::error::InternalError;
 
 use crate::Registry;
 use crate::outage::fallback::{TagAnswer, TagRequest};

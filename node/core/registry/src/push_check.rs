@@ -6,7 +6,6 @@ use std::time::Duration;
 use auth::policy::{Permit, PullRight};
 use content::{ImageFetch, ManifestError};
 use protocol::{Digest, Reference, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::StoredManifest;
 
 use crate::Registry;

@@ -77,8 +77,7 @@ impl Registry {
         let (meta, mut remote) = (self.store.meta(), BTreeSet::new());
         if meta.remote_count()? > 0 {
             let limit = if artifact_type.is_some() { MAX_FILTERED } else { page.limit };
-            let digests = meta.referring(repository, subject, Page { after: page.after.clone(), limit });
-            let digests = digests?.items;
+            let digests = meta.referring(repository, subject, Page { after: page.after.clone(), limit })?.items;
             self.content.fetch_for_page(repository, &digests).await?;
             for digest in digests {
                 let absent = meta.absent_manifest(repository, &Reference::Digest(digest));

@@ -66,8 +66,8 @@ impl SiteBlobs {
         }
         // Any account can put a blob into very many repositories.
         let store = Arc::clone(&self.store);
-        let holders = move || async move { store.meta().holders_in(&scope, &digest) };
-        let holders = self.scope.drive("holders of a blob", holders).await.map_err(io::Error::other)?;
+        let holders = move || store.meta().holders_in(&scope, &digest);
+        let holders = self.scope.run_blocking("holders of a blob", holders).await.map_err(io::Error::other)?;
         for repository in holders.map_err(io::Error::other)? {
             if self.allows_region(peer, scope, &repository) {
                 return Ok(true);
@@ -161,8 +161,8 @@ impl BlobRights for SiteBlobs {
             if holders.len() == MOST_REPOSITORIES {
                 // Any account can put a blob into that many repositories.
                 let (store, digest) = (Arc::clone(&self.store), *digest);
-                let all = move || async move { store.meta().blob_repositories(&digest, usize::MAX) };
-                let all = self.scope.drive("holders of a blob", all).await.map_err(io::Error::other)?;
+                let all = move || store.meta().blob_repositories(&digest, usize::MAX);
+                let all = self.scope.run_blocking("holders of a blob", all).await.map_err(io::Error::other)?;
                 holders = all.map_err(io::Error::other)?;
             }
             for (at, repository) in holders.into_iter().enumerate() {

@@ -143,7 +143,7 @@ impl Admin {
     #[must_use]
     pub fn new(node: &Handles, core: &Core, parts: AdminParts) -> Arc<Self> {
         Arc::new(wiring::service! {
-            ..node { store, disk, model, site, transfers, cache, audit, jobs, cluster, metrics, supervisor, clock, scope, config, entropy },
+            ..node { store, disk, model, site, transfers, cache, audit, jobs, cluster, metrics, supervisor, clock, scope },
             ..core { projects, content, registry },
             artifacts: parts.artifacts,
             accounts: parts.accounts,
@@ -159,6 +159,8 @@ impl Admin {
             snapshots: parts.snapshots,
             migration: parts.migration,
             backups: Arc::new(backups::BackupParts {
+                config: Arc::clone(&node.config),
+                entropy: Arc::clone(&node.entropy),
                 secret: parts.secret.clone(),
             }),
             duplicates: DuplicateProjects::new(

@@ -6,7 +6,6 @@ use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use client::SourceTime;
 use content::{ArtifactError, ManifestError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-use storage::error::InternalError;
 use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest};
 
 use crate::Artifacts;

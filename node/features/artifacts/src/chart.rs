@@ -10,7 +10,6 @@ use flate2::read::MultiGzDecoder;
 use protocol::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use storage::error::InternalError;
 use storage::meta::StoredManifest;
 use storage::store::SmallBlobRead;
 

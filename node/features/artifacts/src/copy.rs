@@ -8,9 +8,7 @@ use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
 use cache::ProxiedRepository;
 use content::{ArtifactError, CopyError, CopyPlan, ImageFetch, MAX_LOOKED, ManifestError, proven};
-use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::{MountBlob, StoredManifest};
 use transfer::FetchError;
 
@@ -46,40 +44,39 @@ impl Artifacts {
     /// # Errors
     /// `ArtifactError::OfAnother`; `ArtifactError::UnknownArtifact`; `ArtifactError::Accessory`; `ArtifactError::TooMany`;
     /// any error of publishing. See [`CopyError`] for what is copied then.
-    pub fn copy_artifact<'a>(
+    #[base::boxed]
+    pub async fn copy_artifact<'a>(
         &'a self,
-        permit: &'a ProjectPermit,
-        to: &'a RepositoryName,
+        permit: &ProjectPermit,
+        to: &RepositoryName,
         source: CopySource<'a>,
-        request: &'a Arc<str>,
-    ) -> BoxFuture<'a, Result<Vec<Tag>, CopyError<ArtifactError>>> {
-        Box::pin(async move {
-            proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
-            let cache = self.cache.proxied(source.repository);
-            let is_pushed = self.resolve(source.repository, source.reference).is_ok();
-            let source = CopySource {
-                repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
-                ..source
-            };
-            let (plan, order, taken) = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
-            let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
-            let copy = async {
-                for (digest, mut tags) in order {
-                    let stored = self.in_source(&source, digest).await?;
-                    self.mount_blobs(permit, &source, to, &stored, request).await?;
-                    let pushed = self.content.first_pushed(source.repository, &digest)?;
-                    while tags.len() > TAGS_AT_ONCE {
-                        let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
-                        self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
-                    }
-                    self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
+        request: &Arc<str>,
+    ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
+        proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
+        let cache = self.cache.proxied(source.repository);
+        let is_pushed = self.resolve(source.repository, source.reference).is_ok();
+        let source = CopySource {
+            repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
+            ..source
+        };
+        let (plan, order, taken) = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
+        let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
+        let copy = async {
+            for (digest, mut tags) in order {
+                let stored = self.in_source(&source, digest).await?;
+                self.mount_blobs(permit, &source, to, &stored, request).await?;
+                let pushed = self.content.first_pushed(source.repository, &digest)?;
+                while tags.len() > TAGS_AT_ONCE {
+                    let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
+                    self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
                 }
-                // Signatures are copied after their image, whose tag a gate has held meanwhile.
-                self.gates.promote_held_tags(Some(to)).await;
-                Ok(())
-            };
-            self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
-        })
+                self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
+            }
+            // Signatures are copied after their image, whose tag a gate has held meanwhile.
+            self.gates.promote_held_tags(Some(to)).await;
+            Ok(())
+        };
+        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
     }
 
     /// Fetches the source's content from other sites, and validates the copy. Returns its manifests in order, with

@@ -8,7 +8,6 @@ use cache::Image;
 use content::{ArtifactError, MAX_LOOKED, ManifestError, proven};
 use model::LabelEntry;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::{ArtifactView, CountedPage, ListingRange, Page, Pager, RepositoryView, StoredManifest, TagView};
 
 use crate::describe::{Described, MADE_BY, ReadBudget, SBOM_TYPES};
@@ -116,8 +115,7 @@ impl Artifacts {
     }
 
     pub(super) fn resolve(&self, name: &RepositoryName, reference: &Reference) -> Result<ArtifactView, ArtifactError> {
-        let found = self.store.meta().artifact(name, reference)?;
-        found.ok_or(ArtifactError::UnknownArtifact)
+        self.store.meta().artifact(name, reference)?.ok_or(ArtifactError::UnknownArtifact)
     }
 
     async fn detailed(

@@ -9,7 +9,6 @@ use auth::policy::{LIST_ARTIFACTS, ProjectPermit, Visibility};
 use base::workers::yield_now;
 use content::{ArtifactError, MAX_LOOKED, ManifestError, manifests_unavailable, proven};
 use protocol::{Reference, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::{
     ArtifactOrder, ArtifactView, FindRepositories, ListingRange, ManifestLocation, Pager, RepositoryKey,
     RepositoryView, TagView,

@@ -9,7 +9,6 @@ use protocol::record::ScopeId;
 use protocol::record::value::ManifestValue;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::{AuditContext, PublishManifest, TagVersion};
 
 use crate::Lifecycle;
@@ -51,8 +50,8 @@ impl Lifecycle {
     ) -> Result<Digest, CopyError<RecordsError>> {
         let act = self.audit.act(permit.actor(), request);
         let place = self.same_name(repository, id, act).map_err(CopyError::Refused)?;
-        let rescue = self.plan_rescue(&place, reference).await;
-        let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
+        let Rescue { image, tag, plan, order } =
+            self.plan_rescue(&place, reference).await.map_err(CopyError::Refused)?;
         let copy = async {
             for digest in order {
                 let projects = (repository, place.from, place.into);

@@ -10,7 +10,6 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use site::before;
-use storage::error::InternalError;
 
 use crate::Placement;
 use crate::ledger::{HeldParts, PartLedger};

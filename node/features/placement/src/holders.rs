@@ -15,7 +15,6 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
 use site::rpc::{CallError, CallFuture, FanOut, Route};
 use site::some;
-use storage::error::InternalError;
 
 use crate::Placement;
 
@@ -118,8 +117,7 @@ impl Placement {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
-            let found = this.store.meta().artifact(&name, &reference)?;
-            let digest = found.ok_or(ArtifactError::UnknownArtifact)?.digest;
+            let digest = this.store.meta().artifact(&name, &reference)?.ok_or(ArtifactError::UnknownArtifact)?.digest;
             let parts = Arc::new(this.content.platform_parts(&name, digest).await?);
             let here = this.site.has(&scope, &parts.all).await?.into();
             // The name may have passed to another project while this was queued.

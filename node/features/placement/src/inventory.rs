@@ -179,11 +179,11 @@ impl Placement {
             return Err(ArtifactError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
         }
         let (store, own, only) = (Arc::clone(&self.store), name.clone(), only.map(<[Digest]>::to_vec));
-        let read = move || async move { read_images(&store, scope, &own, only) };
+        let read = move || read_images(&store, scope, &own, only);
         let found = if repository.artifacts + repository.tags <= SMALL {
-            read().await
+            read()
         } else {
-            self.scope.drive("list the images of a repository", read).await?
+            self.scope.run_blocking("list the images of a repository", read).await?
         };
         let mut found = found?;
         self.model.read(|snapshot| {

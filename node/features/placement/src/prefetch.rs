@@ -11,7 +11,6 @@ use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, Pa
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
-use storage::error::InternalError;
 use transfer::FetchError;
 
 use crate::Placement;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use content::ArtifactError;
-use futures::future::BoxFuture;
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use protocol::placement::PlacedImage;
 use protocol::{Digest, Reference, RepositoryName};
@@ -35,39 +34,38 @@ impl Placement {
 
     /// Sets [`PlacedImage::is_refused`] as far back as it changes the selection. An image that can't be checked now is
     /// marked too, and returned.
-    pub fn mark_refused<'a>(
+    #[base::boxed]
+    pub async fn mark_refused<'a>(
         &'a self,
-        name: &'a RepositoryName,
-        images: &'a mut [PlacedImage],
+        name: &RepositoryName,
+        images: &mut [PlacedImage],
         select: Selection<'a>,
-    ) -> BoxFuture<'a, Result<BTreeSet<Digest>, ArtifactError>> {
-        Box::pin(async move {
-            let (mut checked, mut unknown) = (BTreeSet::new(), BTreeSet::new());
-            let fetch_until = self.clock.monotonic() + FETCH_TIME;
-            while self.gates.guarded_scope(name).is_some() {
-                let mut next = select(images);
-                next.retain(|at| checked.insert(*at));
-                let Some(oldest) = next.iter().max().copied() else { break };
-                // Looking ahead bounds the number of selections behind a long run of refused images.
-                let ahead = images.iter().filter(|image| image.is_refused).count() / 4;
-                next.extend((oldest..images.len()).filter(|at| checked.insert(*at)).take(ahead));
-                let may_fetch = self.background_pace(name).await.is_some();
-                for at in next {
-                    let source = if may_fetch && self.clock.monotonic() < fetch_until {
-                        EvidenceSource::Remote
-                    } else {
-                        EvidenceSource::Local
-                    };
-                    let image = &mut images[at];
-                    let kind = match self.refusal(name, image.digest, &BTreeSet::new(), source).await {
-                        Err(ArtifactError::TooMany { .. }) => Some(RefusalKind::Unchecked),
-                        refusal => refusal?.map(|refusal| refusal.kind),
-                    };
-                    image.is_refused = kind.is_some();
-                    unknown.extend((kind == Some(RefusalKind::Unchecked)).then_some(image.digest));
-                }
+    ) -> Result<BTreeSet<Digest>, ArtifactError> {
+        let (mut checked, mut unknown) = (BTreeSet::new(), BTreeSet::new());
+        let fetch_until = self.clock.monotonic() + FETCH_TIME;
+        while self.gates.guarded_scope(name).is_some() {
+            let mut next = select(images);
+            next.retain(|at| checked.insert(*at));
+            let Some(oldest) = next.iter().max().copied() else { break };
+            // Looking ahead bounds the number of selections behind a long run of refused images.
+            let ahead = images.iter().filter(|image| image.is_refused).count() / 4;
+            next.extend((oldest..images.len()).filter(|at| checked.insert(*at)).take(ahead));
+            let may_fetch = self.background_pace(name).await.is_some();
+            for at in next {
+                let source = if may_fetch && self.clock.monotonic() < fetch_until {
+                    EvidenceSource::Remote
+                } else {
+                    EvidenceSource::Local
+                };
+                let image = &mut images[at];
+                let kind = match self.refusal(name, image.digest, &BTreeSet::new(), source).await {
+                    Err(ArtifactError::TooMany { .. }) => Some(RefusalKind::Unchecked),
+                    refusal => refusal?.map(|refusal| refusal.kind),
+                };
+                image.is_refused = kind.is_some();
+                unknown.extend((kind == Some(RefusalKind::Unchecked)).then_some(image.digest));
             }
-            Ok(unknown)
-        })
+        }
+        Ok(unknown)
     }
 }

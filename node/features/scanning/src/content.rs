@@ -10,7 +10,6 @@ use protocol::view::Topic;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 use serde::Deserialize;
 use storage::blobs::OpenBlob;
-use storage::error::InternalError;
 use storage::meta::{MetaError, StoredManifest};
 use transfer::FetchError;
 

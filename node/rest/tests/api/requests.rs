@@ -8,7 +8,7 @@ use super::{Answer, Edge};
 pub(super) const PILOT: &str = "Passw0rd-of-the-pilot";
 
 /// The `Authorization` header for a password or a robot's secret.
-pub(super) fn basic_of(name: &str, password: &str) -> String {
+pub(crate) fn basic_of(name: &str, password: &str) -> String {
     let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{name}:{password}"));
     format!("Authorization: Basic {encoded}\r\n")
 }

@@ -17,7 +17,6 @@ use projects::COMPLETE_PULLS;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
-use storage::error::InternalError;
 use storage::local_table;
 use storage::meta::MetaError;
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use content::{ArtifactError, MAX_PLATFORMS};
 use protocol::{Digest, RepositoryName, Timestamp};
-use storage::error::InternalError;
 use storage::local_table;
 use storage::meta::MetaError;
 

@@ -11,7 +11,6 @@ use auth::policy::{Permit, PullRight};
 use base::cost::Mutex;
 use content::{ArtifactError, ImageParts};
 use protocol::{Digest, RepositoryName};
-use storage::error::InternalError;
 
 use super::completion::Completion;
 use super::settled::{KeyedHasher, Unsettled};

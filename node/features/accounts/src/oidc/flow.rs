@@ -7,7 +7,6 @@ use auth::{Authenticator, ClientSecret, Principal, PrincipalKind};
 use base::workers::slots::Tenant;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use futures::future::BoxFuture;
 use model::ModelSnapshot;
 use protocol::record::governed::{OidcProvider, SourceId};
 use subtle::ConstantTimeEq as _;
@@ -126,39 +125,36 @@ impl Accounts {
     }
 
     /// Completes a browser's log-in with the provider's response.
-    pub fn finish_browser_login<'a>(
+    #[base::boxed]
+    pub async fn finish_browser_login<'a>(
         &'a self,
-        auth: &'a Authenticator,
-        (login, answer): (&'a BrowserLogin, ProviderAnswer<'a>),
-        base: &'a str,
+        auth: &Authenticator,
+        (login, answer): (&BrowserLogin, ProviderAnswer<'a>),
+        base: &str,
         tenant: Tenant,
-    ) -> BoxFuture<'a, Result<ProviderLogin, OidcError>> {
-        Box::pin(async move {
-            if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
-                return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
-            }
-            // Otherwise one provider could be sent the code of another (RFC 9700, 4.4.2).
-            if answer.path != self.callback_path_of(login.provider)? {
-                return Err(OidcError::Refused(
-                    "the answer does not come from the provider where the log-in began".into(),
-                ));
-            }
-            let step = LoginStep::Finish {
-                seed: login.seed.reveal().into(),
-                redirect_uri: format!("{base}{}", answer.path),
-                code: answer.code.into(),
-                issuer: answer.issuer.map(str::to_owned),
-                needs_key: !self.site.administers() || self.site.deletes_only_its_own(),
-            };
-            let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, tenant).await? else {
-                return Err(unexpected());
-            };
-            let principal = self.await_admission(auth, &admission).await?;
-            Ok(ProviderLogin {
-                principal,
-                key: admission.key.map(|key| ClientSecret::new(key.secret)),
-                warning: admission.warning,
-            })
+    ) -> Result<ProviderLogin, OidcError> {
+        if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
+            return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
+        }
+        // Otherwise one provider could be sent the code of another (RFC 9700, 4.4.2).
+        if answer.path != self.callback_path_of(login.provider)? {
+            return Err(OidcError::Refused("the answer does not come from the provider where the log-in began".into()));
+        }
+        let step = LoginStep::Finish {
+            seed: login.seed.reveal().into(),
+            redirect_uri: format!("{base}{}", answer.path),
+            code: answer.code.into(),
+            issuer: answer.issuer.map(str::to_owned),
+            needs_key: !self.site.administers() || self.site.deletes_only_its_own(),
+        };
+        let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, tenant).await? else {
+            return Err(unexpected());
+        };
+        let principal = self.await_admission(auth, &admission).await?;
+        Ok(ProviderLogin {
+            principal,
+            key: admission.key.map(|key| ClientSecret::new(key.secret)),
+            warning: admission.warning,
         })
     }
 

@@ -7,7 +7,6 @@ use base::workers::yield_now;
 use content::{ArtifactError, PlatformParts};
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Timestamp};
-use storage::error::InternalError;
 use storage::meta::{
     ArtifactOrder, ArtifactView, FindRepositories, ListingRange, MetaError, RepositoryKey, RepositoryView, TagView,
 };

@@ -10,7 +10,6 @@ use auth::policy::{Permission, ProjectPermit, Resource, Verb, Visibility};
 use base::workers::yield_now;
 use content::{ArtifactError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::error::InternalError;
 use storage::meta::TagView;
 
 use crate::Artifacts;

@@ -18,7 +18,6 @@ use content::{ArtifactError, MAX_LOOKED};
 use protocol::identity::NodeKey;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde_json::Value;
-use storage::error::InternalError;
 use storage::meta::{ListingRange, Pager, RepositoryView, TaggedArtifact};
 
 use self::fingerprint::Fingerprint;

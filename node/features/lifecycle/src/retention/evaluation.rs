@@ -8,7 +8,6 @@ use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
 use content::{ArtifactError, KeepReason, PlacementView};
-use futures::future::BoxFuture;
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use placement::MANUAL;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
@@ -184,8 +183,8 @@ impl RetentionSurvey {
     /// Finds the images of tags in conflict. Only a dry run needs this walk over all topics: the store spares them in a run.
     pub(super) async fn read_conflicts(&mut self) -> Result<(), InternalError> {
         let store = Arc::clone(&self.lifecycle.store);
-        let read = move || async move { store.meta().conflicts(MAX_CONFLICTS) };
-        let conflicts = self.lifecycle.scope.drive("list the tags in conflict", read).await??;
+        let read = move || store.meta().conflicts(MAX_CONFLICTS);
+        let conflicts = self.lifecycle.scope.run_blocking("list the tags in conflict", read).await??;
         for conflict in conflicts {
             let is_tag_here = conflict.topic.scope == self.project.scope && conflict.topic.kind == RecordKind::TAG;
             let Some((name, _)) = conflict.topic.key.as_tag().filter(|_| is_tag_here) else { continue };
@@ -444,34 +443,33 @@ impl RepositoryJudging {
 
 impl Lifecycle {
     /// Previews a run. It writes nothing, and works at every site.
-    pub fn preview_retention<'a>(
+    #[base::boxed]
+    pub async fn preview_retention<'a>(
         &'a self,
-        permit: &'a ProjectPermit,
+        permit: &ProjectPermit,
         query: PreviewQuery<'a>,
-    ) -> BoxFuture<'a, Result<RetentionPreview, RetentionError>> {
-        Box::pin(async move {
-            permitted(permit, Resource::TagRetention, Verb::Read)?;
-            let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
-            survey.read_conflicts().await?;
-            let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
-            for name in survey.repositories().await? {
-                if query.repository.is_some_and(|only| only != name.as_str()) {
-                    continue;
-                }
-                let verdicts = survey.evaluate(&name).await?;
-                survey.count(&verdicts);
-                for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
-                    if skip > 0 {
-                        skip -= 1;
-                    } else if preview.verdicts.len() < query.slice.limit {
-                        preview.verdicts.push(verdict);
-                    } else {
-                        preview.more = true;
-                    }
+    ) -> Result<RetentionPreview, RetentionError> {
+        permitted(permit, Resource::TagRetention, Verb::Read)?;
+        let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
+        survey.read_conflicts().await?;
+        let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
+        for name in survey.repositories().await? {
+            if query.repository.is_some_and(|only| only != name.as_str()) {
+                continue;
+            }
+            let verdicts = survey.evaluate(&name).await?;
+            survey.count(&verdicts);
+            for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
+                if skip > 0 {
+                    skip -= 1;
+                } else if preview.verdicts.len() < query.slice.limit {
+                    preview.verdicts.push(verdict);
+                } else {
+                    preview.more = true;
                 }
             }
-            survey.finish(true);
-            Ok(RetentionPreview { totals: survey.totals, ..preview })
-        })
+        }
+        survey.finish(true);
+        Ok(RetentionPreview { totals: survey.totals, ..preview })
     }
 }

@@ -17,7 +17,6 @@ use projects::RETENTION_SCHEDULE;
 use protocol::record::RecordKind;
 use protocol::record::governed::RetentionRule;
 use storage::error::InternalError;
-use storage::meta::MetaError;
 
 /// The failure of a retention request or run.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,6 @@ use base::workers::report;
 use content::ArtifactError;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use storage::error::InternalError;
 
 use super::survey::CopySurvey;
 use crate::Placement;

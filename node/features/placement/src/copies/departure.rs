@@ -221,8 +221,8 @@ impl Placement {
 
     async fn is_fully_stored(&self, name: &RepositoryName) -> Result<bool, InternalError> {
         let (store, name) = (Arc::clone(&self.store), name.clone());
-        let read = move || async move { store.meta().is_fully_stored(&name) };
-        Ok(self.scope.drive("check the blobs of a repository", read).await??)
+        let read = move || store.meta().is_fully_stored(&name);
+        Ok(self.scope.run_blocking("check the blobs of a repository", read).await??)
     }
 
     /// The parts of the images that no remaining site confirms as whole. This is for a repository that may not be in this

@@ -89,8 +89,7 @@ impl Placement {
             }
             for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
                 if part.is_manifest && part.is_judged() {
-                    let prepared = self.gates.prepare_pull(*scope, name, &part.digest).await;
-                    prepared.map_err(|error| error.summary())?;
+                    self.gates.prepare_pull(*scope, name, &part.digest).await.map_err(|error| error.summary())?;
                 }
             }
         }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use base::workers::report;
 use content::ArtifactError;
 use protocol::{Digest, RepositoryName};
-use storage::error::InternalError;
 use storage::meta::MetaError;
 
 use super::names::Version;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use api_types::node::{ContentShare, ContentUsage};
 use content::{ArtifactError, KeepReason};
 use protocol::Digest;
-use storage::error::InternalError;
 
 use super::room::IN_FLIGHT;
 use super::unwanted::Remover;

@@ -182,10 +182,7 @@ impl Placement {
             (None, None) => self.previous_version(name, tag).await?.ok_or_else(|| {
                 conflict(format!("{name}:{tag} has no earlier version that can be pulled: choose one with `tag move`"))
             })?,
-            (Some(to), _) => {
-                let found = self.store.meta().artifact(name, to)?;
-                found.ok_or(ArtifactError::UnknownArtifact)?.digest
-            }
+            (Some(to), _) => self.store.meta().artifact(name, to)?.ok_or(ArtifactError::UnknownArtifact)?.digest,
         };
         if let Some(why) = self.refusal_to_release(name, to, EvidenceSource::Remote).await? {
             return Err(conflict(format!("{name}:{tag} was not moved: {why}")));

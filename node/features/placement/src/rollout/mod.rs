@@ -13,7 +13,6 @@ use model::ProjectEntry;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use site::SiteFilter;
-use storage::error::InternalError;
 
 use crate::Placement;
 use crate::sync::cached::bare_image;

@@ -11,7 +11,6 @@ use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, ProjectPlaceme
 use protocol::{Digest, Reference, RepositoryName};
 use registry::PullObstacle;
 use serde_json::json;
-use storage::error::InternalError;
 
 use super::changes::Recheck;
 use super::last_known::MAX_NAMED;

@@ -37,8 +37,7 @@ impl Placement {
         _permit: &AdminPermit,
         policy: &PlacementPolicy,
     ) -> Result<Vec<PreheatStart>, InternalError> {
-        let all = self.stored_starts()?;
-        Ok(all.into_iter().filter(|start| start.policy == (policy.id, policy.created)).collect())
+        Ok(self.stored_starts()?.into_iter().filter(|start| start.policy == (policy.id, policy.created)).collect())
     }
 
     /// Stores a start of a policy, and returns its id.

@@ -19,7 +19,6 @@ use protocol::record::ScopeId;
 use protocol::record::governed::ScanVerdict;
 use protocol::{Digest, Reference, RepositoryName};
 use scanners::ScanReport;
-use storage::error::InternalError;
 
 use crate::Scanning;
 

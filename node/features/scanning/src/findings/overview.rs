@@ -239,8 +239,7 @@ impl Scanning {
             base::workers::yield_now().await;
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_state(scope, repository, &digest);
-            let verdicts = self.gates.verdicts_of(scope, repository, &digest)?;
-            let verdict = verdicts.into_iter().next();
+            let verdict = self.gates.verdicts_of(scope, repository, &digest)?.into_iter().next();
             let scanned = self.last_scanned((scope, repository, &digest), verdict.as_ref())?;
             let (mut obstacle, mut is_uncached) = (None, false);
             if verdict.is_none() {

@@ -10,7 +10,6 @@ use protocol::{Digest, Manifest, Reference, RepositoryName};
 use scanners::{ReportedFinding, ScanReport, ScannerName};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use storage::error::InternalError;
 
 use super::overview::{merged_counts, merged_gaps, scanner_of};
 use super::search::READ_FINDINGS;

@@ -9,7 +9,6 @@ use api_types::number;
 use content::ArtifactError;
 use protocol::RepositoryName;
 use protocol::record::governed::Severity;
-use storage::error::InternalError;
 use storage::meta::{FindRepositories, ListingRange, RepositoryKey};
 
 use super::index::{FindingRow, Texts};

@@ -22,6 +22,7 @@ use storage::meta::AuditContext;
 
 use super::super::governed::creatable;
 use super::super::{Edge, basic};
+use crate::requests::basic_of;
 
 pub(super) const PASSWORD: &str = "Passw0rd of all";
 const SECRET: &str = "the secret of every robot here 0A";
@@ -85,11 +86,6 @@ impl Actor {
         }
         self.headers.clone()
     }
-}
-
-fn basic_of(name: &str, password: &str) -> String {
-    let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{name}:{password}"));
-    format!("Authorization: Basic {encoded}\r\n")
 }
 
 fn act() -> AuditContext {
