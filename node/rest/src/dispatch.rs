@@ -94,7 +94,7 @@ async fn here(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Resu
                     && let Ok(mut req) = ApiRequest::open(call, matched, body)
                 {
                     // The entry of an emptied repository is local to each site. If it stays, the content is gone all the same.
-                    let _ = handler(&mut req).await;
+                    let _ = Box::into_pin(handler(&mut req)).await;
                 }
                 Ok(answer)
             }
@@ -123,7 +123,7 @@ async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
         ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
     });
-    let answer = handler(&mut ApiRequest::open(call, matched, &mut nothing)?).await;
+    let answer = Box::into_pin(handler(&mut ApiRequest::open(call, matched, &mut nothing)?)).await;
     if let Some(project) = project
         && !call.services().projects.keeps_name(project.scope, &project.name)?
     {

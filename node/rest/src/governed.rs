@@ -43,21 +43,21 @@ impl KindVisitor for KindTable {
         let route = route::get(collection, tag, need(Verb::List), routes.list.1).with(params.leak());
         let route =
             if routes.filters.contains(&"sort") { route.pages(of::<K::Answer>) } else { route.lists(of::<K::Answer>) };
-        self.0.push(read(route).dry_run().serves(routes.list.0, |req| Box::pin(list::<K>(req))));
+        self.0.push(read(route).dry_run().serves(routes.list.0, |req| Box::new(list::<K>(req))));
         if let Some((id, summary)) = routes.create {
             let route = route::post(Effect::Change, collection, tag, need(Verb::Create), summary)
                 .takes(of::<K::Create>, places);
-            self.0.push(write(route).creates().dry_run().serves(id, |req| Box::pin(create::<K>(req))));
+            self.0.push(write(route).creates().dry_run().serves(id, |req| Box::new(create::<K>(req))));
         }
         let route = route::get(item, tag, need(Verb::Read), routes.get.1).gives(of::<K::Answer>);
-        self.0.push(read(route).dry_run().serves(routes.get.0, |req| Box::pin(get::<K>(req))));
+        self.0.push(read(route).dry_run().serves(routes.get.0, |req| Box::new(get::<K>(req))));
         let route = route::put(Effect::Change, item, tag, need(Verb::Update), routes.update.1)
             .takes(of::<K::Update>, NO_PROJECT);
-        self.0.push(write(route).dry_run().serves(routes.update.0, |req| Box::pin(update::<K>(req))));
+        self.0.push(write(route).dry_run().serves(routes.update.0, |req| Box::new(update::<K>(req))));
         if let Some((id, summary)) = routes.delete {
             let route = route::delete(Effect::Change, item, tag, need(Verb::Delete), summary);
             let route = if K::ANSWERS_DELETE { route.gives(of::<K::Answer>) } else { route };
-            self.0.push(write(route).dry_run().serves(id, |req| Box::pin(delete::<K>(req))));
+            self.0.push(write(route).dry_run().serves(id, |req| Box::new(delete::<K>(req))));
         }
     }
 }

@@ -73,9 +73,15 @@ impl Page {
         items: impl IntoIterator<Item = T>,
         mut compare: impl FnMut(&T, &T) -> Ordering,
     ) -> Paged<T> {
-        let mut all: Vec<(usize, T)> = items.into_iter().enumerate().collect();
-        let total = all.len() as u64;
-        let mut by = |a: &(usize, T), b: &(usize, T)| compare(&a.1, &b.1).then(a.0.cmp(&b.0));
+        let all = Vec::from_iter(items);
+        let positions = self.positions(all.len(), &mut |a, b| compare(&all[a], &all[b]));
+        let (total, mut all) = (all.len() as u64, Vec::from_iter(all.into_iter().map(Some)));
+        Paged { items: positions.into_iter().filter_map(|at| all[at].take()).collect(), total, page: self }
+    }
+
+    /// The positions of this page's items, in their order. Not generic, so all lists share one sort.
+    fn positions(self, count: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
+        let (mut all, mut by) = (Vec::from_iter(0..count), |a: &usize, b: &usize| compare(*a, *b).then(a.cmp(b)));
         let start = usize::try_from(self.before()).unwrap_or(usize::MAX).min(all.len());
         let size = usize::try_from(self.size).unwrap_or(usize::MAX);
         if start > 0 && start < all.len() {
@@ -87,7 +93,7 @@ impl Page {
         }
         rest.truncate(size);
         rest.sort_unstable_by(&mut by);
-        Paged { items: rest.into_iter().map(|(_, item)| item).collect(), total, page: self }
+        rest
     }
 }
 

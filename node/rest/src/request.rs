@@ -56,7 +56,7 @@ impl<'a> ApiRequest<'a> {
 
     /// Runs the route's handler, and names the fields that were ignored. A misspelt one may also explain an error.
     pub(crate) async fn handle(&mut self) -> Result<Response, Error> {
-        let outcome = (self.matched.route.handler)(self).await;
+        let outcome = Box::into_pin((self.matched.route.handler)(self)).await;
         let Some(warning) = self.ignored.warning().as_deref().and_then(warning_header) else { return outcome };
         let mut response = outcome.map_err(|Error(error)| Error(error.header(WARNING, warning.clone())))?;
         response.headers_mut().append(WARNING, warning);

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::pin::Pin;
 
 use auth::policy::{Permission, Resource, Verb};
 use http::HeaderMap;
@@ -174,9 +173,9 @@ pub enum Answer {
     File,
 }
 
-/// Answers a request whose permit has been obtained.
+/// Answers a request whose permit has been obtained. The caller pins the future: see [`base::workers::erased`].
 pub(crate) type RouteHandler =
-    for<'a> fn(&'a mut ApiRequest<'_>) -> Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + 'a>>;
+    for<'a> fn(&'a mut ApiRequest<'_>) -> Box<dyn Future<Output = Result<Response, Error>> + Send + 'a>;
 
 /// One operation on one resource, with its handler.
 #[derive(Clone, Copy, Debug)]
@@ -206,7 +205,7 @@ impl Deref for Route {
 /// A list of routes. Each entry is `"operationId" => call of the handler, description;`.
 macro_rules! routes {
     (|$ask:ident| $($operation:literal => $answer:expr, $spec:expr;)+) => {
-        &[$($spec.serves($operation, |#[allow(unused_variables)] $ask| Box::pin(async move { $answer })),)+]
+        &[$($spec.serves($operation, |#[allow(unused_variables)] $ask| Box::new(async move { $answer })),)+]
     };
 }
 pub(crate) use routes;
@@ -287,7 +286,7 @@ impl RouteSpec {
     /// The route with this description.
     pub(crate) const fn serves(self, operation: &'static str, handler: RouteHandler) -> Route {
         // The unit tests read the table and call no handler, so they need not compile any. `tests/api` calls them.
-        let handler: RouteHandler = if cfg!(test) { |_| Box::pin(std::future::pending()) } else { handler };
+        let handler: RouteHandler = if cfg!(test) { |_| Box::new(std::future::pending()) } else { handler };
         Route { operation, handler, spec: self }
     }
 

@@ -45,7 +45,10 @@ impl House {
         Self { auth, model, gate, test_disk }
     }
 
-    async fn change<T>(&self, decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>) -> T {
+    async fn change<T: Send>(
+        &self,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError> + Send + Sync,
+    ) -> T {
         let act =
             AuditContext { actor: "test".into(), at: self.now(), request: "r".into(), via: ActorOrigin::default() };
         self.model.change(&act, decide).await.unwrap()

@@ -225,7 +225,7 @@ impl Inner {
             let (cache, proxied, reference) = (Arc::clone(self), proxied.clone(), reference.clone());
             async move {
                 cache.numbers.uses.miss(&proxied);
-                let sites = Box::pin(cache.manifest_from_sites(&proxied, &reference, known));
+                let sites = cache.manifest_from_sites(&proxied, &reference, known);
                 let fetched = cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
                 if let Err(why) = &fetched {
                     cache.record_absent(&proxied, &reference, why);
@@ -313,7 +313,7 @@ impl Inner {
             let fetched = self.manifest_from_sites(proxied, reference, None).await?;
             Some(async { self.served(proxied, fetched?).await }.await)
         };
-        let outcome = self.route(proxied, Box::pin(self.head(proxied, reference)), Box::pin(sites)).await;
+        let outcome = self.route(proxied, self.head(proxied, reference), Box::pin(sites)).await;
         outcome.inspect_err(|why| self.record_absent(proxied, reference, why))
     }
 
@@ -327,7 +327,12 @@ impl Inner {
         Ok(Served { warning, ..self.bindings(proxied, fetched, None).await?.into() })
     }
 
-    async fn head(self: &Arc<Self>, proxied: &ProxiedRepository, reference: &Reference) -> Result<Served, CacheError> {
+    #[base::boxed]
+    async fn head<'a>(
+        self: &'a Arc<Self>,
+        proxied: &'a ProxiedRepository,
+        reference: &Reference,
+    ) -> Result<Served, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
         for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
@@ -386,6 +391,7 @@ impl Inner {
     }
 
     /// Stores a manifest only if the index accepts it.
+    #[base::boxed]
     pub(super) async fn try_cache(
         &self,
         proxied: &ProxiedRepository,

@@ -81,6 +81,7 @@ impl Inner {
     }
 
     /// The client for a cache's request, unless only other sites fetch from the upstream.
+    #[base::boxed]
     pub(super) async fn direct_client(
         &self,
         upstream: &UpstreamEntry,

@@ -133,6 +133,7 @@ impl Inner {
     }
 
     /// The first current answer of a trusted site, or else the first stale one.
+    #[base::boxed]
     pub(super) async fn ask_sites(
         &self,
         proxied: &ProxiedRepository,
@@ -169,9 +170,10 @@ impl Inner {
     }
 
     /// Gets a manifest from other sites, and caches it. Any site may supply the bytes of a digest.
-    pub(super) async fn manifest_from_sites(
-        self: &Arc<Self>,
-        proxied: &ProxiedRepository,
+    #[base::boxed]
+    pub(super) async fn manifest_from_sites<'a>(
+        self: &'a Arc<Self>,
+        proxied: &'a ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Option<Result<Brought, CacheError>> {

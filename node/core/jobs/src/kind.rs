@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api_types::jobs::JobParameters;
 use base::config::Config;
+use base::workers::erased;
 use protocol::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -214,7 +215,7 @@ impl<K: JobKind> ErasedKind for Bound<K> {
 
     fn drive(&self, jobs: Arc<Jobs>, job: JobHandle) -> Boxed<'static, ()> {
         let service = self.0.upgrade();
-        Box::pin(async move {
+        erased(async move {
             let Some(service) = service else { return };
             // Nobody waits: the outcome is in the job.
             let _ = jobs.drive::<K>(service, job, K::RULES.attempts).await;
@@ -222,15 +223,15 @@ impl<K: JobKind> ErasedKind for Bound<K> {
     }
 
     fn default_schedule<'a>(&'a self, config: &'a Config) -> Boxed<'a, Option<DefaultSchedule>> {
-        Box::pin(async move { K::default_schedule(&*self.0.upgrade()?, config).await })
+        erased(async move { K::default_schedule(&*self.0.upgrade()?, config).await })
     }
 
     fn needed(&self) -> Boxed<'_, Option<JobParameters>> {
-        Box::pin(async move { K::needed(&*self.0.upgrade()?).await.as_ref().map(parameters_of) })
+        erased(async move { K::needed(&*self.0.upgrade()?).await.as_ref().map(parameters_of) })
     }
 
     fn runs_here<'a>(&'a self, parameters: &'a JobParameters) -> Boxed<'a, bool> {
-        Box::pin(async move {
+        erased(async move {
             let Some(service) = self.0.upgrade() else { return false };
             // A job with unreadable parameters starts and fails, so that it is noticed.
             let Ok(kind) = read::<K>(parameters) else { return true };

@@ -226,10 +226,10 @@ impl Model {
     ///
     /// # Errors
     /// The error of `decide`, or [`ModelError`]; then nothing was changed.
-    pub async fn change<T, E: From<ModelError>>(
+    pub async fn change<T: Send, E: From<ModelError> + Send>(
         self: &Arc<Self>,
         act: &AuditContext,
-        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E>,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E> + Send + Sync,
     ) -> Result<T, E> {
         if !self.may_govern() {
             return Err(ModelError::NotHere.into());
@@ -238,18 +238,36 @@ impl Model {
     }
 
     /// [`Model::change`], also at a site that is not an authority. There `decide` must write no record.
-    pub async fn settle<T, E: From<ModelError>>(
+    pub async fn settle<T: Send, E: From<ModelError> + Send>(
         self: &Arc<Self>,
         act: &AuditContext,
-        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E>,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E> + Send + Sync,
     ) -> Result<T, E> {
+        let mut outcome = Err(ModelError::Contended.into());
+        let mut decide = |draft: &mut ModelTransaction<'_>| {
+            outcome = decide(draft);
+            outcome.is_ok()
+        };
+        self.commit(act, &mut decide).await?;
+        outcome
+    }
+
+    /// The part of [`Model::settle`] that all changes share. `decide` returns whether to commit.
+    #[base::boxed]
+    async fn commit<'a>(
+        self: &'a Arc<Self>,
+        act: &'a AuditContext,
+        decide: &mut (dyn FnMut(&mut ModelTransaction<'_>) -> bool + Send),
+    ) -> Result<(), ModelError> {
         let dry_run = dry_run::active();
         let _turn = dry_run.as_ref().map_or(&self.turn, |copy| &copy.turn).lock().await;
         let mut charged = 0;
         for _ in 0..TRIES {
-            let (value, amend) = self.read(|snapshot| {
+            let amend = self.read(|snapshot| {
                 let mut draft = ModelTransaction::new(snapshot, act.at);
-                let value = decide(&mut draft)?;
+                if !decide(&mut draft) {
+                    return Ok(None);
+                }
                 if draft.ids_taken > charged
                     && dry_run.is_none()
                     && let Some(tenant) = snapshot.tenant_of_act(act)
@@ -257,24 +275,24 @@ impl Model {
                     self.charge_ids(tenant, act.at, draft.ids_taken - charged)?;
                     charged = draft.ids_taken;
                 }
-                Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
+                Ok::<_, ModelError>(draft.amend(self.store.due(), act.clone()))
             })?;
-            let Some(amend) = amend else { return Ok(value) };
+            let Some(amend) = amend else { return Ok(()) };
             if let Some(copy) = &dry_run {
                 copy.commit(&self.store, amend.writes)?;
-                return Ok(value);
+                return Ok(());
             }
             let this = Arc::clone(self);
             let amended = self.scope.run("change the directory", async move { this.amend(amend).await }).await;
             let amended = amended.unwrap_or_else(|lost| Err(MetaError::Engine(lost.to_string())));
-            match amended.map_err(|error| E::from(error.into()))? {
-                AmendOutcome::Done => return Ok(value),
+            match amended? {
+                AmendOutcome::Done => return Ok(()),
                 AmendOutcome::Stale => {}
-                AmendOutcome::Full(repositories) => return Err(ModelError::Full(repositories).into()),
-                AmendOutcome::Unknown => return Err(ModelError::Absent("project").into()),
+                AmendOutcome::Full(repositories) => return Err(ModelError::Full(repositories)),
+                AmendOutcome::Unknown => return Err(ModelError::Absent("project")),
             }
         }
-        Err(ModelError::Contended.into())
+        Err(ModelError::Contended)
     }
 
     /// A number that grows with each change of projects, accounts, rights or rules.

@@ -66,9 +66,9 @@ impl House {
         Model::open(Arc::clone(&self.store), TaskScope::new()).unwrap()
     }
 
-    pub(super) async fn change<T>(
+    pub(super) async fn change<T: Send>(
         &self,
-        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError> + Send + Sync,
     ) -> Result<T, ModelError> {
         self.model.change(&act(), decide).await
     }

@@ -76,6 +76,7 @@ pub enum MountOutcome {
 
 impl Registry {
     /// Begins a session.
+    #[base::boxed]
     pub async fn begin_upload(
         &self,
         permit: &Permit<PushRight>,

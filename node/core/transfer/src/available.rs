@@ -17,6 +17,7 @@ use crate::{TransferSubject, Transfers};
 impl Transfers {
     /// Whether each of these blobs is at a reachable site. It queries the sites that a download would, in the same
     /// order. The caller bounds the time.
+    #[base::boxed]
     pub async fn are_available(&self, repository: &RepositoryName, mut blobs: Vec<Digest>) -> bool {
         blobs.truncate(MAX_ASKED);
         let (Some(member), Some(last)) = (self.0.parts.site.member(), blobs.last()) else { return blobs.is_empty() };

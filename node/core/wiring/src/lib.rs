@@ -141,5 +141,5 @@ fn bind<S: Clone + Send + 'static, F: Future<Output = ()> + Send + 'static>(
     service: S,
     work: impl Fn(S) -> F + Send + 'static,
 ) -> Work {
-    Box::new(move || Box::pin(work(service.clone())))
+    Box::new(move || base::workers::erased(work(service.clone())))
 }

@@ -123,6 +123,7 @@ impl PartUpload {
     }
 
     /// Starts the next part, once there is room for it among those in flight.
+    #[base::boxed]
     pub async fn send_next(&mut self) -> Result<(), BucketError> {
         self.settle(self.window - 1).await?;
         let Some(end) = self.next_end() else { return Ok(()) };

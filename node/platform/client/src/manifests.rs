@@ -135,6 +135,7 @@ impl UpstreamClient {
 
     /// Fetches a manifest, and verifies it against the requested digest or the one that the upstream declares. With
     /// `known`, the bytes are sent only if they have changed.
+    #[base::boxed]
     pub async fn manifest(
         &self,
         repository: &RemoteName,

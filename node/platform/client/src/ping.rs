@@ -31,6 +31,7 @@ pub(super) async fn check_registry(answer: Answer) -> Result<(), UpstreamError> 
 impl UpstreamClient {
     /// Requests the base endpoint that every registry serves to authenticated clients. Without a login, a challenge
     /// counts as success: many registries issue no token without a scope, yet serve content to everybody.
+    #[base::boxed]
     pub async fn ping(&self) -> Result<(), UpstreamError> {
         self.0.ping().await
     }

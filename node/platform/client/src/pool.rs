@@ -127,12 +127,18 @@ impl Pool {
     pub(super) async fn ask(self: &Arc<Self>, to: &RemoteUrl, question: &Question) -> Result<Answer, UpstreamError> {
         let span = trace::start(to, &question.method);
         // Erased, or the compiler's proof that a caller is `Send` exceeds its recursion limit.
-        let sending: Pin<Box<dyn Future<Output = _> + Send + '_>> = Box::pin(self.send(to, question, &span));
+        let sending: Pin<Box<dyn Future<Output = _> + Send + '_>> = self.send(to, question, &span);
         let outcome = sending.await;
         trace::finish(span, outcome)
     }
 
-    async fn send(self: &Arc<Self>, to: &RemoteUrl, question: &Question, span: &Span) -> Result<Answer, UpstreamError> {
+    #[base::boxed]
+    async fn send<'a>(
+        self: &'a Arc<Self>,
+        to: &'a RemoteUrl,
+        question: &Question,
+        span: &Span,
+    ) -> Result<Answer, UpstreamError> {
         let turn = self.turn(to, question.size).await?;
         let mut request = request(to, question)?;
         span.context().add_to(request.headers_mut());

@@ -111,6 +111,7 @@ impl Tokens {
 
     /// Returns the authorization header for `scope`, if the registry has demanded one. `refused` is the header that was
     /// just rejected.
+    #[base::boxed]
     pub(super) async fn authorization(
         &self,
         pool: &Arc<Pool>,

@@ -252,7 +252,7 @@ impl Registry {
             let (this, name, platforms) = (self.clone(), name.clone(), fallback.platforms.clone());
             let cache = self.content.proxied_for(request.permit).map(ProxiedRepository::uncounted);
             async move {
-                let probe = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms));
+                let probe = this.probe(&name, cache.as_ref(), newest, &platforms);
                 this.clock.within(PATIENCE, probe).await.unwrap_or(false)
             }
         };
@@ -261,6 +261,7 @@ impl Registry {
         self.clock.within(patience, shared).await.is_some_and(|found| found.unwrap_or(false))
     }
 
+    #[base::boxed]
     async fn probe(
         &self,
         name: &RepositoryName,

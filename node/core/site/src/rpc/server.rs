@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use base::workers::erased;
 use bytes::Bytes;
 use mesh::link::Exchange;
 use mesh::ports::{PeerTerms, PortFuture, RecordStore};
@@ -55,7 +56,7 @@ impl PeerProtocols {
         F: Future<Output = io::Result<R>> + Send + 'static,
     {
         self.add_streaming(protocol, service, move |service, peer, request, responder| {
-            let reply: PortFuture<'static, R> = Box::pin(serve(service, peer, request));
+            let reply: PortFuture<'static, R> = erased(serve(service, peer, request));
             async move { responder.finish(vec![reply.await?]).await }
         });
     }
@@ -72,7 +73,7 @@ impl PeerProtocols {
         let service = Arc::clone(service);
         let handler: Handler = Box::new(move |peer, frame, exchange, barrier| {
             let responder = Responder { reply: &protocol.reply, exchange, barrier };
-            Some(Box::pin(serve(Arc::clone(&service), peer, protocol.request.decode(frame)?, responder)))
+            Some(erased(serve(Arc::clone(&service), peer, protocol.request.decode(frame)?, responder)))
         });
         self.handlers.insert(protocol.head, (protocol.callers, protocol.request.framing, handler));
     }

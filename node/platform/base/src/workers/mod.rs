@@ -90,7 +90,7 @@ impl TaskScope {
 
     /// Spawns a detached task, which continues the caller's trace.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        drop(self.start(name, boxed(task)));
+        drop(self.start(name, boxed(erased(task))));
     }
 
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
@@ -110,7 +110,7 @@ impl TaskScope {
         name: &'static str,
         task: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, LostTask> {
-        answer_of(name, self.start(name, boxed(task))).await
+        answer_of(name, self.start(name, boxed(erased(task)))).await
     }
 
     /// Runs blocking work (disk, hashing) on the pool made for it.
@@ -186,11 +186,16 @@ pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
 
+/// Boxes a future and hides its type, in generic code. With a coercion of `Pin<Box<_>>` the compiler would prove each
+/// instance `Send` once more, through all the services that it holds.
+pub fn erased<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Pin<Box<dyn Future<Output = T> + Send + 'a>> {
+    let boxed: Box<dyn Future<Output = T> + Send + 'a> = Box::new(future);
+    Box::into_pin(boxed)
+}
+
 fn boxed<T: Send + 'static>(
-    task: impl Future<Output = T> + Send + 'static,
+    mut task: Pin<Box<dyn Future<Output = T> + Send>>,
 ) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
-    // An `async` block around the task would double its size.
-    let mut task = Box::pin(task);
     Box::pin(poll_fn(move |cx| task.as_mut().poll(cx).map(|answer| Box::new(answer) as Answer)))
 }
 

@@ -222,7 +222,7 @@ impl Writer {
         {
             self.flush().await?;
             // After a failure, the commit uploads the whole file.
-            self.early = Box::pin(early.parts.send_next()).await.is_ok().then_some(early);
+            self.early = early.parts.send_next().await.is_ok().then_some(early);
         }
         Ok(())
     }

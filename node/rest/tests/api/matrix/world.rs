@@ -12,7 +12,6 @@ use auth::policy::{Permission, Resource, Verb};
 use auth::{ClientSecret, quick_verifier, robot_secret_kept};
 use base::config::Config;
 use base::os::stepped::Stepped;
-use base64::Engine;
 use model::{Model, ModelError, NewProjectEntry, NewRobotEntry, Profile, ProjectChange};
 use protocol::record::governed::{Entity, MemberKey};
 use protocol::{Digest, ProjectName, Timestamp};
@@ -206,10 +205,10 @@ impl World {
         }
     }
 
-    async fn make<T: Default>(
+    async fn make<T: Default + Send>(
         &self,
         what: &str,
-        decide: impl Fn(&mut model::ModelTransaction<'_>) -> Result<T, ModelError>,
+        decide: impl Fn(&mut model::ModelTransaction<'_>) -> Result<T, ModelError> + Sync,
     ) {
         let made = model(&self.edge).change(&act(), |draft| there(decide(draft))).await;
         assert!(made.is_ok(), "{what}: {:?}", made.err());
