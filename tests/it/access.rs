@@ -21,7 +21,7 @@ fn with_token(web: &Web, token: &str, method: &str, target: &str, body: &[u8]) -
 }
 
 /// Returns every part of a response by which a client could tell two apart.
-fn shape(answer: &Answer, hide: &[&str]) -> (u16, Vec<(String, String)>, String) {
+pub(crate) fn shape(answer: &Answer, hide: &[&str]) -> (u16, Vec<(String, String)>, String) {
     let clean = |text: &str| hide.iter().fold(text.to_owned(), |text, word| text.replace(word, "NAME"));
     let request = answer.header("X-Request-Id").to_owned();
     let mut headers: Vec<(String, String)> = answer

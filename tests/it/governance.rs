@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use crate::access::shape;
+
 use serde_json::{Value, json};
 use tests::image::digest_of;
 use tests::node::{Setup, TestNode};
@@ -32,7 +34,7 @@ fn put(web: &Web, target: &str, body: &Value) -> Answer {
     web.send("PUT", target, &[("Content-Type", "application/json")], body.to_string().as_bytes())
 }
 
-fn delete(web: &Web, target: &str) -> Answer {
+pub(crate) fn delete(web: &Web, target: &str) -> Answer {
     web.send("DELETE", target, &[], &[])
 }
 
@@ -177,15 +179,6 @@ fn nobody_makes_a_robot_that_may_more_than_they_do() {
     }
 }
 
-/// Returns every part of a response by which a client could tell two apart.
-fn shape(answer: &Answer, hide: &str) -> (u16, BTreeSet<(String, String)>, String) {
-    let clean = |text: &str| text.replace(hide, "NAME");
-    let request = answer.header("X-Request-Id").to_owned();
-    let headers = answer.headers.iter().filter(|(name, _)| !["date", "x-request-id"].contains(&name.as_str()));
-    let headers = headers.map(|(name, value)| (name.to_string(), clean(value.to_str().unwrap_or_default())));
-    (answer.status, headers.collect(), clean(&answer.text()).replace(&request, "ID"))
-}
-
 #[test]
 fn one_who_logged_in_can_not_tell_absent_from_forbidden_either() {
     let node = TestNode::plain();
@@ -237,7 +230,7 @@ fn one_who_logged_in_can_not_tell_absent_from_forbidden_either() {
         for ((method, there), (_, gone)) in all("there").into_iter().zip(all("gone")) {
             let (there, gone) = (web.send(method, &there, &[], &[]), web.send(method, &gone, &[], &[]));
             assert!(matches!(there.status, 401 | 403 | 404), "{method} {there:?}");
-            assert_eq!(shape(&there, "there"), shape(&gone, "gone"), "{method}");
+            assert_eq!(shape(&there, &["there"]), shape(&gone, &["gone"]), "{method}");
         }
         // A mount from a forbidden source starts an upload, like one from a missing source.
         if web.get("/api/v2.0/users/current").status == 200 {

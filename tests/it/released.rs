@@ -12,7 +12,7 @@ use tests::{process, push, wait};
 
 use crate::mesh::{SOON, invite, setup, tags};
 
-fn previous() -> PathBuf {
+pub(crate) fn previous() -> PathBuf {
     std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
 }
 

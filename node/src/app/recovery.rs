@@ -8,6 +8,7 @@ use storage::store::recovery::Recovery;
 
 use super::opened_storage::{Absent, bucket_snapshots, lock, lost_metadata, make_directories, open_bucket};
 use super::saved_time::TimeFile;
+use super::sites::knows_something;
 use super::*;
 
 /// A start verifies every page of a file up to this size, and only opens a larger one.
@@ -204,7 +205,7 @@ fn set_aside(config: &Config, env: &Environment) -> io::Result<Option<PathBuf>> 
 async fn newest_snapshot(config: &Config, env: &Environment) -> Result<Option<MetadataSnapshot>, ServeError> {
     let local = SnapshotFolder::read(&*env.fs, &config.storage.data.join("snapshots"))?.newest_intact();
     let Some(url) = &config.storage.bucket else { return Ok(local) };
-    let is_new_disk = local.is_none() && !has_metadata(config, env)?;
+    let is_new_disk = local.is_none() && !knows_something(config, env)?;
     let snapshots = open_snapshots(config, env)?.ok_or_else(|| {
         let key = identity::key_file(&config.storage.data);
         ServeError::Recovery(format!(
@@ -226,7 +227,7 @@ async fn newest_snapshot(config: &Config, env: &Environment) -> Result<Option<Me
 pub(super) async fn refuse_lost_disk(config: &Config, env: &Environment) -> Result<(), ServeError> {
     if let Some(url) = &config.storage.bucket
         && config.cluster.database.is_none()
-        && !has_metadata(config, env)?
+        && !knows_something(config, env)?
         && let Some(snapshots) = open_snapshots(config, env)?
         && snapshots.exists().await.map_err(unreadable)?
     {
@@ -237,12 +238,6 @@ pub(super) async fn refuse_lost_disk(config: &Config, env: &Environment) -> Resu
         )));
     }
     Ok(())
-}
-
-fn has_metadata(config: &Config, env: &Environment) -> Result<bool, ServeError> {
-    let data = &config.storage.data;
-    let len = env.fs.file_len(&data.join(METADATA));
-    Ok(len.map_err(|error| ServeError::Data(data.display().to_string(), error))?.is_some())
 }
 
 /// Opens the site's snapshots in the bucket; `None` if the node has no key.

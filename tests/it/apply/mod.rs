@@ -19,7 +19,7 @@ fn write(node: &TestNode, name: &str, text: &str) -> String {
     path.display().to_string()
 }
 
-fn cli(node: &TestNode, line: &str) -> Finished {
+pub(crate) fn cli(node: &TestNode, line: &str) -> Finished {
     node.cli(&line.split(' ').collect::<Vec<_>>())
 }
 

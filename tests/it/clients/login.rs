@@ -103,15 +103,7 @@ fn image_there(crew: &Crew) -> String {
 macro_rules! both {
     ($client:ident, $programs:expr, $story:ident) => {
         mod $client {
-            #[test]
-            fn real_client_over_http() {
-                super::super::tell(&$programs, tests::node::TestNode::plain, super::$story);
-            }
-
-            #[test]
-            fn real_client_over_tls() {
-                super::super::tell(&$programs, tests::node::TestNode::tls, super::$story);
-            }
+            crate::clients::plain_and_tls!($programs, super::$story);
         }
     };
 }

@@ -38,12 +38,12 @@ macro_rules! plain_and_tls {
     ($programs:expr, $story:path) => {
         #[test]
         fn real_client_over_http() {
-            super::tell(&$programs, tests::node::TestNode::plain, $story);
+            $crate::clients::tell(&$programs, tests::node::TestNode::plain, $story);
         }
 
         #[test]
         fn real_client_over_tls() {
-            super::tell(&$programs, tests::node::TestNode::tls, $story);
+            $crate::clients::tell(&$programs, tests::node::TestNode::tls, $story);
         }
     };
 }

@@ -5,6 +5,7 @@ use tests::web::{Answer, Web};
 use tests::{push, wait};
 
 use super::{SOON, invite, said, setup, tags};
+use crate::governance::delete;
 use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 
 const REPOSITORIES: &str = "/api/v2.0/projects/library/repositories";
@@ -19,10 +20,6 @@ fn hub_and_shop(flags: &[&str]) -> (TestNode, TestNode, Web) {
     wait::until("level 2", SOON, || (said(&shop, &["mesh", "status"])["level"] != 1).then_some(()));
     let ann = shop.web().signed_in("ann", PILOT);
     (hub, shop, ann)
-}
-
-fn delete(web: &Web, path: &str) -> Answer {
-    web.send("DELETE", path, &[], &[])
 }
 
 fn until_status(node: &TestNode, path: &str, status: u16) {

@@ -6,21 +6,11 @@ use serde_json::json;
 use tests::process::{self, Finished};
 
 use super::*;
+pub(super) use crate::apply::cli;
+pub(super) use crate::mesh::overview::get;
+pub(super) use crate::mesh::sync::run;
 
 type Names = BTreeSet<String>;
-
-pub(super) fn cli(node: &TestNode, command: &str) -> Finished {
-    node.cli(&command.split(' ').collect::<Vec<_>>())
-}
-
-#[track_caller]
-pub(super) fn run(node: &TestNode, command: &str) -> Value {
-    said(node, &command.split(' ').collect::<Vec<_>>())
-}
-
-pub(super) fn get(node: &TestNode, route: &str) -> Value {
-    node.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
-}
 
 /// The values of a metric, by the label `site`; the empty name for one without labels.
 fn gauge(metrics: &str, name: &str) -> BTreeMap<String, u64> {

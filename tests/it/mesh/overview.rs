@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-fn get(node: &TestNode, route: &str) -> Value {
+pub(crate) fn get(node: &TestNode, route: &str) -> Value {
     node.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
 }
 

@@ -15,6 +15,7 @@ use tests::{push, wait};
 use super::{Site, agree};
 use crate::mesh::{SOON, invite, said, setup};
 use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+use crate::released::previous;
 
 /// Each site makes a public project and a label; the other site pushes to the project and makes it private.
 fn both_govern(sites: [(&Site, &Web); 2]) {
@@ -59,11 +60,6 @@ fn has_level(site: &Site, level: u64, held_back_by: &[&str]) {
         let status = said(&site.node, &["mesh", "status"]);
         (status["level"] == level && status["level_held_back_by"] == json!(held_back_by)).then_some(())
     });
-}
-
-/// Returns the binary of the previous version, which has to be provided.
-fn previous() -> PathBuf {
-    env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
 }
 
 #[test]

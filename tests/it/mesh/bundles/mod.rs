@@ -14,6 +14,7 @@ use tests::push::{self, PushedImage};
 use tests::{port, wait};
 
 use super::{SOON, invite, said, setup, site};
+use crate::mesh::sites::own_name as name_of;
 
 /// A site that has joined, and reads the newest level.
 fn joined(hq: &TestNode, name: &str, more: &[&str]) -> TestNode {
@@ -34,10 +35,6 @@ fn cut(sites: &mut [&mut TestNode]) {
         node.setup_mut().environment = vec![("PORTOLAN__MESH__LISTEN".to_owned(), listen)];
         node.restart();
     }
-}
-
-fn name_of(node: &TestNode) -> String {
-    said(node, &["mesh", "status"])["site"].as_str().unwrap().to_owned()
 }
 
 /// Exports a bundle into a folder; returns its path and the report.

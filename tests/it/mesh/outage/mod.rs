@@ -23,6 +23,7 @@ use tests::web::{Answer, Web};
 use super::prune::{in_step, run, stores};
 use super::sync::metric;
 use super::*;
+use crate::mesh::sync::blob_file;
 
 /// Too large to come with a manifest.
 const LAYER: usize = 100_000;
@@ -140,9 +141,4 @@ fn until_stored(node: &TestNode, image: &PushedImage) {
 fn closed_window(node: &TestNode) -> String {
     let hour = (run(node, "status")["node"]["started"].as_u64().unwrap() / 3_600_000 + 6) % 24;
     format!("{hour:02}:00-{hour:02}:59")
-}
-
-fn blob_file(node: &TestNode, bytes: &[u8]) -> PathBuf {
-    let digest = digest_of(bytes);
-    node.data().join("blobs/sha256").join(&digest[7..9]).join(&digest[7..])
 }

@@ -4,10 +4,7 @@ use serde_json::json;
 use tests::process::Finished;
 
 use super::*;
-
-fn cli(node: &TestNode, command: &str) -> Finished {
-    node.cli(&command.split(' ').collect::<Vec<_>>())
-}
+use crate::apply::cli;
 
 #[track_caller]
 fn prints(node: &TestNode, command: &str, code: i32, piece: &str) {

@@ -22,11 +22,11 @@ fn join(hub: &TestNode, name: &str, more: &[&str]) -> TestNode {
 
 /// Runs a command whose words have no spaces.
 #[track_caller]
-fn run(node: &TestNode, command: &str) -> Value {
+pub(crate) fn run(node: &TestNode, command: &str) -> Value {
     said(node, &command.split(' ').collect::<Vec<_>>())
 }
 
-fn blob_file(node: &TestNode, bytes: &[u8]) -> PathBuf {
+pub(crate) fn blob_file(node: &TestNode, bytes: &[u8]) -> PathBuf {
     let digest = digest_of(bytes);
     let hex = digest.trim_start_matches("sha256:");
     node.data().join("blobs/sha256").join(&hex[..2]).join(hex)
