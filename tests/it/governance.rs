@@ -1,7 +1,6 @@
 //! Permissions of users and robots: revocation is immediate, forbidden and missing resources look alike, secrets never
 //! leak, and a quota is exact.
 
-use std::collections::BTreeSet;
 use std::fs;
 
 use crate::access::shape;

@@ -69,7 +69,7 @@ use time::format_description::well_known::Rfc3339;
 
 pub use client::{Received, read_answer, request_body};
 #[cfg(not(feature = "schemas"))]
-pub use no_schema::JsonSchema;
+pub use macros::JsonSchema;
 #[cfg(feature = "schemas")]
 pub use schemars::JsonSchema;
 

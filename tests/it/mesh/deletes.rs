@@ -1,7 +1,7 @@
 //! The deletes that an invited site performs itself, and those that it forwards to an authority.
 
 use tests::node::TestNode;
-use tests::web::{Answer, Web};
+use tests::web::Web;
 use tests::{push, wait};
 
 use super::{SOON, invite, said, setup, tags};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use tests::process::{self, Finished};
+use tests::process;
 
 use super::*;
 pub(super) use crate::apply::cli;

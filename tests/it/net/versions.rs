@@ -1,8 +1,6 @@
 //! A node and the version before it in one mesh, whichever was there first; then the older one is replaced in place.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::path::PathBuf;
 
 use protocol::record::FormatLevel;
 use serde_json::{Value, json};

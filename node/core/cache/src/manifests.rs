@@ -211,9 +211,9 @@ impl Inner {
     /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
     /// served.
     #[base::boxed]
-    pub(super) async fn fetch<'a>(
-        self: &'a Arc<Self>,
-        proxied: &'a ProxiedRepository,
+    pub(super) async fn fetch(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {
@@ -328,11 +328,7 @@ impl Inner {
     }
 
     #[base::boxed]
-    async fn head<'a>(
-        self: &'a Arc<Self>,
-        proxied: &'a ProxiedRepository,
-        reference: &Reference,
-    ) -> Result<Served, CacheError> {
+    async fn head(self: &Arc<Self>, proxied: &ProxiedRepository, reference: &Reference) -> Result<Served, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
         for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);

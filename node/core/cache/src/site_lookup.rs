@@ -171,9 +171,9 @@ impl Inner {
 
     /// Gets a manifest from other sites, and caches it. Any site may supply the bytes of a digest.
     #[base::boxed]
-    pub(super) async fn manifest_from_sites<'a>(
-        self: &'a Arc<Self>,
-        proxied: &'a ProxiedRepository,
+    pub(super) async fn manifest_from_sites(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Option<Result<Brought, CacheError>> {

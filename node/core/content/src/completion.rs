@@ -141,7 +141,7 @@ impl Content {
     /// Makes one attempt to complete an image, in which each part is tried once. Gates and blocks are for the caller to
     /// check: a refused image still needs its copies.
     #[base::boxed]
-    pub async fn complete_image<'a>(&'a self, image: ImageFetch<'a>) -> Result<FetchedImage, ArtifactError> {
+    pub async fn complete_image<'a>(&self, image: ImageFetch<'a>) -> Result<FetchedImage, ArtifactError> {
         let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
         loop {
             attempt.parts = self.parts_for(image.name, image.digest, image.platforms, image.purpose).await?;
@@ -188,7 +188,7 @@ impl Content {
     /// Fetches the signatures and other attachments of a cached image's manifests, and returns the parts of each. No
     /// record names them, and the image does without those that can't be had. `refreshes` asks the upstream anew.
     #[base::boxed]
-    pub async fn complete_attachments<'a>(&'a self, image: ImageFetch<'a>, refreshes: bool) -> Vec<FetchedImage> {
+    pub async fn complete_attachments<'a>(&self, image: ImageFetch<'a>, refreshes: bool) -> Vec<FetchedImage> {
         let (Some(cache), mut found, all) = (image.cache, Vec::new(), BTreeSet::new()) else { return Vec::new() };
         let parts = self.pull_parts(image.name, image.digest, image.platforms).await.unwrap_or_default().parts;
         for part in parts.into_iter().filter(|part| part.is_manifest && part.is_here && part.is_judged()) {

@@ -254,9 +254,9 @@ impl Model {
 
     /// The part of [`Model::settle`] that all changes share. `decide` returns whether to commit.
     #[base::boxed]
-    async fn commit<'a>(
-        self: &'a Arc<Self>,
-        act: &'a AuditContext,
+    async fn commit(
+        self: &Arc<Self>,
+        act: &AuditContext,
         decide: &mut (dyn FnMut(&mut ModelTransaction<'_>) -> bool + Send),
     ) -> Result<(), ModelError> {
         let dry_run = dry_run::active();

@@ -46,7 +46,7 @@ impl Artifacts {
     /// any error of publishing. See [`CopyError`] for what is copied then.
     #[base::boxed]
     pub async fn copy_artifact<'a>(
-        &'a self,
+        &self,
         permit: &ProjectPermit,
         to: &RepositoryName,
         source: CopySource<'a>,

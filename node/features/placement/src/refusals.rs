@@ -36,7 +36,7 @@ impl Placement {
     /// marked too, and returned.
     #[base::boxed]
     pub async fn mark_refused<'a>(
-        &'a self,
+        &self,
         name: &RepositoryName,
         images: &mut [PlacedImage],
         select: Selection<'a>,

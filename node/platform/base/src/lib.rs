@@ -11,7 +11,5 @@ pub mod retry_queue;
 pub mod telemetry;
 pub mod workers;
 
-/// Boxes the future of an `async fn`, so that its own crate compiles it and not each caller. For large, cold operations.
-/// An argument that the body does not name is dropped at the call.
-pub use async_recursion::async_recursion as boxed;
+pub use macros::boxed;
 pub use os::FastMap;

@@ -133,12 +133,7 @@ impl Pool {
     }
 
     #[base::boxed]
-    async fn send<'a>(
-        self: &'a Arc<Self>,
-        to: &'a RemoteUrl,
-        question: &Question,
-        span: &Span,
-    ) -> Result<Answer, UpstreamError> {
+    async fn send(self: &Arc<Self>, to: &RemoteUrl, question: &Question, span: &Span) -> Result<Answer, UpstreamError> {
         let turn = self.turn(to, question.size).await?;
         let mut request = request(to, question)?;
         span.context().add_to(request.headers_mut());

@@ -13,8 +13,6 @@ mod table;
 mod together;
 mod whole_images;
 
-use std::path::PathBuf;
-
 use serde_json::json;
 use tests::image::digest_of;
 use tests::push::PushedImage;

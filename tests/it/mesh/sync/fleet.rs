@@ -1,7 +1,6 @@
 //! Work on a whole fleet: rollouts, the list of sites, selectors, names, and policies of proxy caches.
 
 use serde_json::json;
-use tests::process::Finished;
 
 use super::*;
 use crate::apply::cli;

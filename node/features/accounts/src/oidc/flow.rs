@@ -127,7 +127,7 @@ impl Accounts {
     /// Completes a browser's log-in with the provider's response.
     #[base::boxed]
     pub async fn finish_browser_login<'a>(
-        &'a self,
+        &self,
         auth: &Authenticator,
         (login, answer): (&BrowserLogin, ProviderAnswer<'a>),
         base: &str,

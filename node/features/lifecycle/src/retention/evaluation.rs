@@ -445,7 +445,7 @@ impl Lifecycle {
     /// Previews a run. It writes nothing, and works at every site.
     #[base::boxed]
     pub async fn preview_retention<'a>(
-        &'a self,
+        &self,
         permit: &ProjectPermit,
         query: PreviewQuery<'a>,
     ) -> Result<RetentionPreview, RetentionError> {
