@@ -87,6 +87,6 @@ fn only_harbors_routes_are_lenient() {
         ["/users", "/usergroups", "/robots", "/members", "/retentions", "/replication/", "/gc/", "/purgeaudit/"];
     for route in table::all().iter().filter(|route| route.body.is_some()) {
         let is_lenient = is_harbors(route) && !STRICT.iter().any(|part| route.path.contains(part));
-        assert_eq!(crate::testing::is_lenient(route), is_lenient, "{}", route.operation);
+        assert_eq!(crate::testing::is_lenient(route), is_lenient, "{} {}", route.method, route.path);
     }
 }
