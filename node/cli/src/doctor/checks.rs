@@ -346,6 +346,7 @@ fn listener(facts: &Facts) -> Check {
     }
     // A running node knows better than this shell's configuration.
     let running = facts.node.as_ref().ok().and_then(|status| Some(UrlParts::of(status.listen.first()?)));
+    let running = running.filter(|url| url.scheme.is_some());
     let (is_secure, listen) =
         running.map_or((http.is_secure(), &*http.listen), |it| (it.scheme == Some("https"), it.rest));
     let cause = format!("{listen} {}", if is_secure { "with TLS" } else { "without TLS" });
