@@ -231,7 +231,11 @@ impl Artifacts {
         progress: &mut Progress,
     ) -> Result<(), ArtifactError> {
         let mut pushed = Pager::<TaggedArtifact>::new(|last, limit| {
-            self.store.meta().tagged_artifacts(name, last.map(|it| (it.pushed, it.id)), (limit, MAX_LOOKED))
+            self.store.meta().tagged_artifacts(
+                name,
+                last.map(|it| (it.pushed, it.id)),
+                (limit.min(AT_ONCE), MAX_LOOKED),
+            )
         });
         while let Some(page) = pushed.next_page().await? {
             if !self.search_artifacts(name, page, terms, progress).await? {
