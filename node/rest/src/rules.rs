@@ -2,7 +2,7 @@
 
 use crate::route::RouteSpec;
 
-/// What a request does. Every route that is no `GET` or `HEAD` has to say.
+/// The effect of a request. Every route that is no `GET` or `HEAD` declares one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Changes nothing.
@@ -17,7 +17,7 @@ pub(crate) enum Effect {
     Membership,
 }
 
-/// Whose manifests, blobs or scan reports a response may quote. It must not pass a site outside their regions.
+/// The manifests, blobs or scan reports that a response may quote. It must not pass a site outside their regions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Quotes {
     Nothing,

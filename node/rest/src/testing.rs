@@ -1,4 +1,4 @@
-//! What the tests in `tests/api` need besides the table of routes.
+//! Helpers for the tests in `tests/api`.
 
 use base::workers::slots::WorkSlots;
 
