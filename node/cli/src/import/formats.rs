@@ -6,7 +6,7 @@ use std::io;
 use protocol::digest::{Algorithm, Hasher};
 use protocol::media_type::{OCI_INDEX, OCI_MANIFEST};
 use protocol::selection::attachment_subject;
-use protocol::{Descriptor, Digest, Manifest};
+use protocol::{Descriptor, Digest, Manifest, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,6 +22,8 @@ const BASE_NAME: &str = "org.opencontainers.image.base.name";
 const BASE_DIGEST: &str = "org.opencontainers.image.base.digest";
 /// The second segments of the annotation `kind` of cosign and Hauler, each with the suffix of its tag.
 const KINDS: [(&str, &str); 3] = [("sigs", "sig"), ("atts", "att"), ("sboms", "sbom")];
+/// The annotations in which Hauler and containerd name the image of an attachment.
+const SUBJECTS: [&str; 2] = ["hauler.dev/subject-digest", "io.containerd.manifest.subject"];
 /// The maximum number of images in Docker's format.
 const MOST_SAVED: usize = 10_000;
 
@@ -34,6 +36,9 @@ fn name_of(entry: &Descriptor) -> Option<&String> {
 pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>> {
     let index = Manifest::parse(index, OCI_INDEX.parse().ok().as_ref()).map_err(io::Error::other)?;
     let (mut listed, mut attachments, mut images) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut subjects = BTreeMap::new();
+    let mut subject_of =
+        |digest| *subjects.entry(digest).or_insert_with(|| Some(layout.parsed(&digest)?.subject()?.digest));
     for entry in index.children() {
         let (digest, name) = (entry.digest, name_of(entry));
         let kind = entry
@@ -42,9 +47,10 @@ pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>>
             .and_then(|kind| KINDS.iter().find(|(end, _)| kind.split('/').nth(1) == Some(end)));
         let tag = entry.annotations.get(REF_NAME).and_then(|name| name.rsplit(':').next());
         let tag = tag.filter(|tag| attachment_subject(tag).is_some());
-        if kind.is_some() || tag.is_some() || layout.parsed(&digest).is_some_and(|it| it.subject().is_some()) {
-            let subject = entry.annotations.get("hauler.dev/subject-digest").and_then(|it| it.parse::<Digest>().ok());
-            attachments.push((digest, name, kind.map(|(_, suffix)| (suffix, subject)), tag));
+        let noted = SUBJECTS.iter().find_map(|key| entry.annotations.get(*key)?.parse::<Digest>().ok());
+        let subject = subject_of(digest);
+        if kind.is_some() || tag.is_some() || subject.is_some() || name.is_none() && noted.is_some() {
+            attachments.push((digest, name, kind.map(|(_, suffix)| (suffix, noted)), tag, subject.or(noted)));
         } else {
             images.entry(name).and_modify(|only| *only = None).or_insert(Some(digest));
             listed.push(Listed::image(digest, name.cloned()));
@@ -54,11 +60,12 @@ pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>>
     if let Some(Some(image)) = images.get(&None)
         && index.children().iter().any(|it| it.annotations.contains_key("kind"))
     {
-        let refers = |digest: &Digest| layout.parsed(digest).and_then(|it| Some(it.subject()?.digest)) == Some(*image);
-        attachments.extend(layout.digests()?.into_iter().filter(refers).map(|digest| (digest, None, None, None)));
+        let blobs = layout.names()?.into_iter().filter_map(|name| of_hex(name.strip_prefix("blobs/sha256/")?));
+        let referrers = blobs.filter(|digest| subject_of(*digest) == Some(*image));
+        attachments.extend(referrers.map(|digest| (digest, None, None, None, Some(*image))));
     }
-    for (digest, name, kind, tag) in attachments {
-        let tag = match (tag, kind, images.get(&name)) {
+    for (digest, name, kind, tag, subject) in attachments {
+        let tag: Option<Tag> = match (tag, kind, images.get(&name)) {
             (Some(tag), ..) => tag.parse().ok(),
             (None, Some((suffix, Some(image))), _) | (None, Some((suffix, None)), Some(&Some(image))) => {
                 format!("sha256-{}.{suffix}", image.hex()).parse().ok()
@@ -67,13 +74,34 @@ pub(super) fn of_index(layout: &Layout, index: &[u8]) -> io::Result<Vec<Listed>>
             (None, None, Some(_)) => None,
             (None, None, None) => name.and_then(|name| super::names::parts(name).1),
         };
-        let name = name.cloned().or_else(|| {
-            let subject = layout.parsed(&digest)?.subject()?.digest;
-            let contains =
-                |index| layout.parsed(index).is_some_and(|it| it.children().iter().any(|it| it.digest == subject));
-            listed.iter().find(|it| it.digest == subject || contains(&it.digest))?.name.clone()
-        });
-        listed.push(Listed { digest, name, tag, is_attachment: true });
+        let subject = subject.or_else(|| attachment_subject(tag.as_ref()?.as_str()));
+        listed.push(Listed { digest, name: name.cloned(), tag, is_attachment: true, subject });
+    }
+    Ok(listed)
+}
+
+fn of_hex(hex: &str) -> Option<Digest> {
+    format!("sha256:{hex}").parse().ok()
+}
+
+/// The image of a folder in skopeo's `dir:` format, or those of the tree of such folders that `skopeo sync` writes.
+pub(super) fn of_skopeo(layout: &mut Layout) -> io::Result<Vec<Listed>> {
+    let (names, mut listed) = (layout.names()?, Vec::new());
+    for path in &names {
+        let (folder, file) = path.rsplit_once('/').unwrap_or(("", path));
+        if let Some(digest) = of_hex(file.trim_end_matches(".manifest.json")) {
+            layout.paths.insert(digest, path.clone());
+        } else if file == "manifest.json" && names.contains(format!("{folder}/version").trim_start_matches('/')) {
+            let digest = Digest::sha256(&layout.small(path)?.ok_or_else(|| missing(path))?);
+            layout.paths.insert(digest, path.clone());
+            // Without `--scoped`, skopeo drops the registry and the project. Only the tag is certain then.
+            let name = match folder.split('/').collect::<Vec<_>>()[..] {
+                [.., last] if !last.contains(':') => None,
+                [host, _, _, ..] if super::names::is_host(host) => Some(folder.to_owned()),
+                _ => super::names::parts(folder).1.map(|tag| tag.to_string()),
+            };
+            listed.push(Listed::image(digest, name));
+        }
     }
     Ok(listed)
 }
@@ -93,11 +121,12 @@ pub(super) fn of_docker(layout: &mut Layout, list: &[u8]) -> io::Result<Vec<List
     if saved.len() > MOST_SAVED {
         return Err(io::Error::other(format!("it lists more than {MOST_SAVED} images")));
     }
+    let mut hashed = BTreeMap::new();
     for image in saved {
         let bytes = layout.small(&image.config)?.ok_or_else(|| missing(&image.config))?;
         let (config, mut layers) = (serde_json::from_slice::<Value>(&bytes)?, Vec::new());
         for (at, name) in image.layers.into_iter().flatten().enumerate() {
-            layers.push(layer(layout, name, &config["rootfs"]["diff_ids"][at])?);
+            layers.push(layer(layout, name, &config["rootfs"]["diff_ids"][at], &mut hashed)?);
         }
         let digest = Digest::sha256(&bytes);
         layout.paths.insert(digest, image.config);
@@ -115,24 +144,27 @@ pub(super) fn of_docker(layout: &mut Layout, list: &[u8]) -> io::Result<Vec<List
 
 /// The images that only `manifest.json` has. Docker leaves those that were saved by digest out of its index.
 pub(super) fn unindexed(layout: &mut Layout, list: &[u8], indexed: &[Listed]) -> io::Result<Vec<Listed>> {
-    let mut manifests = Vec::from_iter(indexed.iter().filter_map(|it| layout.parsed(&it.digest)));
-    let children = manifests.iter().flat_map(Manifest::children).filter_map(|it| layout.parsed(&it.digest));
-    manifests.extend(Vec::from_iter(children));
-    let blobs = BTreeSet::from_iter(
-        manifests.iter().flat_map(Manifest::blobs).map(|it| format!("blobs/sha256/{}", it.digest.hex())),
-    );
+    let mut manifests = BTreeSet::from_iter(indexed.iter().map(|it| it.digest));
+    manifests.extend(manifests.clone().iter().flat_map(|it| layout.children(it)));
+    let configs = manifests.iter().filter_map(|it| Some(layout.parsed(it)?.config()?.digest));
+    let blobs = BTreeSet::from_iter(configs.map(|it| format!("blobs/sha256/{}", it.hex())));
     let mut saved = serde_json::from_slice::<Vec<Value>>(list).unwrap_or_default();
     saved.retain(|it| it["RepoTags"][0].is_null() && it["Config"].as_str().is_some_and(|it| !blobs.contains(it)));
     of_docker(layout, &serde_json::to_vec(&saved)?)
 }
 
 /// The descriptor of a layer. A digest that the archive states is preferred, so that the node notices damage.
-fn layer(layout: &mut Layout, name: String, diff_id: &Value) -> io::Result<Value> {
+fn layer(
+    layout: &mut Layout,
+    name: String,
+    diff_id: &Value,
+    hashed: &mut BTreeMap<String, Digest>,
+) -> io::Result<Value> {
     let mut file = layout.open_file(&name)?.ok_or_else(|| missing(&name))?;
     let (size, start) = (file.size(), file.piece()?.unwrap_or_default());
     let packing = [(GZIP, "+gzip"), (ZSTD, "+zstd")].into_iter().find(|(magic, _)| start.starts_with(magic));
     let stated = match packing {
-        Some(_) => name.strip_suffix(".tar.gz").and_then(|hex| format!("sha256:{hex}").parse().ok()),
+        Some(_) => name.strip_suffix(".tar.gz").and_then(of_hex).or_else(|| hashed.get(&name).copied()),
         None => Some(Digest::deserialize(diff_id).map_err(|_| missing(&format!("the digest of {name}")))?),
     };
     let digest = if let Some(stated) = stated {
@@ -143,7 +175,7 @@ fn layer(layout: &mut Layout, name: String, diff_id: &Value) -> io::Result<Value
         while let Some(piece) = file.piece()? {
             hasher.update(&piece);
         }
-        hasher.finish()
+        *hashed.entry(name.clone()).or_insert(hasher.finish())
     };
     layout.paths.insert(digest, name);
     let kind = format!("application/vnd.oci.image.layer.v1.tar{}", packing.map_or("", |(_, suffix)| suffix));

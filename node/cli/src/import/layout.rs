@@ -1,8 +1,9 @@
 //! A directory or an archive as an import source. Holds the archive open; it caches no content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use protocol::manifest::MAX_BYTES;
 use protocol::media_type::OCI_INDEX;
 use protocol::{Digest, Manifest, Tag};
+use rustix::fs::{Mode, OFlags};
 
 use super::archive::{self, Part};
 use super::source::Found;
@@ -58,36 +60,37 @@ pub(super) struct Listed {
     pub(super) tag: Option<Tag>,
     /// Whether it is a signature or the like.
     pub(super) is_attachment: bool,
+    /// The manifest that it is attached to.
+    pub(super) subject: Option<Digest>,
 }
 
 impl Listed {
     pub(super) fn image(digest: Digest, name: Option<String>) -> Self {
-        Self { digest, tag: name.as_deref().and_then(|name| names::parts(name).1), name, is_attachment: false }
+        let tag = name.as_deref().and_then(|name| names::parts(name).1);
+        Self { digest, name, tag, is_attachment: false, subject: None }
     }
 }
 
 impl Layout {
-    /// Opens a directory or an archive.
+    /// Opens a directory or an archive. `-` is stdin.
     ///
     /// # Errors
     /// [`Failure`] if it is not a layout.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let shown = path.display().to_string();
         let broken = |error: io::Error| unreadable(path, &error);
-        let files = if std::fs::metadata(path).map_err(broken)?.is_dir() {
-            Files::Directory(path.to_owned())
+        let is_stdin = path == Path::new("-");
+        let file = if is_stdin { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
+        let file = file.map_err(broken)?;
+        let files = if !is_stdin && path.is_dir() {
+            Files::Directory(path.canonicalize().map_err(broken)?)
         } else {
-            let file = File::open(path).map_err(broken)?;
-            let mut start = [0; 4];
-            let read = file.read_at(&mut start, 0).map_err(broken)?;
-            if let Some((_, program)) = PACKED.iter().find(|(magic, _)| start[..read].starts_with(magic)) {
+            let mut start = Vec::new();
+            (&file).take(4).read_to_end(&mut start).map_err(broken)?;
+            if let Some((_, program)) = PACKED.iter().find(|(magic, _)| start.starts_with(magic)) {
                 return Err(Failure::new(Code::Usage, format!("{shown} is packed")).next(format!("{program} {shown}")));
             }
-            let file = archive::unpacked(file, &start).map_err(|error| {
-                let folder = std::env::temp_dir();
-                Failure::new(Code::Unreadable, format!("{shown} can't be unpacked in {}: {error}", folder.display()))
-            })?;
-            let parts = archive::parts(&file).map_err(|error| {
+            let (file, parts) = archive::open(file, &start).map_err(|error| {
                 let cause = format!("{shown} is not a readable tar file: {error}");
                 Failure::new(Code::Unreadable, cause)
                     .next("a directory or tar that `skopeo copy … oci:` or `docker save` wrote")
@@ -114,7 +117,9 @@ impl Layout {
                 return Ok(listed);
             }
         }
-        if let Some(list) = self.small(OLD_INDEX).map_err(|error| broken(OLD_INDEX, error))? {
+        if let Some(list) = self.small(OLD_INDEX).map_err(|error| broken(OLD_INDEX, error))?
+            && !list.trim_ascii_start().starts_with(b"{")
+        {
             return formats::of_docker(self, &list).map_err(|error| broken(OLD_INDEX, error));
         }
         let is_registry = match &self.files {
@@ -123,12 +128,16 @@ impl Layout {
                 .any(|it| path.join(it).join("repositories").is_dir()),
             Files::Archive { parts, .. } => parts.keys().any(|name| name.contains("/_manifests/")),
         };
-        Err(if is_registry {
-            Failure::new(Code::Usage, format!("{shown} is the data folder of a registry"))
-                .next("serve it with docker-registry, then portolan import registry http://HOST:PORT")
-        } else {
-            Failure::new(Code::Usage, format!("{shown} is not an OCI image layout: it has no {INDEX} or {OLD_INDEX}"))
-        })
+        if is_registry {
+            return Err(Failure::new(Code::Usage, format!("{shown} is the data folder of a registry"))
+                .next("serve it with docker-registry, then portolan import registry http://HOST:PORT"));
+        }
+        let listed = formats::of_skopeo(self).map_err(|error| broken("the files", error))?;
+        if listed.is_empty() {
+            let cause = format!("{shown} is not an OCI image layout: it has no {INDEX} or {OLD_INDEX} with images");
+            return Err(Failure::new(Code::Usage, cause));
+        }
+        Ok(listed)
     }
 
     /// A manifest, if it is there and sound.
@@ -137,18 +146,31 @@ impl Layout {
         Manifest::parse(&bytes, Some(&kind)).ok()
     }
 
-    /// The digests of all blobs, listed or not.
-    pub(super) fn digests(&self) -> io::Result<Vec<Digest>> {
-        let digest = |hex: &str| format!("sha256:{hex}").parse().ok();
-        Ok(match &self.files {
-            Files::Directory(path) => {
-                let files = std::fs::read_dir(path.join("blobs/sha256"))?.take(archive::MOST_FILES);
-                files.filter_map(|file| digest(file.ok()?.file_name().to_str()?)).collect()
+    /// The manifests that an index lists.
+    pub(super) fn children(&self, digest: &Digest) -> Vec<Digest> {
+        self.parsed(digest).iter().flat_map(Manifest::children).map(|it| it.digest).collect()
+    }
+
+    /// The names of all files. Links to folders are not followed.
+    pub(super) fn names(&self) -> io::Result<BTreeSet<String>> {
+        let root = match &self.files {
+            Files::Directory(root) => root,
+            Files::Archive { parts, .. } => return Ok(parts.keys().cloned().collect()),
+        };
+        let (mut names, mut folders) = (BTreeSet::new(), vec![String::new()]);
+        while let Some(folder) = folders.pop() {
+            for entry in std::fs::read_dir(root.join(&folder))? {
+                let entry = entry?;
+                let name = format!("{folder}{}", entry.file_name().display());
+                if entry.file_type()?.is_dir() && name != "lost+found" {
+                    folders.push(format!("{name}/"));
+                }
+                if names.insert(name) && names.len() > archive::MOST_FILES {
+                    return Err(io::Error::other("there are more than a million files"));
+                }
             }
-            Files::Archive { parts, .. } => {
-                parts.keys().filter_map(|name| digest(name.strip_prefix("blobs/sha256/")?)).collect()
-            }
-        })
+        }
+        Ok(names)
     }
 
     /// Whether an image has a manifest but no config, as Docker saves a platform that it never pulled.
@@ -198,7 +220,7 @@ impl Layout {
             return Ok(None);
         }
         match &self.files {
-            Files::Directory(directory) => match File::open(directory.join(name)) {
+            Files::Directory(directory) => match open_beneath(directory, name) {
                 Ok(file) => {
                     let len = file.metadata()?.len();
                     Ok(Some(Reading { file: Handle::Own(file), at: 0, end: len, size: len }))
@@ -227,6 +249,19 @@ impl Layout {
         }
         Ok(Some(all))
     }
+}
+
+/// Opens a regular file in the canonical folder `root`. Links may lead to other files in it, as those of `docker save` do.
+fn open_beneath(root: &Path, name: &str) -> io::Result<File> {
+    let refused = |why| io::Error::other(format!("{} {why}", name.escape_debug()));
+    let path = root.join(name).canonicalize()?;
+    let inside = path.strip_prefix(root).map_err(|_| refused("is a link that leads out of the folder"))?;
+    if !path.is_file() {
+        return Err(refused("is not a regular file"));
+    }
+    // Somebody may have replaced a part of the path since the checks.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    inside.iter().try_fold(File::open(root)?, |at, part| Ok(rustix::fs::openat(at, part, flags, Mode::empty())?.into()))
 }
 
 fn path_of(digest: &Digest) -> String {
@@ -303,6 +338,45 @@ mod tests {
         archive.into_inner().unwrap()
     }
 
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
+        gzip.write_all(bytes).unwrap();
+        gzip.finish().unwrap()
+    }
+
+    #[test]
+    fn only_regular_files_beneath_a_folder_are_read() {
+        let dir = Scratch::new();
+        std::fs::create_dir_all(dir.path("in/a")).unwrap();
+        for name in ["secret", "in/file"] {
+            std::fs::write(dir.path(name), "").unwrap();
+        }
+        for (link, target) in [("in/a/near", "../file"), ("in/far", "../secret"), ("in/up", ".."), ("given", "in")] {
+            std::os::unix::fs::symlink(target, dir.path(link)).unwrap();
+        }
+        let layout = Layout::open(&dir.path("given")).unwrap();
+        let names = ["file", "a/near", "a", "far", "up/secret", "../secret"].into_iter();
+        assert_eq!(Vec::from_iter(names.filter(|it| matches!(layout.small(it), Ok(Some(_))))), ["file", "a/near"]);
+    }
+
+    #[test]
+    fn a_folder_of_skopeo_has_a_repository_only_with_its_registry_and_project() {
+        let (dir, digest) = (Scratch::new(), Digest::sha256(IMAGE.as_bytes()));
+        for (folder, name) in [
+            ("", None),
+            ("app:1/", Some("1")),
+            ("x/library/app:1/", Some("1")),
+            ("old.d/app:1/", Some("1")),
+            ("r.test:5000/a/app:1/", Some("r.test:5000/a/app:1")),
+        ] {
+            let names = ["version", "manifest.json"].map(|it| format!("{folder}{it}"));
+            std::fs::write(dir.path("tar"), archive(&[(&names[0], b""), (&names[1], IMAGE.as_bytes())])).unwrap();
+            let mut layout = Layout::open(&dir.path("tar")).unwrap();
+            assert_eq!(layout.images().unwrap(), [Listed::image(digest, name.map(Into::into))]);
+            assert!(layout.parsed(&digest).is_some());
+        }
+    }
+
     #[test]
     fn a_directory_and_a_tar_of_it_are_the_same() {
         let (dir, digest) = (Scratch::new(), Digest::sha256(IMAGE.as_bytes()));
@@ -315,16 +389,19 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, bytes).unwrap();
         }
-        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        gzip.write_all(&archive(&files)).unwrap();
         let mut zstd = Vec::<u8>::with_capacity(10_000);
         zstd_safe::compress(&mut zstd, &archive(&files), 1).unwrap();
-        for (name, bytes) in [("gzip", gzip.finish().unwrap()), ("zstd", zstd)] {
+        let pzstd = [&b"\x50\x2a\x4d\x18\0\0\0\0"[..], &zstd].concat();
+        for (name, bytes) in [("gzip", gzip(&archive(&files))), ("pzstd", pzstd), ("zstd", zstd)] {
             std::fs::write(dir.path(name), &bytes[..bytes.len() - 1]).unwrap();
-            assert!(Layout::open(&dir.path(name)).unwrap_err().cause.contains("can't be unpacked"));
+            assert!(Layout::open(&dir.path(name)).unwrap_err().cause.contains("not a readable tar"));
             std::fs::write(dir.path(name), bytes).unwrap();
         }
-        for path in [dir.path("layout"), tar, dir.path("gzip"), dir.path("zstd")] {
+        let (pipe, mut writer) = io::pipe().unwrap();
+        writer.write_all(&archive(&files)).unwrap();
+        drop(writer);
+        let piped = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&pipe)).into();
+        for path in [dir.path("layout"), tar, piped, dir.path("pzstd"), dir.path("gzip"), dir.path("zstd")] {
             let mut layout = Layout::open(&path).unwrap();
             assert_eq!(layout.images().unwrap(), [Listed::image(digest, Some("v1".into()))]);
             let (bytes, media_type) = layout.manifest(&digest).unwrap().unwrap();
@@ -348,6 +425,15 @@ mod tests {
         assert!(refused(&archive(&[("x", b"")])).cause.contains("no index.json"));
         let whole = archive(&[("blobs/sha256/ab", &[1; 5000])]);
         assert!(refused(&whole[..2000]).cause.contains("ends too early"));
+        assert!(refused(&gzip(&whole[..2000])).cause.contains("ends too early"));
+        for kind in *b"LKxg" {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(tar::EntryType::new(kind));
+            header.set_size(900 << 20);
+            header.set_cksum();
+            assert!(refused(&[header.as_bytes(), &vec![0; 2 << 20][..]].concat()).cause.contains("too large"));
+        }
+        assert!(refused(&gzip(&[b'x'; 200_000])[..150_000]).cause.contains("is invalid"), "the cut is never reached");
         let index = archive(&[("index.json", br#"{"schemaVersion":2,"manifests":{}}"#)]);
         assert!(refused(&index).cause.contains("index.json"));
     }

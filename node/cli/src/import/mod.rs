@@ -32,7 +32,7 @@ use copy::{Copier, RepositoryCopy};
 use job::JobReporter;
 use layout::Layout;
 use source::Source;
-use tally::Tally;
+use tally::{Tally, Trouble};
 use target::Target;
 
 /// Import content unchanged, with its tags, signatures and SBOMs.
@@ -72,12 +72,15 @@ impl How {
 /// An image layout, and where it goes.
 #[derive(Debug, Args)]
 pub(super) struct FromLayout {
-    /// The directory, or the tar: plain, gzip or zstd.
+    /// The directory, or the tar: plain, gzip or zstd. Use - for stdin.
     #[arg(value_name = "PATH")]
     path: PathBuf,
     /// The target repository. Add a tag if the layout holds one unnamed image. Default: each image's own name.
     #[arg(long, value_name = "PROJECT/REPOSITORY[:TAG]")]
     to: Option<String>,
+    /// The repository for images that have no name in the file. Default: they are left out.
+    #[arg(long, value_name = "PROJECT/REPOSITORY", conflicts_with = "to")]
+    unnamed_to: Option<protocol::RepositoryName>,
     /// Put each image into the proxy cache of its registry. Needs a system administrator.
     #[arg(long, conflicts_with = "to")]
     cache: bool,
@@ -107,7 +110,8 @@ impl FromLayout {
         if self.cache {
             names::into_caches(&mut listed, &target::caches(node)?)?;
         }
-        let places = names::places(&listed, self.to.as_deref())?;
+        let (places, left_out) =
+            names::places(&listed, self.to.as_deref(), self.unnamed_to.as_ref(), |it| layout.children(it))?;
         let mut target = Target::new(node, &*session.host.clock);
         target.may_fill = self.cache || self.to.is_some();
         let job = JobReporter::begin(
@@ -120,6 +124,11 @@ impl FromLayout {
         let copy = Copier::new(Source::Layout(&layout), target, &mut session.terminal, &job, self.how.parts());
         let ended = copy.run(async {
             copy.greet().await?;
+            for one in left_out {
+                let what = one.name.as_ref().map_or(one.digest.to_string(), |name| format!("{} ({name})", one.digest));
+                let cause = "left out, as the file names no repository for it (--unnamed-to PROJECT/REPOSITORY)";
+                copy.missed(crate::plain::line(&what).to_string(), Trouble::One(cause.into()))?;
+            }
             for (to, roots) in places {
                 // Layouts have no repositories, so any source name works.
                 let from = to.as_str().parse().map_err(|error| Failure::new(Code::Usage, format!("{to}: {error}")))?;

@@ -10,6 +10,9 @@ use protocol::{Digest, RepositoryName, Tag};
 use super::layout::Listed;
 use crate::failure::{Code, Failure};
 
+/// The most steps from manifests to their children and attachments, over all repositories of a layout.
+const MOST_STEPS: usize = 1_000_000;
+
 /// The selection of a registry's content, and its destination.
 #[derive(Debug, Default, Args)]
 pub(super) struct Which {
@@ -82,10 +85,21 @@ pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
         Some(_) | None => (name, None),
     };
     let repository = match repository.split_once('/') {
-        Some((host, rest)) if host == "localhost" || host.contains(['.', ':']) => rest,
+        Some((host, rest)) if is_host(host) => rest,
         Some(_) | None => repository,
     };
-    (repository.parse().ok(), tag)
+    // Runtimes list an image under its ID too, and make up a repository for one that has none.
+    let is_date = |text: &str| text.len() == 10 && text.chars().all(|c| c.is_ascii_digit() || c == '-');
+    match repository.trim_start_matches("library/") {
+        "sha256" | "sha512" | "moby-dangling" => (None, None),
+        short if short.strip_prefix("import-").is_some_and(is_date) => (None, tag),
+        _ => (repository.parse().ok(), tag),
+    }
+}
+
+/// Whether the first segment of a name is a registry.
+pub(super) fn is_host(segment: &str) -> bool {
+    segment == "localhost" || segment.contains(['.', ':'])
 }
 
 /// Renames each image to its place in a proxy cache. `caches` has the projects of each registry.
@@ -110,11 +124,19 @@ pub(super) fn into_caches(listed: &mut [Listed], caches: &BTreeMap<String, BTree
     Ok(())
 }
 
-/// Assigns a layout's images to repositories: all to `to`, or each by its own name.
+/// Assigns a layout's entries to repositories, and returns those that have no place too.
+///
+/// An entry goes to `to`, or else by its own name, or else with its subject, or else to `unnamed`. One without a tag needs no
+/// place if it arrives as a part of another. `children` gives the manifests of an index.
 ///
 /// # Errors
-/// [`Code::Usage`] if the names are missing or ambiguous.
-pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<RepositoryName, Roots>, Failure> {
+/// [`Code::Usage`] if the names are ambiguous, or all are missing.
+pub(super) fn places<'a>(
+    listed: &'a [Listed],
+    to: Option<&str>,
+    unnamed: Option<&RepositoryName>,
+    children: impl Fn(&Digest) -> Vec<Digest>,
+) -> Result<(BTreeMap<RepositoryName, Roots>, Vec<&'a Listed>), Failure> {
     let usage = |cause: String, next: &str| Failure::new(Code::Usage, cause).next(next);
     let (to, only) = match to {
         None => (None, None),
@@ -126,34 +148,77 @@ pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<Rep
         }
     };
     let is_image = |one: &Listed| !one.is_attachment || listed.len() == 1;
-    let images = listed.iter().filter(|one| is_image(one)).count();
+    let images = BTreeSet::from_iter(listed.iter().filter(|one| is_image(one)).map(|one| one.digest)).len();
     if let Some(tag) = &only
         && images != 1
     {
         let cause = format!("the layout lists {images} images, and they can't all be called {tag}");
         return Err(usage(cause, "--to PROJECT/REPOSITORY, without a tag"));
     }
-    let named: Vec<_> = listed.iter().map(|one| (one, one.name.as_deref().and_then(|name| parts(name).0))).collect();
-    // Referrers are listed beside their image without a name.
-    let mut homes = named.iter().filter_map(|(_, home)| home.as_ref());
-    let home = homes.next().filter(|first| homes.all(|other| other == *first));
+    let (mut placed, mut left) = (Vec::new(), Vec::new());
+    for one in listed {
+        match to.clone().or_else(|| parts(one.name.as_deref()?).0) {
+            Some(place) => placed.push((one, place)),
+            None => left.push(one),
+        }
+    }
+    if !left.is_empty() {
+        follow(&mut placed, &mut left, children)?;
+    }
+    if let Some(place) = unnamed {
+        placed.extend(left.drain(..).map(|one| (one, place.clone())));
+    }
+    if let ([], [first, ..]) = (&placed[..], &left[..]) {
+        return Err(usage(format!("the layout has no name for {}", first.digest), "--to PROJECT/REPOSITORY[:TAG]"));
+    }
     let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
-    for (one @ Listed { digest, tag, .. }, own) in &named {
-        let Some(place) = to.as_ref().or(own.as_ref()).or(home) else {
-            return Err(usage(format!("the layout has no name for {digest}"), "--to PROJECT/REPOSITORY[:TAG]"));
-        };
+    for (one @ Listed { digest, tag, .. }, place) in placed {
         let roots = places.entry(place.clone()).or_default().entry(*digest).or_default();
         let Some(tag) = only.as_ref().filter(|_| is_image(one)).or(tag.as_ref()) else { continue };
         if *taken.entry((place.clone(), tag.clone())).or_insert(*digest) != *digest {
             let cause = format!("two images of the layout would be {place}:{tag}");
-            let next = if to.is_some() { "no --to, so that each image keeps its own name" } else { "a file for each" };
+            let next = if to.is_some() && one.name.as_deref().is_some_and(|it| parts(it).0.is_some()) {
+                "no --to, so that each image keeps its own name"
+            } else {
+                "a file for each"
+            };
             return Err(usage(cause, next));
         }
         if !roots.contains(tag) {
             roots.push(tag.clone());
         }
     }
-    Ok(places)
+    Ok((places, left))
+}
+
+/// Places the attachments among `left` wherever their subjects go, and drops the entries that arrive anyway.
+fn follow<'a>(
+    placed: &mut Vec<(&'a Listed, RepositoryName)>,
+    left: &mut Vec<&'a Listed>,
+    children: impl Fn(&Digest) -> Vec<Digest>,
+) -> Result<(), Failure> {
+    let mut attached = BTreeMap::<_, Vec<_>>::new();
+    left.iter().for_each(|one| attached.entry(one.subject).or_default().push(*one));
+    let mut open = Vec::from_iter(placed.iter().map(|(one, place)| (one.digest, place.clone())));
+    let (mut reached, mut steps) = (BTreeMap::new(), 0);
+    while let Some((digest, place)) = open.pop() {
+        steps += 1;
+        if steps + open.len() > MOST_STEPS {
+            let cause = "the layout has more than a million manifests, over all its repositories";
+            return Err(Failure::new(Code::Usage, cause).next("several smaller files"));
+        }
+        let (children, places) = reached.entry(digest).or_insert_with(|| (children(&digest), BTreeSet::new()));
+        if places.insert(place.clone()) {
+            open.extend(children.iter().map(|child| (*child, place.clone())));
+            for one in attached.get(&Some(digest)).into_iter().flatten() {
+                placed.push((one, place.clone()));
+                open.push((one.digest, place.clone()));
+            }
+        }
+    }
+    left.retain(|one| one.subject.is_none_or(|subject| !reached.contains_key(&subject)));
+    left.retain(|one| one.tag.is_some() || !reached.contains_key(&one.digest));
+    Ok(())
 }
 
 #[cfg(test)]
@@ -166,13 +231,22 @@ mod tests {
         Listed::image(Digest::sha256(&[number]), (!name.is_empty()).then(|| name.to_owned()))
     }
 
-    /// Formats the assignment as text.
-    fn shown(listed: &[Listed], to: Option<&str>) -> Vec<String> {
-        let places = places(listed, to).unwrap();
-        let images = places.iter().flat_map(|(place, roots)| roots.values().map(move |tags| (place, tags)));
-        images
-            .map(|(place, tags)| format!("{place}:{}", tags.iter().map(Tag::as_str).collect::<Vec<_>>().join(",")))
-            .collect()
+    fn about(number: u8, subject: u8) -> Listed {
+        Listed { is_attachment: true, subject: Some(Digest::sha256(&[subject])), ..image(number, "") }
+    }
+
+    /// Formats the assignment as text. Image 1 is an index of image 9.
+    fn shown(listed: &[Listed], to: Option<&str>, unnamed: &str) -> Result<String, Failure> {
+        let number = |digest: &Digest| (0..10).find(|it| Digest::sha256(&[*it]) == *digest).unwrap();
+        let children = |digest: &Digest| Vec::from_iter((number(digest) == 1).then(|| Digest::sha256(&[9])));
+        let (places, left) = places(listed, to, unnamed.parse().ok().as_ref(), children)?;
+        let mut all = Vec::from_iter(left.iter().map(|one| format!("{}=out", number(&one.digest))));
+        for (place, roots) in places {
+            let text = |tags: &[Tag]| String::from_iter(tags.iter().map(|tag| format!(":{tag}")));
+            all.extend(roots.iter().map(|(digest, tags)| format!("{}={place}{}", number(digest), text(tags))));
+        }
+        all.sort();
+        Ok(all.join(" "))
     }
 
     #[test]
@@ -199,19 +273,30 @@ mod tests {
 
     #[test]
     fn images_of_a_layout_go_where_their_names_say_or_where_they_are_sent() {
-        assert_eq!(shown(&[image(1, "v1"), image(2, "")], Some("team/app")).len(), 2);
-        assert_eq!(shown(&[image(1, "docker.io/library/app:v1")], None), ["library/app:v1"]);
-        assert_eq!(shown(&[image(1, "localhost:5000/a/b:v1"), image(1, "a/b:v2")], None), ["a/b:v1,v2"]);
-        assert_eq!(shown(&[image(1, "a/b:v1"), image(2, "")], None).len(), 2, "a signature beside its image");
-        assert_eq!(shown(&[image(1, "")], Some("team/app:v3")), ["team/app:v3"]);
+        let id = Digest::sha256(b"config").to_string();
+        for (more, to, unnamed, expected) in [
+            (vec![image(2, "docker.io/library/app:v1")], None, "", "1=a/b:v1 2=library/app:v1"),
+            (vec![image(1, "localhost:5000/a/b:v2")], None, "", "1=a/b:v1:v2"),
+            (vec![image(2, "v2"), image(3, &id)], Some("c/d"), "", "1=c/d:v1 2=c/d:v2 3=c/d"),
+            (vec![image(1, &id)], Some("c/d:v3"), "", "1=c/d:v3"),
+            (vec![image(1, &id), image(1, ""), image(9, "")], None, "c/d", "1=a/b:v1"),
+            (vec![image(2, ""), image(3, "v3"), about(4, 2)], None, "", "1=a/b:v1 2=out 3=out 4=out"),
+            (vec![image(2, ""), image(3, "v3"), about(4, 2)], None, "c/d", "1=a/b:v1 2=c/d 3=c/d:v3 4=c/d"),
+            (vec![image(2, &id), image(3, &format!("docker.io/library/{id}"))], None, "", "1=a/b:v1 2=out 3=out"),
+            (vec![image(2, &format!("moby-dangling@{id}"))], None, "", "1=a/b:v1 2=out"),
+            (vec![image(2, &format!("import-2026-01-31@{id}"))], None, "", "1=a/b:v1 2=out"),
+            (vec![about(2, 3), about(3, 9), image(4, "c/d")], None, "", "1=a/b:v1 2=a/b 3=a/b 4=c/d"),
+            (vec![about(2, 1), image(1, "c/d")], None, "", "1=a/b:v1 1=c/d 2=a/b 2=c/d"),
+        ] {
+            assert_eq!(shown(&[vec![image(1, "a/b:v1")], more].concat(), to, unnamed).unwrap(), expected);
+        }
         for (listed, to) in [
             (vec![image(1, "v1")], None),
-            (vec![image(1, "a/b:v1"), image(2, "c/d:v1"), image(3, "")], None),
             (vec![image(1, "a/b:v1"), image(2, "c/d:v1")], Some("team/app")),
             (vec![image(1, "v1"), image(2, "v2")], Some("team/app:v3")),
             (vec![image(1, "v1")], Some("../x")),
         ] {
-            assert_eq!(places(&listed, to).unwrap_err().code, Code::Usage, "{listed:?} {to:?}");
+            assert_eq!(shown(&listed, to, "").unwrap_err().code, Code::Usage, "{listed:?} {to:?}");
         }
     }
 
