@@ -34,6 +34,12 @@ fn an_error_names_its_file_line_and_column() {
 }
 
 #[test]
+fn an_anchor_may_have_hundreds_of_aliases() {
+    let more = String::from_iter((0..300).map(|it| format!(", {{name: p{it}, public: *a}}")));
+    read(&format!("projects: [{{name: team, public: &a true}}{more}]")).unwrap();
+}
+
+#[test]
 fn all_ways_of_writing_mean_the_same() {
     let project = json!({ "name": "team", "public": true, "quota": "1KiB", "immutable": [{ "name": "no", "tags": ["007", "1.10", "12e4567"] }] });
     let expected = json!({ "projects": [project] });

@@ -36,6 +36,10 @@ pub(super) fn yaml(text: &str) -> Result<Vec<Node>, String> {
     // A short commit hash such as 12e4567 looks like a huge number.
     options.non_finite_float_policy = NonFiniteFloatPolicy::PassThrough;
     options.with_snippet = false;
+    // The budget of nodes bounds what aliases expand to.
+    if let Some(budget) = &mut options.budget {
+        budget.enforce_alias_anchor_ratio = false;
+    }
     let documents: Vec<Spanned<Yaml>> = serde_saphyr::from_str_multiple_with_options(text, options)
         .map_err(|error| error.render_with_formatter(&UserMessageFormatter))?;
     documents.into_iter().map(|document| of_yaml(document, text)).collect()
