@@ -6,7 +6,7 @@ use protocol::{Digest, Tag};
 use serde_json::Value;
 use serde_saphyr::{NonFiniteFloatPolicy, Options};
 
-use super::{Inventory, cluster};
+use super::{Inventory, cluster, mentions};
 
 /// The most documents and values of a file. A rendered chart exceeds the parser's defaults.
 const MAX_DOCUMENTS: usize = 20_000;
@@ -21,7 +21,7 @@ pub(super) fn read(text: &str) -> Result<Inventory, String> {
     if found.images.is_empty() { Err("names no image".into()) } else { Ok(found) }
 }
 
-fn is_name(text: &str) -> bool {
+pub(super) fn is_name(text: &str) -> bool {
     let ImageName { registry, repository, reference } = ImageName::split(text);
     text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:/@[]".contains(c))
         && !registry.contains('@')
@@ -56,6 +56,7 @@ fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
     options.duplicate_keys = serde_saphyr::DuplicateKeyPolicy::LastWins;
     if let Some(budget) = &mut options.budget {
         (budget.max_documents, budget.max_nodes, budget.max_events) = (MAX_DOCUMENTS, MAX_NODES, 2 * MAX_NODES);
+        budget.enforce_alias_anchor_ratio = false;
     }
     let documents: Vec<Value> = serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| {
         neither(format!("invalid or too much YAML at line {}", error.location().map_or(1, |at| at.line())))
@@ -65,6 +66,7 @@ fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
         let mut found = Inventory::default();
         if document["apiVersion"].is_string() && document["kind"].is_string() {
             add_pods(document, &mut found);
+            mentions::add(document, "", &mut found);
         } else if let Some(services) = document["services"].as_object() {
             if !document["include"].is_null() {
                 return Err(format!("includes other files ({RENDER})"));
@@ -77,6 +79,7 @@ fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
             return Err(format!("has an invalid name of an image in document {number}"));
         }
         all.images.extend(found.images);
+        all.left_out.extend(found.left_out);
     }
     Ok(all)
 }
@@ -94,6 +97,9 @@ fn add_pods(value: &Value, found: &mut Inventory) {
 }
 
 fn add_service(service: &Value, found: &mut Inventory) -> Result<(), String> {
+    for key in ["command", "environment"] {
+        mentions::add(&service[key], key, found);
+    }
     match service["image"].as_str().filter(|image| !image.trim().is_empty()) {
         _ if matches!(service["pull_policy"].as_str(), Some("never" | "build")) => {}
         Some(image) if image.contains('$') => return Err(format!("has a variable in the name of an image ({RENDER})")),
@@ -124,6 +130,7 @@ mod tests {
                 &format!("---\n# none\n---\n{POD}\n---\napiVersion: v1\nkind: Secret\ndata: {{image: c, 80: d}}"),
                 "a:1 b",
             ),
+            (&format!("x: [&a a{}]\nservices: {{a: {{image: *a}}}}", ", *a".repeat(300)), "a"),
             (&format!("apiVersion: v1\nkind: List\nitems: [{POD}]"), "a:1 b"),
             ("apiVersion: x/v1\nkind: X\nspec: {image: a, template: {spec: {containers: [{image: b}]}}}", "a b"),
         ] {

@@ -5,6 +5,7 @@
 mod cluster;
 mod engine;
 mod file;
+mod mentions;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use base::config::Period;
 use clap::{ArgGroup, Args};
 use http::Method;
 use model::ImageName;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::connection::{SHORT, decode, file_or_stdin};
 use crate::exit::Exit;
@@ -64,6 +65,9 @@ pub(super) struct Keep {
     /// A list of images, a Kubernetes file or a Compose file, or - for stdin. A # starts a comment.
     #[arg(long, value_name = "FILE", group = "source")]
     from: Option<PathBuf>,
+    /// Ignore the matching images of --from, as the file writes them: 'quay.io/vendor/**'. Repeatable.
+    #[arg(long, value_name = "PATTERN", requires = "from")]
+    except_image: Vec<String>,
     /// An image, as pods name it. Repeatable.
     #[arg(long, value_name = "IMAGE", group = "source")]
     image: Vec<String>,
@@ -107,6 +111,22 @@ pub(super) struct Keep {
 struct Inventory {
     images: BTreeSet<ReportedImage>,
     platforms: BTreeSet<String>,
+    left_out: LeftOut,
+}
+
+/// The words of a file that may be images, and are not kept.
+type LeftOut = BTreeSet<String>;
+
+fn left_out_line(name: &String) -> String {
+    format!("left out: {name} may be an image. Keep it with --image, or ignore it with --except-image")
+}
+
+fn print(session: &mut Session<'_>, mut text: String, mut data: Value, left_out: &LeftOut) -> Result<Exit, Failure> {
+    if let Some(fields) = data.as_object_mut().filter(|_| !left_out.is_empty()) {
+        text.extend(left_out.iter().map(|name| left_out_line(name) + "\n"));
+        fields.insert("left_out".into(), json!(left_out));
+    }
+    session.print(&text, &data)
 }
 
 impl Inventory {
@@ -130,12 +150,14 @@ impl Inventory {
         }
     }
 
-    fn add_file(&mut self, path: &Path) -> Result<(), Failure> {
+    fn add_file(&mut self, path: &Path, exclude: &[String]) -> Result<(), Failure> {
         let found = file::read(&file_or_stdin(path, MAX_FILE)?).map_err(|why| {
             let cause = format!("{} {why}, so the set stays as it is", path.display());
             Failure::new(Code::Usage, cause).next("another file, or --delete to delete the set")
         })?;
-        self.images.extend(found.images);
+        let is_wanted = |name: &String| !exclude.iter().any(|pattern| auth::policy::rights::matches(pattern, name));
+        self.images.extend(found.images.into_iter().filter(|one| is_wanted(&one.image)));
+        self.left_out.extend(found.left_out.into_iter().filter(is_wanted));
         Ok(())
     }
 }
@@ -156,19 +178,23 @@ impl Keep {
             return session.done(&format!("deleted the set {name}"), &json!({ "name": name }));
         }
         if self.dry_run {
-            let report = self.report()?;
-            return session.print(&listing(&REPORTED, &report.images), &report);
+            let (report, left_out) = self.report()?;
+            return print(session, listing(&REPORTED, &report.images), json!(report), &left_out);
         }
         if self.follow {
             if self.from.as_deref() == Some(Path::new("-")) {
                 return Err(Failure::new(Code::Usage, "--follow can't read stdin again").next("--from FILE"));
             }
-            let round = |session: &Session<'_>| self.send(&path, session).map(|set| vec![set.figures.to_string()]);
+            let round = |session: &Session<'_>| {
+                let (set, left_out) = self.send(&path, session)?;
+                Ok(std::iter::once(set.figures.to_string()).chain(left_out.iter().map(left_out_line)).collect())
+            };
             return repeat::until_stopped(session, self.interval, round).map(|()| Exit::Ok);
         }
         let reports = self.from.is_some() || !self.image.is_empty() || self.kubernetes || self.docker || self.podman;
         let node = session.connection()?;
-        let mut set: Received<ImageSet> = if reports { self.send(&path, session)? } else { node.read(&path)? };
+        let (mut set, left_out) =
+            if reports { self.send(&path, session)? } else { (node.read(&path)?, LeftOut::new()) };
         let is_whole = |set: &ImageSet| set.figures.pullable == set.figures.total && !set.figures.stale;
         let clock = &*session.host.clock;
         let until = self.wait.map(|wait| clock.monotonic().saturating_add(wait.0));
@@ -176,16 +202,16 @@ impl Keep {
             node.pause(clock, AGAIN);
             set = node.read(&path)?;
         }
-        session.print(&format!("{}{}\n", listing(&IMAGES, &set.images), set.figures), &set)?;
+        print(session, format!("{}{}\n", listing(&IMAGES, &set.images), set.figures), json!(set), &left_out)?;
         Ok(if until.is_none() || is_whole(&set.typed) { Exit::Ok } else { Exit::Degraded })
     }
 
-    fn report(&self) -> Result<ImageSetReq, Failure> {
+    fn report(&self) -> Result<(ImageSetReq, LeftOut), Failure> {
         let mut found = Inventory::default();
         found.platforms.extend(self.platform.iter().cloned());
         self.image.iter().for_each(|image| found.add(image, &[]));
         if let Some(path) = &self.from {
-            found.add_file(path)?;
+            found.add_file(path, &self.except_image)?;
         }
         if self.kubernetes {
             cluster::list(&mut found)?;
@@ -199,20 +225,25 @@ impl Keep {
         if found.images.len() > MAX_IMAGES {
             return Err(Failure::new(Code::Usage, format!("a set has at most {MAX_IMAGES} images")));
         }
-        Ok(ImageSetReq {
+        for one in &found.images {
+            found.left_out.remove(&one.image);
+        }
+        let report = ImageSetReq {
             images: found.images.into_iter().collect(),
             platforms: found.platforms.into_iter().collect(),
             hosts: self.host.clone(),
             private_registries: self.private.clone(),
             interval_seconds: u32::try_from(self.interval.as_secs()).ok().filter(|_| self.follow),
-        })
+        };
+        Ok((report, found.left_out))
     }
 
-    fn send(&self, path: &str, session: &Session<'_>) -> Result<Received<ImageSet>, Failure> {
+    fn send(&self, path: &str, session: &Session<'_>) -> Result<(Received<ImageSet>, LeftOut), Failure> {
         let node = session.connection()?;
         // A cluster is not listed for a node that is offline.
         node.ask(Method::GET, &format!("{API}/ping"), bytes::Bytes::new(), SHORT)?;
-        let answer = node.ask(Method::PUT, path, request_body(&self.report()?).to_string().into(), SHORT)?;
-        if answer.status.is_success() { decode(&answer.body) } else { Err(node.refusal(&answer)) }
+        let (report, left_out) = self.report()?;
+        let answer = node.ask(Method::PUT, path, request_body(&report).to_string().into(), SHORT)?;
+        if answer.status.is_success() { Ok((decode(&answer.body)?, left_out)) } else { Err(node.refusal(&answer)) }
     }
 }

@@ -1,0 +1,110 @@
+//! The images that operators start: names in arguments, variables, config maps and fields of custom resources.
+//!
+//! No schema says which text is an image, so a word is judged by its form and by the key or flag before it.
+
+use api_types::in_use::MAX_IMAGES;
+use serde_json::Value;
+
+use super::Inventory;
+use super::file::is_name;
+
+/// The kinds that hold passwords or examples, and the fields that describe the past.
+const SKIPPED_KINDS: [&str; 2] = ["Secret", "CustomResourceDefinition"];
+const SKIPPED_FIELDS: [&str; 2] = ["status", "kubectl.kubernetes.io/last-applied-configuration"];
+/// The longest name of an image, or key, that is looked at.
+const LONGEST: usize = 512;
+
+/// Searches all text in the value of `key`. The parser limits the depth.
+pub(super) fn add(value: &Value, key: &str, found: &mut Inventory) {
+    if let Some(text) = value.as_str() {
+        add_words(text, key, found);
+    } else if let Some(items) = value.as_array() {
+        let mut flag = None;
+        for item in items {
+            add(item, flag.unwrap_or(key), found);
+            flag = item.as_str().filter(|it| it.starts_with('-') && !it.contains('='));
+        }
+    } else if let Some(fields) = value.as_object().filter(|_| !SKIPPED_KINDS.iter().any(|it| value["kind"] == *it)) {
+        for (key, field) in fields.iter().filter(|(key, _)| !SKIPPED_FIELDS.contains(&key.as_str())) {
+            match key.as_str() {
+                "image" if value["imagePullPolicy"] == "Never" || field["pullPolicy"] == "Never" => {}
+                "value" => add(field, value["name"].as_str().unwrap_or(key), found),
+                _ => add(field, key, found),
+            }
+        }
+    }
+}
+
+/// The text may be a command line or a whole file, with keys of its own.
+fn add_words<'a>(text: &'a str, mut key: &'a str, found: &mut Inventory) {
+    let separates = |c: char| c.is_whitespace() || matches!(c, '=' | ',' | ';' | '"' | '\'');
+    let mut is_kept = false;
+    for piece in text.split_inclusive(separates) {
+        let word = piece.trim_end_matches(separates).trim_start_matches(['{', '[']).trim_end_matches(['}', ']']);
+        if matches!(word, "" | ":" | "-") {
+            continue;
+        }
+        // A key holds for a list of names, which a plain word ends.
+        is_kept = (!is_kept || word.contains(['/', ':'])) && add_word(word, key, found);
+        if !is_kept {
+            let is_key = word.starts_with('-') || word.ends_with(':') || piece.ends_with(['=', '"']);
+            key = if is_key { word.trim_end_matches(':') } else { "" };
+        }
+    }
+}
+
+/// Keeps a clear name, and notes a doubtful one as left out. Returns whether it was kept.
+fn add_word(word: &str, key: &str, found: &mut Inventory) -> bool {
+    if word.len().max(key.len()) > LONGEST {
+        return false;
+    }
+    let key = key.to_ascii_lowercase();
+    let (first, rest) = word.split_once('/').unwrap_or(("", word));
+    let (has_path, tag) = (!first.is_empty(), rest.split_once(':').map(|(_, tag)| tag));
+    let is_announced = if has_path {
+        key.contains("image") || key == "repository"
+    } else {
+        // It could be HOST:PORT or USER:PASSWORD, so the key has to be clearer.
+        (key.trim_end_matches("name").trim_end_matches(['_', '-']).ends_with("image")
+            || key.starts_with("related_image"))
+            && !matches!(word, "true" | "false" | "null")
+    };
+    if !(is_announced || has_path && tag.is_some()) || first.ends_with("kubernetes.io") || !is_name(word) {
+        return false;
+    }
+    let is_version = |tag: &str| {
+        word.contains('@') || tag == "latest" || tag.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit())
+    };
+    let is_clear = tag.is_some_and(|tag| is_announced || first.contains(['.', ':']) && is_version(tag));
+    if is_clear {
+        found.add(word, &[]);
+    } else if found.left_out.len() < MAX_IMAGES {
+        found.left_out.insert(word.into());
+    }
+    is_clear
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clear_names_are_kept_and_doubtful_ones_are_listed() {
+        for (yaml, kept, left_out) in [
+            ("args: ['--reloader=r.test/a:v1', '--listen=0.0.0.0:80', 'http://r.test/b:1']", "r.test/a:v1", ""),
+            ("command: [run, --engine-image, 'a/b:edge', --other, 'a/c:1']", "a/b:edge", "a/c:1"),
+            ("env: [{name: IMAGES, value: 'a/b:1,a/c:1'}, {name: IMAGE_LOGIN, value: 'me:pw'}]", "a/b:1 a/c:1", ""),
+            ("{imageName: 'db:16', RELATED_IMAGE_A: 'a:1', pullImage: 'true'}", "a:1 db:16", ""),
+            ("pod.yaml: |\n  # the image is small\n  - image: busybox\n    name: a", "", "busybox"),
+            (r#"a.json: '{"image":"a:1","host":"db:5432"}'"#, "a:1", ""),
+            ("image: {repository: r.test/a, tag: v1}", "", "r.test/a"),
+            ("['kubernetes.io/os:linux', 'r.test/a:v1*', 'r.test/a:1-${B}', 'r.test/c:edge']", "", "r.test/c:edge"),
+            ("[{kind: Secret, image: 'a:1'}, {image: 'a:1', imagePullPolicy: Never}, {status: {image: a}}]", "", ""),
+        ] {
+            let mut found = Inventory::default();
+            add(&serde_saphyr::from_str(yaml).unwrap(), "", &mut found);
+            assert_eq!(Vec::from_iter(found.images.into_iter().map(|it| it.image)).join(" "), kept, "{yaml}");
+            assert_eq!(Vec::from_iter(found.left_out).join(" "), left_out, "{yaml}");
+        }
+    }
+}
