@@ -174,7 +174,7 @@ pub fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<S
     let trust = MeshTrust::from_records(root, &chain);
     if let Some(own) = own.filter(|own| trust.grants_of(&me).any(|grant| grant == *own)) {
         // Any peer can offer a renewal, and the response is stored without checking record limits or dates.
-        let path = trust.path(&own);
+        let path = trust.proof(&own);
         Ok(chain.into_iter().filter(|held| path.contains(&held.record.id())).collect())
     } else {
         Err(MeshJoinError::Malformed("its chain of grants does not end at this node"))

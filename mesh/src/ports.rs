@@ -203,7 +203,8 @@ pub trait Services: Debug + Send + Sync + 'static {
     /// Serves a newcomer, who has one exchange and [`crate::endpoint::JOIN_TIME`].
     fn welcome(&self, link: Link) -> PortFuture<'_, ()>;
 
-    /// Renews this site's grant over a link on which a peer admitted it for renewal only.
+    /// Renews this site's grant over a link on which a peer admitted it for renewal only. After success the peer is
+    /// dialled again at once.
     fn lapsed(&self, link: Link) -> PortFuture<'_, ()>;
 
     /// Returns this site's status; the mesh fills in `lag`.

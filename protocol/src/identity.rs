@@ -31,6 +31,14 @@ pub struct Signature(pub [u8; 64]);
 pub struct NotAKey;
 
 impl NodeSecret {
+    /// The X25519 secret that this key shares with another, each converted from Ed25519. `None` for a weak or invalid key.
+    #[must_use]
+    pub fn shared_secret(&self, other: &NodeKey) -> Option<[u8; 32]> {
+        let point = curve25519_dalek::edwards::CompressedEdwardsY(other.0).decompress()?;
+        let scalar = *<sha2::Sha512 as sha2::Digest>::digest(self.seed()).first_chunk()?;
+        (!point.is_small_order()).then(|| point.to_montgomery().mul_clamped(scalar).0)
+    }
+
     /// Derives the secret from 32 random bytes, which the caller generates and stores.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {

@@ -38,6 +38,7 @@ pub mod retention;
 pub mod rng;
 pub mod roster;
 pub mod selection;
+pub mod sharded_map;
 pub mod signed;
 pub mod site;
 pub mod slice;

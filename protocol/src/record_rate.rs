@@ -61,9 +61,7 @@ impl RecordAllowance {
         if author == trust.root() || (issues && !trust.is_compromised(author)) {
             return None;
         }
-        let grants = trust.grants_of(author).filter_map(|id| trust.grant(&id));
-        let limit = grants.map(|grant| limit_of(&grant.labels).unwrap_or(DEFAULT_LIMIT)).max();
-        let mut allowance = Self::with_limit(limit.unwrap_or(DEFAULT_LIMIT));
+        let mut allowance = Self::with_limit(trust.record_limit(author).unwrap_or(DEFAULT_LIMIT));
         if trust.may_admit(author) {
             // A thief may have revoked this authority, and the root's answer needs its endorsements.
             allowance.trust = DEFAULT_LIMIT * RECORD_WEIGHT;

@@ -37,8 +37,14 @@ pub trait Roster {
     /// This site.
     fn me(&self) -> NodeKey;
 
-    /// Returns a site's placement. `None` if it is not admitted: it has no grant, or the grant expired or was revoked.
+    /// Returns a site's placement. `None` if it is no member: it has no grant, or was removed.
     fn place(&self, site: &NodeKey) -> Option<SitePlacement>;
+
+    /// Whether a member's grant has expired, as far as this site knows. Such a site gets no link until it presents a
+    /// renewal, and is otherwise like any that is offline.
+    fn is_expired(&self, _site: &NodeKey) -> bool {
+        false
+    }
 
     /// The number of admitted sites, including this one.
     fn count(&self) -> usize;

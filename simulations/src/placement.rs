@@ -127,7 +127,12 @@ impl Estate {
         let mut key = NodeKey([0; 32]);
         self.rng.fill(&mut key.0);
         let labels = [("region".to_owned(), format!("r{region}"))].into();
-        self.sites.push(PlacedSite { key, name: format!("site-{}", self.rng.next_u64()), labels, absent: false });
+        self.sites.push(PlacedSite {
+            key,
+            name: format!("site-{}", self.rng.next_u64()),
+            labels: std::sync::Arc::new(labels),
+            absent: false,
+        });
     }
 
     /// Returns the plan that this site computes for itself from the parsed policies alone.
@@ -166,7 +171,7 @@ impl Estate {
             if is_join {
                 self.join(region);
             }
-            self.sites[changed].labels.insert("region".into(), format!("r{region}"));
+            std::sync::Arc::make_mut(&mut self.sites[changed].labels).insert("region".into(), format!("r{region}"));
             let site = if is_leave { self.sites.swap_remove(changed) } else { self.sites[changed].clone() };
             let after = self.plan_of_mesh();
             if is_join {

@@ -23,7 +23,7 @@ use super::{Certificate, NotProven, node_key, tls_key};
 pub enum ExpectedPeer {
     /// This node and no other.
     Node(NodeKey),
-    /// Any node. Only for a newcomer, which checks the key afterwards.
+    /// Any node. The caller checks the key afterwards.
     Anyone,
 }
 

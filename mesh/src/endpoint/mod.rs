@@ -243,9 +243,18 @@ impl Endpoint {
     /// the first at which the expected node answers wins. Takes [`HELLO_TIME`] at most, plus the wait for one of the
     /// [`MAX_DIALS`] slots.
     pub async fn dial(&self, peer: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
+        self.dial_member(ExpectedPeer::Node(peer), addresses, lane).await
+    }
+
+    pub(crate) async fn dial_member(
+        &self,
+        whom: ExpectedPeer,
+        addresses: &[PeerAddress],
+        lane: Lane,
+    ) -> Result<AdmittedPeer, HelloError> {
         let _dial = self.inner.dials.acquire().await.map_err(|_| HelloError::Busy)?;
         let mut late = self.inner.setting.clock.sleep(HELLO_TIME);
-        let link = self.inner.reach(ExpectedPeer::Node(peer), addresses, lane, &mut late).await?;
+        let link = self.inner.reach(whom, addresses, lane, &mut late).await?;
         let met = self.inner.host.greet(link, late).await?;
         self.inner.keep(&met.link, None);
         Ok(met)

@@ -1,4 +1,5 @@
-//! The grant chain that a site presents, from the root's grant to its own. Pure.
+//! The grant chain that a site presents, from the root's grant to its own. The chain of its renewal comes before
+//! that, if it has one. Pure.
 //!
 //! The checks here depend only on the chain: each grant is well-formed, signed, and issued under the previous one. The
 //! admission policy, which knows of revocations, decides whether it is still in force.
@@ -43,25 +44,29 @@ impl Shown {
         Self { record: held.record.as_bytes().to_vec(), value }
     }
 
-    fn open(self, scope: &ScopeId) -> Option<(StoredRecord, Grant)> {
+    fn open(self, scope: &ScopeId) -> Option<(StoredRecord, NodeKey)> {
         let record = UnverifiedRecord::parse(self.record).ok()?.open().ok()?;
-        let is_grant = record.scope() == *scope && record.body()?.kind == RecordKind::GRANT;
+        let body = record.body().filter(|_| record.scope() == *scope)?;
         record.check_value(Some(&self.value)).ok()?;
-        let grant = Grant::from_bytes(&self.value).ok()?;
-        is_grant.then(|| (StoredRecord { record, value: Some(Arc::from(self.value)) }, grant))
+        let node = match body.kind {
+            RecordKind::GRANT => Grant::from_bytes(&self.value).ok()?.node,
+            RecordKind::RENEWAL => NodeKey(body.key.as_bytes().try_into().ok()?),
+            _ => return None,
+        };
+        Some((StoredRecord { record, value: Some(Arc::from(self.value)) }, node))
     }
 }
 
 /// Validates a chain that must end with a grant for `peer`, and returns its grants.
 pub(super) fn checked(shown: Vec<Shown>, mesh: &MeshId, peer: &NodeKey) -> Result<Vec<StoredRecord>, BadChain> {
-    if !(1..=MAX_CHAIN).contains(&shown.len()) {
+    if !(1..=2 * MAX_CHAIN).contains(&shown.len()) {
         return Err(BadChain::Length(shown.len()));
     }
     let scope = ScopeId::trust(mesh);
     let mut above: Option<(RecordId, NodeKey)> = None;
     let mut chain = Vec::with_capacity(shown.len());
     for one in shown {
-        let (held, grant) = one.open(&scope).ok_or(BadChain::NoGrant)?;
+        let (held, node) = one.open(&scope).ok_or(BadChain::NoGrant)?;
         let (author, under) = (held.record.author(), held.record.body().map(|body| body.grant));
         let follows = match above {
             None => MeshId::of(&author) == *mesh && under == Some(RecordId::NONE),
@@ -70,7 +75,11 @@ pub(super) fn checked(shown: Vec<Shown>, mesh: &MeshId, peer: &NodeKey) -> Resul
         if !follows {
             return Err(BadChain::Issuer);
         }
-        above = Some((held.record.id(), grant.node));
+        let is_renewal = protocol::trust::is_renewal(&held.record);
+        if is_renewal && node != *peer {
+            return Err(BadChain::OthersGrant);
+        }
+        above = (!is_renewal).then(|| (held.record.id(), node));
         chain.push(held);
     }
     if above.is_some_and(|(_, node)| node == *peer) { Ok(chain) } else { Err(BadChain::OthersGrant) }

@@ -161,8 +161,8 @@ async fn a_peer_without_a_grant_is_refused() {
     refused(Message::Hello(forged), &[Guard::Grant], HelloError::Chain(BadChain::NoGrant)).await;
     // Too long.
     let mut long = honest(&mesh);
-    long.chain = vec![long.chain[0].clone(); MAX_CHAIN + 1];
-    refused(Message::Hello(long), &[Guard::Grant], HelloError::Chain(BadChain::Length(MAX_CHAIN + 1))).await;
+    long.chain = vec![long.chain[0].clone(); 2 * MAX_CHAIN + 1];
+    refused(Message::Hello(long), &[Guard::Grant], HelloError::Chain(BadChain::Length(2 * MAX_CHAIN + 1))).await;
 }
 
 #[tokio::test]

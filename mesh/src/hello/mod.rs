@@ -115,7 +115,7 @@ pub trait Admission: Debug + std::marker::Send + Sync + 'static {
     /// The mesh of this site.
     fn mesh(&self) -> MeshId;
 
-    /// The grants of this site with their values, the root's first, its own last; at most [`MAX_CHAIN`].
+    /// The records of this site's [`protocol::trust::MeshTrust::proof`], with their values.
     fn chain(&self) -> Vec<StoredRecord>;
 
     /// Makes the final decision on a peer whose key TLS has proven and whose chain is valid by itself: each grant is

@@ -333,9 +333,12 @@ impl Actor {
     }
 
     fn keep_memory(&mut self, now: Duration) {
-        if now < self.next_remember {
-            return;
+        if now >= self.next_remember {
+            self.save_peers(now);
         }
+    }
+
+    pub(super) fn save_peers(&mut self, now: Duration) {
         let changed = self.address_book.take_changes().is_some() | std::mem::take(&mut self.remember);
         self.next_remember = now + if changed { REMEMBER_EVERY } else { REMEMBER_SOON };
         if changed {
@@ -426,6 +429,8 @@ impl Actor {
             Event::Introduced { by, site, addresses } => self.introduced(by, site, addresses, now),
             Event::Called(site, outcome) => self.called(site, outcome, now),
             Event::Sounded(peer, outcome) => self.sounded(peer, outcome, now),
+            Event::RenewedBy(peer) => self.redial(peer, now),
+            Event::Successor(met) => self.found_successor(met, now),
             Event::Command(command) => self.obey(command, now),
         }
     }
@@ -551,8 +556,16 @@ impl Actor {
             self.close(&peer, CloseCode::DROPPED);
             self.drive(SiteInput::Dropped(peer), now);
         }
+        let has_expired = |peer: &NodeKey| roster.is_expired(peer) && !before.is_expired(peer);
+        for peer in Vec::from_iter(self.conns.keys().copied().filter(has_expired)) {
+            self.close(&peer, CloseCode::DONE);
+            self.network.drop_peer(&peer);
+            self.drive(SiteInput::Closed(peer), now);
+        }
         // A site that fetches blobs need not be a neighbour.
-        let has_ended = |link: &Link| before.place(&link.peer()).is_some() && roster.place(&link.peer()).is_none();
+        let has_ended = |link: &Link| {
+            before.place(&link.peer()).is_some() && roster.place(&link.peer()).is_none() || has_expired(&link.peer())
+        };
         self.network.blob_links().into_iter().filter(has_ended).for_each(|link| link.close(CloseCode::DROPPED));
         self.drive(SiteInput::RosterChanged, now);
     }

@@ -218,6 +218,10 @@ enum Event {
     Called(NodeKey, Result<AdmittedPeer, HelloError>),
     /// The result of redialling a peer whose link broke.
     Sounded(NodeKey, Result<AdmittedPeer, HelloError>),
+    /// A member answered at the addresses of another.
+    Successor(AdmittedPeer),
+    /// A peer that had refused this site's expired grant has renewed it.
+    RenewedBy(NodeKey),
     Command(Command),
 }
 

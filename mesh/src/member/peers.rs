@@ -14,6 +14,7 @@ use super::actor::Actor;
 use super::conn::{Conn, ConnId};
 use super::reach::Way;
 use super::{Event, Which};
+use crate::certificate::ExpectedPeer;
 use crate::endpoint::PeerAddress;
 use crate::hello::{AdmittedPeer, HelloError, PeerReception};
 use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkTransport};
@@ -116,7 +117,12 @@ impl Actor {
     }
 
     fn go_to(&mut self, peer: NodeKey, serial: u64, attempt: Attempt, way: Way) {
-        if attempt == Attempt::Probe {
+        // A hub's successor answers no probe for the old key. So after its start, even a metered site dials each once.
+        let is_first_search = self.agreed.is_none()
+            && self.conns.is_empty()
+            && !self.probes.contains_key(&peer)
+            && self.roster.place(&self.me).is_some_and(|place| place.is_metered);
+        if attempt == Attempt::Probe && !is_first_search {
             return self.probe(peer, serial, way.addresses);
         }
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
@@ -141,13 +147,7 @@ impl Actor {
         match outcome {
             // An inbound link may have arrived meanwhile: both sides must keep the same one of the two.
             Ok(met) if is_wanted || self.conns.contains_key(&peer) => {
-                if let Some(remote) = met.link.remote() {
-                    let address = match met.link.path() {
-                        LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
-                        LinkTransport::Tcp | LinkTransport::Relay => PeerAddress::Tcp(remote),
-                    };
-                    self.address_book.worked(peer, address, now);
-                }
+                self.note_address(&met.link, now);
                 self.met(met, true, now);
             }
             Ok(met) => met.link.close(CloseCode::DONE),
@@ -157,12 +157,50 @@ impl Actor {
                 self.receive_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
                     self.probes.entry(peer).or_default().false_answers += usize::from(why.is_handshake());
+                    if why == HelloError::NotProven {
+                        self.seek_successor(peer);
+                    }
                     // A busy hub also ends the TLS handshake, so that delays no other address.
                     let is_cheap = why.is_handshake() || matches!(why, HelloError::NotReached | HelloError::Busy);
                     self.drive(if is_cheap { SiteInput::DialFailed(peer) } else { SiteInput::DialRejected(peer) }, now);
                 }
             }
         }
+    }
+
+    fn note_address(&mut self, link: &Link, now: Duration) {
+        let Some(remote) = link.remote() else { return };
+        let address = match link.path() {
+            LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
+            LinkTransport::Tcp | LinkTransport::Relay => PeerAddress::Tcp(remote),
+        };
+        self.address_book.worked(link.peer(), address, now);
+    }
+
+    /// Dials the other key that answers at a hub's addresses. The machine may have been replaced, and an isolated site
+    /// learns that only from the successor's hello.
+    fn seek_successor(&mut self, hub: NodeKey) {
+        let answers = self.probes.get(&hub).map_or(0, |count| count.false_answers);
+        if !self.site.overlay().is_isolated() || !(answers.is_power_of_two() || answers.is_multiple_of(32)) {
+            return;
+        }
+        let (addresses, network, events) =
+            (self.addresses(&hub), Arc::clone(&self.network), self.carrier.events.clone());
+        self.carrier.tasks.spawn("dial of a hub's successor", async move {
+            if let Some(endpoint) = network.endpoint()
+                && let Ok(met) = endpoint.dial_member(ExpectedPeer::Anyone, &addresses, Lane::Control).await
+            {
+                drop(events.send(Event::Successor(met)).await);
+            }
+        });
+    }
+
+    pub(super) fn found_successor(&mut self, met: AdmittedPeer, now: Duration) {
+        self.note_address(&met.link, now);
+        // Once this site learns of the hub's removal, it has no other way back after a restart.
+        self.save_peers(now);
+        self.redial(met.link.peer(), now);
+        self.met(met, true, now);
     }
 
     pub(super) fn arrived(&mut self, met: AdmittedPeer, now: Duration) {
@@ -181,8 +219,10 @@ impl Actor {
     pub(super) fn met(&mut self, met: AdmittedPeer, dialled: bool, now: Duration) {
         let AdmittedPeer { link, grant, received, .. } = met;
         let peer = link.peer();
-        if received == Some(PeerReception::RenewOnly) {
-            return self.lapsed(link);
+        let must_renew = received == Some(PeerReception::RenewOnly);
+        if must_renew || dialled && grant.is_none() {
+            self.drive(SiteInput::DialRejected(peer), now);
+            return if must_renew { self.lapsed(link) } else { link.close(CloseCode::DONE) };
         }
         if grant.is_none() {
             return self.carrier.serve_only(link, PeerTerms::RenewOnly);
@@ -210,7 +250,7 @@ impl Actor {
         self.dialling.remove(&peer);
         self.refused_by.remove(&peer);
         self.absences.connected(&peer);
-        if self.roster.place(&peer).is_none() {
+        if self.roster.place(&peer).is_none() || self.roster.is_expired(&peer) {
             // The peer presented grants that are newer than the machine's roster.
             self.renew_roster(now);
         }
@@ -332,12 +372,20 @@ impl Actor {
     }
 
     fn lapsed(&self, link: Link) {
-        let services = Arc::clone(&self.carrier.services);
+        let (services, events, peer) = (Arc::clone(&self.carrier.services), self.carrier.events.clone(), link.peer());
         self.carrier.tasks.spawn("renewal", async move {
-            if let Err(error) = services.lapsed(link).await {
-                tracing::warn!(%error, "the grant of this site could not be renewed");
+            match services.lapsed(link).await {
+                Ok(()) => drop(events.send(Event::RenewedBy(peer)).await),
+                Err(error) => tracing::debug!(?peer, %error, "a peer did not renew this site's expired grant"),
             }
         });
+    }
+
+    /// Ends the back-off from a peer that is known to be reachable.
+    pub(super) fn redial(&mut self, peer: NodeKey, now: Duration) {
+        self.renew_roster(now);
+        self.probes.remove(&peer);
+        self.drive(SiteInput::Located { peer, is_nearby: false }, now);
     }
 
     /// Queues a frame for a stream. Returns whether there was space.

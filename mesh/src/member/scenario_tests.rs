@@ -251,7 +251,7 @@ impl Services for Bare {
     }
 
     fn lapsed(&self, _: Link) -> PortFuture<'_, ()> {
-        Box::pin(async { Ok(()) })
+        Box::pin(async { Err(std::io::ErrorKind::Unsupported.into()) })
     }
 
     fn fields(&self) -> presence::PresenceFields {

@@ -320,6 +320,8 @@ pub enum RootAction {
     Retire,
     Revoke,
     Reinstate,
+    #[serde(rename = "new-ca")]
+    NewCa,
 }
 
 /// A request to sign on the machine that has the root key.

@@ -23,6 +23,65 @@ pub struct MeshProblems {
     pub groups: Vec<ProblemGroup>,
     #[serde(default)]
     pub closed_sites: Vec<ClosedSite>,
+    /// The most urgent of each kind of thing that expires, whether or not it is a problem yet.
+    #[serde(default)]
+    pub expiries: Vec<Expiry>,
+}
+
+/// Something that stops working at a date.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Expiry {
+    pub kind: ExpiryKind,
+    /// The thing, in words.
+    pub what: String,
+    /// In milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub ends: Timestamp,
+    /// What stops then.
+    pub effect: String,
+    /// Whether it is normally renewed without a person.
+    pub renews_itself: bool,
+    /// Set once somebody has to act.
+    pub severity: Option<ProblemSeverity>,
+    pub advice: String,
+    pub command: Option<String>,
+}
+
+macro_rules! expiry_kinds {
+    ($($kind:ident = $title:literal,)+) => {
+        /// The kinds of things that expire.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "snake_case")]
+        pub enum ExpiryKind {
+            $($kind,)+
+            /// A kind of a newer version.
+            #[serde(other)]
+            Other,
+        }
+
+        impl ExpiryKind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$kind,)+];
+
+            /// The name of its check in `doctor`.
+            pub const fn title(self) -> &'static str {
+                match self { $(Self::$kind => $title,)+ Self::Other => "expiry" }
+            }
+        }
+    };
+}
+
+expiry_kinds! {
+    Admission = "grant",
+    OtherAdmission = "other grants",
+    HttpsCertificate = "certificate",
+    Intermediate = "CA certificate",
+    MeshCa = "mesh CA",
+    FormerCa = "former CA",
+    Robot = "robots",
+    AccessKey = "access keys",
+    EnrolmentKey = "enrolment keys",
+    Exception = "exceptions",
 }
 
 /// All problems of one kind, with those that were left out of the list.
@@ -169,7 +228,7 @@ problem_kinds! {
     /// An authority's grant ends soon, and only the root key can renew it.
     RootKeyNeeded = "root_key_needed", "Root key needed soon", local: false;
     /// A robot or an access key expires soon, or has just expired.
-    CredentialExpiry = "credential_expiry", "Expiring robots and keys", local: false;
+    CredentialExpiry = "credential_expiry", "Expiring robots, keys and exceptions", local: false;
     /// A site is at or near a limit on its records.
     RecordLimit = "record_limit", "Record limits", local: false;
     /// A site's monthly allowance of bytes is low or used up.

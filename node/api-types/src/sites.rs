@@ -72,7 +72,9 @@ impl MeshOverview {
 
     /// The number of authorities that have a valid grant and are not suspended.
     pub fn active_authorities(&self) -> usize {
-        self.sites.iter().filter(|site| site.authority && site.standing == "in").count()
+        // A site without links has not heard of their renewals.
+        let is_stale = |site: &SiteOverview| self.alone.is_some() && !site.here && site.standing == "lapsed";
+        self.sites.iter().filter(|site| site.authority && (site.standing == "in" || is_stale(site))).count()
     }
 
     /// For how many seconds this site has been cut off: it has had no connection for a while, and sites are offline.
@@ -188,7 +190,9 @@ impl SiteOverview {
     /// The state of the site. Commands, problems and metrics all go by this.
     pub fn state(&self) -> SiteState {
         if !self.is_member() {
-            if self.standing == "lapsed" { SiteState::Expired } else { SiteState::Removed }
+            SiteState::Removed
+        } else if self.standing == "lapsed" {
+            SiteState::Expired
         } else if self.here || self.fresh || self.path.is_some() || self.hearsay.is_some() {
             SiteState::Online
         } else if self.absence.as_ref().is_some_and(|absence| absence.unreported) {
@@ -198,9 +202,9 @@ impl SiteOverview {
         }
     }
 
-    /// Whether the site has a valid grant.
+    /// Whether the site was not removed. Its grant may have expired.
     pub fn is_member(&self) -> bool {
-        matches!(self.standing.as_str(), "in" | "suspended")
+        matches!(self.standing.as_str(), "in" | "suspended" | "lapsed")
     }
 
     /// Whether the site is a member, and nothing says that it can't be reached.
@@ -213,9 +217,9 @@ impl SiteOverview {
         self.state() == SiteState::Online
     }
 
-    /// Whether its state is [`SiteState::Offline`].
+    /// Whether it is another site that is offline or expired.
     pub fn is_offline(&self) -> bool {
-        self.state() == SiteState::Offline
+        !self.here && matches!(self.state(), SiteState::Offline | SiteState::Expired)
     }
 }
 

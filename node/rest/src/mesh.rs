@@ -208,6 +208,7 @@ pub(super) async fn ask_root(req: &mut ApiRequest<'_>) -> Result<Response, Error
         RootAction::Retire => RootAct::Retire,
         RootAction::Revoke => RootAct::Revoke { since },
         RootAction::Reinstate => RootAct::Reinstate,
+        RootAction::NewCa => RootAct::NewCa { force: force == Some(true) },
     };
     let request = call.services().admin.ask_root(permit, act, &site, &call.id).await?;
     ApiRequest::json(&RootSigningRequest { request: request.to_string(), asks: request.lines(), ..answer })

@@ -176,8 +176,7 @@ impl Running {
             scope: scope.clone(),
         });
         let trust = site.records().trust();
-        let news =
-            seeds.held().into_iter().filter(|grant| trust.grant(&grant.record.id()).is_none()).collect::<Vec<_>>();
+        let news = seeds.held().into_iter().filter(|grant| !trust.includes(grant)).collect::<Vec<_>>();
         if !news.is_empty()
             && let Err(error) = site.records().ingest(news).await
         {

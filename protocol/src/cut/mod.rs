@@ -29,6 +29,8 @@ pub const PATIENCE: Duration = Duration::from_secs(180 * 86_400);
 
 /// The number of settled records from which a scope is cut.
 pub const MIN_NAMES: usize = 256;
+/// The same for the trust scope, which every new site fetches whole.
+pub const MIN_TRUST_NAMES: usize = 16;
 
 /// The most times that a scope is cut in one window.
 pub const CUTS_PER_WINDOW: u32 = 35;

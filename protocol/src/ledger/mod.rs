@@ -350,7 +350,7 @@ impl Ledger {
     /// As [`Ledger::trust_again`], without an evaluation if the new records allow it.
     fn trust_after(&mut self, fresh: &[RecordId]) -> BTreeSet<NodeKey> {
         let fresh: Vec<_> = fresh.iter().filter_map(|id| self.set.get(id)).collect();
-        let Some(trust) = self.trust.extended(&fresh) else { return self.trust_again() };
+        let Some(trust) = self.trust.extended(&fresh, &|id| self.set.get(id)) else { return self.trust_again() };
         let earlier = std::mem::replace(&mut self.trust, trust);
         self.trust.changed_since(&earlier)
     }

@@ -49,7 +49,7 @@ impl Ledger {
 
     /// Confirms the acts of authorities of equal rank, if any are new.
     pub fn confirm_acts(&mut self, now: Timestamp) -> Result<Option<RecordId>, WriteError> {
-        let Some(receipt) = self.trust.receipt_due(&self.key(), &self.identity.grant) else { return Ok(None) };
+        let Some(receipt) = self.trust.receipt_due(&self.key(), &self.identity.grant, now) else { return Ok(None) };
         let (scope, kind, key) = (ScopeId::trust(self.mesh()), RecordKind::RECEIPT, RecordKey::hash(&self.key().0));
         self.write(Say::value(scope, kind, key, &receipt, "portolan"), now).map(Some)
     }

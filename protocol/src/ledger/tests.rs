@@ -45,6 +45,7 @@ fn joined(node: u8, root: &mut Ledger) -> Ledger {
         not_after: later(1),
         serial: 1,
         epoch: 0,
+        any_rank: false,
     };
     let grant = root.grant(&grant, "admin", NOW).unwrap();
     let identity = Identity { secret: secret(node), root: secret(0).key(), grant };

@@ -385,7 +385,8 @@ impl Overlay {
     }
 
     /// Whether this site has no neighbour outside its LAN.
-    pub(super) fn is_isolated(&self) -> bool {
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
         self.links.values().all(|link| link.is_local || link.neighbour().is_none())
     }
 

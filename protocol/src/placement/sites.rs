@@ -1,6 +1,7 @@
 //! Sites as placement sees them, and the selectors that choose them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::identity::NodeKey;
 use crate::pattern::matches;
@@ -13,7 +14,7 @@ pub struct PlacedSite {
     /// Its name. Ranks follow from the name, so a rebuilt site gets the images of the one it replaces.
     pub name: String,
     /// The labels of its grant.
-    pub labels: BTreeMap<String, String>,
+    pub labels: Arc<BTreeMap<String, String>>,
     /// Whether it has been away long enough that other sites stand in for it. This only ever adds copies, so sites need
     /// not agree on it.
     pub absent: bool,

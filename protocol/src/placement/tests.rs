@@ -24,12 +24,14 @@ fn sites() -> Vec<PlacedSite> {
     let site = |n: u8| PlacedSite {
         key: NodeKey([n; 32]),
         name: char::from(b'a' + n).into(),
-        labels: [
-            ("region", if n < 3 { "north" } else { "south" }),
-            ("tier", if n.is_multiple_of(3) { "hub" } else { "shop" }),
-        ]
-        .map(|(label, value)| (label.to_owned(), value.to_owned()))
-        .into(),
+        labels: std::sync::Arc::new(
+            [
+                ("region", if n < 3 { "north" } else { "south" }),
+                ("tier", if n.is_multiple_of(3) { "hub" } else { "shop" }),
+            ]
+            .map(|(label, value)| (label.to_owned(), value.to_owned()))
+            .into(),
+        ),
         absent: false,
     };
     (0..6).map(site).collect()

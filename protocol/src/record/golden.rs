@@ -55,6 +55,7 @@ fn of_trust() -> Vec<Row> {
         not_after: TIMES.1,
         serial: 3,
         epoch: 0,
+        any_rank: false,
     };
     let last = || vec![Position { incarnation: Incarnation(8), seq: 9 }];
     let scopes = [(SCOPE, EndorsementLists { by: NODE, list: 1, count: 2, digest: [3; 32] })].into();
@@ -68,6 +69,11 @@ fn of_trust() -> Vec<Row> {
             grant.clone(),
             "aa*32 'shop 01 'k 'v 08 00 01 'p 01 02 cc*32 02 00 03 00 04 00 05 00 06 00 07 00 01 02 05 ac 02 03",
         ),
+        row(
+            1,
+            Grant { rights: Vec::new(), epoch: 7, any_rank: true, ..grant.clone() },
+            "aa*32 'shop 01 'k 'v 00 01 02 05 ac 02 03 03 01 07 05 01 01",
+        ),
         row(1, Grant { rights: Vec::new(), epoch: 7, ..grant }, "aa*32 'shop 01 'k 'v 00 01 02 05 ac 02 03 03 01 07"),
         row(2, Revocation::new(target, RevocationVerdict::Retired { farewell: Some(RECORD) }), "00 aa*32 00 01 bb*32"),
         row(
@@ -78,7 +84,12 @@ fn of_trust() -> Vec<Row> {
         row(2, Revocation::new(target, stolen.clone()), "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32"),
         row(
             2,
-            Revocation { target, verdict: stolen, terms },
+            Revocation { target, verdict: stolen.clone(), terms: terms.clone(), any_rank: true },
+            "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32 03 44 01 01 cc*32 00 01 bb*32 05 01 01",
+        ),
+        row(
+            2,
+            Revocation { target, verdict: stolen, terms, any_rank: false },
             "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32 03 44 01 01 cc*32 00 01 bb*32",
         ),
         row(3, Endorsement { node: NODE, list: 7, records: vec![RECORD] }, "aa*32 07 01 bb*32"),
@@ -91,6 +102,16 @@ fn of_trust() -> Vec<Row> {
         ),
         row(7, LevelStatement { serial: 4, reads: FormatLevel(3), wrote: FormatLevel(2) }, "04 03 02"),
         row(8, ActsReceipt { seen: [(NODE, last())].into() }, "02 24 01 aa*32 01 08 09"),
+        row(
+            9,
+            Renewal { not_after: TIMES.0, labels: [("k".into(), (2, "v".into()))].into(), record_limit: 7 },
+            "03 01 05 05 06 01 'k 02 'v 07 01 07",
+        ),
+        row(
+            15,
+            SealedCa { recipient: NODE, ca: [3; 32], until: TIMES.1, former_until: Some(TIMES.0), sealed: vec![7] },
+            "aa*32 03*32 ac 02 01 05 01 07",
+        ),
         row(13, Rules { version: 2 }, "02"),
     ]
 }
@@ -386,7 +407,16 @@ fn of_sources() -> Vec<Row> {
              19 01 01 1b 02 'f 1d 02 'u 1f 02 'i 21 02 'g 23 01 02 25 02 'h 26 02 'a 29 02 'm 2b 01 01 2c 03 01 'x \
              2e 01 02 30 01 03 32 01 05 34 02 ac 02",
         ),
-        row(48, PersonConfirmation { created, person: updated, password: created }, "03 01 05 05 02 ac 02 07 01 05"),
+        row(
+            48,
+            PersonConfirmation { created, person: updated, password: created, users: IdRuns::of(&[3, 4, 9].into()) },
+            "03 01 05 05 02 ac 02 07 01 05 09 05 02 03 02 04 01",
+        ),
+        row(
+            48,
+            PersonConfirmation { created, person: updated, password: created, users: Default::default() },
+            "03 01 05 05 02 ac 02 07 01 05",
+        ),
     ]
 }
 

@@ -28,7 +28,9 @@ mod workload_trust;
 
 pub use access_key::{AccessKey, AccessKeyId, KeyAccess};
 pub use account_details::{AccountDetails, AccountDetailsKey};
-pub use external::{ExternalAccount, ExternalGroup, ExternalGroupKey, PersonConfirmation, SourceId, SourceRefusal};
+pub use external::{
+    ExternalAccount, ExternalGroup, ExternalGroupKey, IdRuns, PersonConfirmation, SourceId, SourceRefusal,
+};
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use ldap_directory::{LdapDirectory, LdapScope};
 pub use member::{Entity, Member, MemberKey};

@@ -56,6 +56,7 @@ impl RecordKind {
                 | Self::UPSTREAM_TAG
                 | Self::CONFIRMATION
                 | Self::ISSUER_KEYS
+                | Self::RENEWAL
         )
     }
 
@@ -72,6 +73,8 @@ impl RecordKind {
                 | Self::HELD_TAG
                 | Self::CONFIRMATION
                 | Self::ISSUER_KEYS
+                | Self::RENEWAL
+                | Self::SEALED_CA
         )
     }
 }

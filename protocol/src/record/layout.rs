@@ -30,8 +30,10 @@ impl FormatLevel {
     pub const CUTS: Self = Self(3);
     /// Replication rules select by versions, age and platforms.
     pub const RULE_SELECTION: Self = Self(4);
+    /// Renewals replace most grants, rank matters only among authorities, and a directory confirms its people at once.
+    pub const RENEWALS: Self = Self(5);
     /// The level this version reads.
-    pub const CURRENT: Self = Self::RULE_SELECTION;
+    pub const CURRENT: Self = Self::RENEWALS;
 }
 
 impl fmt::Display for FormatLevel {

@@ -186,6 +186,8 @@ kinds! {
     LEVEL = 7, "level", None => Level(trust::LevelStatement);
     /// An authority confirms the acts of authorities of equal rank.
     RECEIPT = 8, "receipt", Some(GrantAction::Issue) => Receipt(trust::ActsReceipt);
+    /// A new term, or other labels, for a site that is no authority.
+    RENEWAL = 9, "renewal", Some(GrantAction::Issue) => Renewal(trust::Renewal);
     /// The name and location of a site.
     SITE = 10, "site", Some(GrantAction::Administer);
     /// A user.
@@ -196,6 +198,8 @@ kinds! {
     RULES = 13, "rules", Some(GrantAction::Issue) => Rules(value::Rules);
     /// A setting of the whole mesh.
     CONFIGURATION = 14, "configuration", Some(GrantAction::Administer) => Configured(governed::SettingValue);
+    /// A key of the mesh's CA for HTTPS, encrypted for the root key or for an authority.
+    SEALED_CA = 15, "sealed-ca", Some(GrantAction::Issue) => SealedCa(trust::SealedCa);
     /// A project's settings and lifecycle state.
     PROJECT = 20, "project", Some(GrantAction::Administer) => Project(value::ProjectValue);
     /// A user's or group's role in a project.

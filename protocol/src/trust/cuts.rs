@@ -15,6 +15,12 @@ impl MeshTrust {
         *node == self.root || (is_authority && !self.is_suspended(node))
     }
 
+    /// The grants that admit others, also those that have ended.
+    pub fn grants_of_authorities(&self) -> impl Iterator<Item = RecordId> {
+        let grants = self.issuers.iter().flat_map(|node| self.grants_of(node));
+        grants.filter(|id| self.grant(id).is_some_and(super::Grant::admits))
+    }
+
     /// The sites that may revoke others. A suspended one is among them, because the root may lift the suspension.
     pub fn revokers(&self) -> impl Iterator<Item = NodeKey> {
         let scope = ScopeId::trust(&self.mesh);
@@ -22,7 +28,7 @@ impl MeshTrust {
         self.issuers.iter().copied().filter(move |node| self.sound_grants(node).any(issues))
     }
 
-    /// Whether a record is a cut by an authority over everything, and not void. A suspension voids no cut.
+    /// Whether a record is a cut by an authority over everything, and not void. A suspension voids only cuts of renewals.
     #[must_use]
     pub fn is_valid_cut(&self, record: &Record) -> bool {
         is_cut(record)

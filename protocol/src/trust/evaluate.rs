@@ -4,14 +4,15 @@
 //! of a greater level than its own, so everything that an act of level n depends on is settled when level n is
 //! evaluated. Within a level, suspensions come first, then endorsements, then grants and revocations, and no step
 //! depends on a later one. A revocation with terms names its lists by id, so they are read with it, whoever wrote them.
+//! Renewals come last, since nothing depends on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::standing::{Counted, Ending, Extent, Judged, Standing, upto};
 use super::{
-    Compromise, Endorsement, EndorsementLists, Grant, LevelStatement, MeshTrust, Revocation, RevocationVerdict, Target,
-    VerdictTerms, VoidReason,
+    Compromise, Endorsement, EndorsementLists, Grant, MeshTrust, Revocation, RevocationVerdict, Target, VerdictTerms,
+    VoidReason,
 };
 use crate::identity::NodeKey;
 use crate::record::value::Value;
@@ -19,6 +20,7 @@ use crate::record::{
     FormatLevel, GrantAction, Incarnation, KindValue as _, MeshId, Position, Record, RecordId, RecordKind, ScopeId,
     StoredRecord,
 };
+use crate::sharded_map::ShardedMap;
 
 /// Most grants between a node and the root.
 pub const MAX_LEVEL: u32 = 8;
@@ -41,8 +43,8 @@ struct Acts {
     suspensions: Vec<Act>,
     endorsements: Vec<Act>,
     farewells: BTreeMap<RecordId, Act>,
-    statements: BTreeMap<NodeKey, LevelStatement>,
-    join_levels: BTreeSet<(NodeKey, NodeKey, FormatLevel)>,
+    /// The records on which no other depends. They are many, and are decoded one at a time.
+    of_sites: Vec<StoredRecord>,
     pins: Vec<Act>,
     receipts: Vec<Act>,
     /// Suspensions that a record of the root follows, directly or indirectly.
@@ -89,28 +91,31 @@ impl MeshTrust {
         acts.lifted = acts.lifted_by(&root);
         acts.suspensions.retain(|act| issuers.contains(&act.record.author()) || acts.lifted.contains(&act.record.id()));
         let (named_nodes, named_authors, named_records) = acts.named();
-        let (statements, pinned) = (std::mem::take(&mut acts.statements), FormatLevel::FIRST);
-        let mut join_levels = std::mem::take(&mut acts.join_levels);
-        join_levels.retain(|(_, by, _)| issuers.contains(by));
+        let pinned = FormatLevel::FIRST;
         let mut trust = Self {
             root,
             mesh,
-            grants: BTreeMap::new(),
-            nodes: BTreeMap::new(),
-            known,
+            grants: ShardedMap::default(),
+            nodes: ShardedMap::default(),
+            renewals: ShardedMap::default(),
+            known: known.into_iter().collect(),
             issuers,
-            named_nodes,
+            named_nodes: named_nodes.into_iter().collect(),
             named_authors,
-            named_records,
+            named_records: named_records.into_iter().collect(),
+            renewed_by: BTreeMap::new(),
+            last_receipts: BTreeMap::new(),
             acted: BTreeMap::new(),
             receipts: BTreeMap::new(),
-            statements,
-            join_levels,
+            statements: ShardedMap::default(),
+            join_levels: ShardedMap::default(),
+            level_counts: super::level::LevelCounts::default(),
+            ca_escrows: BTreeSet::new(),
             pinned,
         };
         for act in &acts.receipts {
             if let Value::Receipt(receipt) = &act.value {
-                trust.record_receipt(act.record.author(), receipt);
+                trust.record_receipt(&act.record, receipt);
             }
         }
         let (endorsed, counted) = (BTreeMap::new(), BTreeSet::new());
@@ -120,7 +125,7 @@ impl MeshTrust {
             if let Some((node, ending)) = proposed
                 && let Some(standing) = evaluation.trust.nodes.get_mut(node)
             {
-                standing.endings.insert(RecordId::NONE, ending.clone());
+                standing.endings.insert(RecordId::NONE, Arc::new(ending.clone()));
             }
             // No grant of the next level exists, so no further act can count.
             if !evaluation.trust.grants.values().any(|counted| counted.level == level + 1) {
@@ -128,6 +133,18 @@ impl MeshTrust {
             }
         }
         let mut trust = evaluation.trust;
+        for StoredRecord { record, value } in &acts.of_sites {
+            match record.body().zip(value.as_deref()).map(|(body, value)| Value::read(body.kind, value)) {
+                Some(Ok(Value::Level(statement))) => trust.record_statement(record, statement),
+                Some(Ok(Value::Renewal(renewal))) => trust.count_renewal(record, renewal),
+                Some(Ok(Value::SealedCa(_))) => trust.count_sealed_ca(record),
+                _ => {}
+            }
+        }
+        for node in Vec::from_iter(trust.nodes()) {
+            trust.apply_renewals(&node);
+            trust.count_levels(&node, 1);
+        }
         trust.pinned = acts.pins.iter().filter_map(|act| trust.pinned_by(act)).fold(pinned, Ord::max);
         // The root signs offline and writes no pin, so its revocation with terms counts as one.
         let has_terms = |act: &Act| matches!(&act.value, Value::Revocation(revocation) if revocation.terms.is_some());
@@ -144,10 +161,47 @@ impl MeshTrust {
         // A restriction of the issuer's grant also holds for the grants issued under it.
         let is_unreadable = is_unreadable || issuer.is_some_and(|issuer| self.is_unreadable(&issuer));
         let reading = if is_unreadable { grant.clone().strictest() } else { grant.clone() };
-        let counted = Counted { grant: Arc::new(reading), is_unreadable, written, level: level + 1, issuer };
-        self.nodes.entry(grant.node).or_insert_with(|| Standing::at(level + 1)).grants.insert(record.id());
+        let counted =
+            Counted { grant: Arc::new(reading), issued: None, is_unreadable, written, level: level + 1, issuer };
+        let standing = self.nodes.get_or_insert(grant.node, Standing::at(level + 1));
+        standing.level = standing.level.min(level + 1);
+        standing.grants.insert(record.id());
         self.grants.insert(record.id(), counted);
         self.record_act(record);
+    }
+
+    pub(super) fn count_sealed_ca(&mut self, record: &Record) {
+        if super::renewal::subject(record) == Some(self.root)
+            && self.weigh(record, Some(GrantAction::Issue), None).is_ok()
+        {
+            self.ca_escrows.insert(record.id());
+        }
+    }
+
+    /// The valid records that hold a CA for the root key. None covers another, or the first site could cover the root's.
+    pub fn ca_escrows(&self) -> impl Iterator<Item = RecordId> {
+        self.ca_escrows.iter().copied()
+    }
+
+    /// Adds a revocation that counts, written at this level, if its author outranks the node.
+    pub(super) fn count_revocation(
+        &mut self,
+        record: &Record,
+        revocation: &Revocation,
+        node: &NodeKey,
+        level: u32,
+        extent: Extent,
+    ) {
+        // An issuer limited to some projects revokes only what was issued under its own grant.
+        let below = record.body().map(|body| body.grant).filter(|grant| level > 0 && !self.issues_everywhere(grant));
+        let (author, written, target) = (record.author(), record.time().moment(), revocation.target);
+        let narrows = matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
+        let terms = revocation.terms.clone().filter(|_| matches!(extent, Extent::Endorsed(..)));
+        let rank = self.nodes.get(node).map(|standing| self.rank(standing, revocation.any_rank && below.is_none()));
+        if let Some(standing) = self.nodes.get_mut(node).filter(|_| Some(level) < rank) {
+            let ending = Ending { level, by_root: level == 0, author, written, target, below, narrows, extent, terms };
+            standing.endings.insert(record.id(), Arc::new(ending));
+        }
     }
 
     /// Returns the revocations with terms that end the grant under which an act was written.
@@ -177,16 +231,11 @@ impl Acts {
             if body.kind != RecordKind::ENDORSEMENT && held.record.scope() != *trust_scope {
                 continue;
             }
-            let Some(Ok(value)) = held.value.as_deref().map(|value| Value::read(body.kind, value)) else { continue };
-            if let Value::Level(statement) = value {
-                if let Some(node) = statement.newcomer(&held.record) {
-                    acts.join_levels.insert((node, held.record.author(), statement.reads));
-                } else {
-                    let latest = acts.statements.entry(held.record.author()).or_insert(statement);
-                    *latest = statement.max(*latest);
-                }
+            if matches!(body.kind, RecordKind::LEVEL | RecordKind::RENEWAL | RecordKind::SEALED_CA) {
+                acts.of_sites.push(held.clone());
                 continue;
             }
+            let Some(Ok(value)) = held.value.as_deref().map(|value| Value::read(body.kind, value)) else { continue };
             let is_unreadable =
                 |bytes: &[u8]| Value::decode(body.kind, bytes).is_ok_and(|(_, unknown)| unknown.has_critical());
             if body.kind == RecordKind::GRANT && held.value.as_deref().is_some_and(is_unreadable) {
@@ -439,13 +488,12 @@ impl<'a> Evaluation<'a> {
         if self.trust.verdicts_over(act).any(|verdict| verdict.endorsers.contains(&node)) {
             return;
         }
-        let terms =
-            revocation.terms.clone().filter(|_| matches!(revocation.verdict, RevocationVerdict::Compromised(_)));
+
         let extent = match &revocation.verdict {
             RevocationVerdict::Retired { farewell: None } => Extent::Everything,
             RevocationVerdict::Retired { farewell: Some(id) } => self.farewell(id, &node),
             RevocationVerdict::Narrowed { last } => Extent::UpTo(upto(last)),
-            RevocationVerdict::Compromised(compromise) if terms.is_some() => {
+            RevocationVerdict::Compromised(compromise) if revocation.terms.is_some() => {
                 let scopes = compromise.scopes.iter().map(|(scope, lists)| {
                     let listed = self.acts.listed(&node, scope, lists);
                     (*scope, Judged { complete: listed.is_some(), endorsed: Arc::new(listed.unwrap_or_default()) })
@@ -454,16 +502,8 @@ impl<'a> Evaluation<'a> {
             }
             RevocationVerdict::Compromised(compromise) => Extent::Endorsed(compromise.clone(), BTreeMap::new()),
         };
-        // An issuer limited to some projects revokes only what was issued under its own grant.
-        let below = (level > 0 && !self.trust.issues_everywhere(&act.grant)).then_some(act.grant);
-        let (author, written, target) = (act.record.author(), act.record.time().moment(), revocation.target);
-        let narrows = matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
-        let ending = Ending { level, by_root: level == 0, author, written, target, below, narrows, extent, terms };
-        let Some(standing) = self.trust.nodes.get_mut(&node) else { return };
-        if level < standing.level {
-            standing.endings.insert(act.record.id(), ending);
-            self.evaluate_again(&node);
-        }
+        self.trust.count_revocation(&act.record, revocation, &node, level, extent);
+        self.evaluate_again(&node);
     }
 
     fn farewell(&self, id: &RecordId, node: &NodeKey) -> Extent {
@@ -491,7 +531,9 @@ impl<'a> Evaluation<'a> {
         }
         let Some(standing) = self.trust.nodes.get_mut(node) else { return };
         for (id, scopes) in evaluated {
-            if let Some(Ending { extent: Extent::Endorsed(_, known), .. }) = standing.endings.get_mut(&id) {
+            if let Some(Ending { extent: Extent::Endorsed(_, known), .. }) =
+                standing.endings.get_mut(&id).map(Arc::make_mut)
+            {
                 *known = scopes;
             }
         }

@@ -37,6 +37,12 @@ const ALL: [GrantAction; 8] = [
 ];
 
 impl Grant {
+    /// The end of a term that begins now.
+    #[must_use]
+    pub const fn end_of_term(now: Timestamp) -> Timestamp {
+        Timestamp(now.0.saturating_add(GRANT_DAYS * DAY))
+    }
+
     /// Builds the grant of a mesh's first site: every right everywhere, and all ids to distribute.
     #[must_use]
     pub fn of_first_site(node: NodeKey, site: String, now: Timestamp) -> Self {
@@ -47,9 +53,10 @@ impl Grant {
             rights: ALL.map(|action| GrantRight { action, over: RightExtent::Everything }).to_vec(),
             ids: IdBlock::ALL,
             not_before: now,
-            not_after: Timestamp(now.0.saturating_add(GRANT_DAYS * DAY)),
+            not_after: Self::end_of_term(now),
             serial: 1,
             epoch: 0,
+            any_rank: false,
         }
     }
 
@@ -79,8 +86,7 @@ impl Grant {
     /// Returns the grant renewed for another term. The rights stay, but the ids may be of another block.
     #[must_use]
     pub fn renewed(&self, ids: IdBlock, now: Timestamp) -> Self {
-        let not_after = Timestamp(now.0.saturating_add(GRANT_DAYS * DAY));
-        Self { ids, not_after, serial: self.serial.saturating_add(1), ..self.clone() }
+        Self { ids, not_after: Self::end_of_term(now), serial: self.serial.saturating_add(1), ..self.clone() }
     }
 
     /// Whether it has expired, or has at most `days` left.

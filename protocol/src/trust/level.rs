@@ -8,8 +8,11 @@
 //! The level limits what sites write and is not an input of the view. A site that lies about its level can delay new
 //! features, and is named as the cause, but it cannot change the meaning of a record.
 
+use std::collections::BTreeMap;
+
 use super::{LevelStatement, MeshTrust};
 use crate::identity::NodeKey;
+use crate::record::Record;
 use crate::record::value::Rules;
 use crate::record::{FormatLevel, RecordId, RecordKind, ValueLayout};
 
@@ -57,7 +60,46 @@ pub struct LevelSurvey<'a> {
     me: NodeKey,
 }
 
+/// The number of nodes at each level, so that no write walks all sites.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct LevelCounts {
+    /// The members, by the level that they read.
+    reads: BTreeMap<FormatLevel, isize>,
+    /// The nodes that are not compromised, by the level that they have written.
+    wrote: BTreeMap<FormatLevel, isize>,
+}
+
 impl MeshTrust {
+    /// Adds a node to the [`LevelCounts`], or with -1 takes it out.
+    pub(super) fn count_levels(&mut self, node: &NodeKey, change: isize) {
+        let survey = self.levels(*node);
+        let wrote = (self.nodes.contains_key(node) && !self.is_compromised(node)).then(|| survey.stated(node).wrote);
+        let reads = survey.counted_as();
+        for (counts, level) in [(&mut self.level_counts.reads, reads), (&mut self.level_counts.wrote, wrote)] {
+            let Some(level) = level else { continue };
+            let count = counts.remove(&level).unwrap_or(0) + change;
+            counts.extend((count > 0).then_some((level, count)));
+        }
+    }
+
+    /// Adds a statement. Only an authority speaks for a newcomer.
+    pub(super) fn record_statement(&mut self, record: &Record, statement: LevelStatement) {
+        let author = record.author();
+        match statement.newcomer(record) {
+            Some(node) if self.may_admit(&author) => {
+                let recorded = self.join_levels.get_or_insert(node, Vec::with_capacity(1));
+                if let Err(at) = recorded.binary_search(&(author, statement.reads)) {
+                    recorded.insert(at, (author, statement.reads));
+                }
+            }
+            Some(_) => {}
+            None => {
+                let latest = self.statements.get_or_insert(author, statement);
+                *latest = statement.max(*latest);
+            }
+        }
+    }
+
     /// The levels of all sites, as seen by the node `me`.
     #[must_use]
     pub const fn levels(&self, me: NodeKey) -> LevelSurvey<'_> {
@@ -73,9 +115,8 @@ impl LevelSurvey<'_> {
     /// The level that a node reads: by its own statement, or else as recorded at its join.
     fn reads(&self, node: &NodeKey) -> FormatLevel {
         let at_join = || {
-            let from = self.trust.join_levels.range((*node, NodeKey([0; 32]), FormatLevel(0))..);
-            let recorded = from.take_while(|(about, ..)| about == node);
-            recorded.filter(|(_, by, _)| !self.trust.is_compromised(by)).map(|(.., level)| *level).min()
+            let recorded = self.trust.join_levels.get(node)?.iter();
+            recorded.filter(|(by, _)| !self.trust.is_compromised(by)).map(|(.., level)| *level).min()
         };
         self.trust.statements.get(node).map(|own| own.reads).or_else(at_join).unwrap_or(UNSTATED.reads)
     }
@@ -89,10 +130,27 @@ impl LevelSurvey<'_> {
         })
     }
 
+    /// The level at which this node is among the members.
+    fn counted_as(&self) -> Option<FormatLevel> {
+        self.trust.sound_grants(&self.me).next().map(|_| self.reads(&self.me))
+    }
+
+    /// The distinct levels of [`LevelSurvey::others`].
+    fn levels_of_others(&self) -> impl Iterator<Item = FormatLevel> {
+        let (own, counts) = (self.counted_as(), self.trust.level_counts.reads.iter());
+        counts.filter(move |(level, count)| **count > 1 || Some(**level) != own).map(|(level, _)| *level)
+    }
+
+    /// Whether the mesh has members beside this node.
+    #[must_use]
+    pub fn has_others(&self) -> bool {
+        self.levels_of_others().next().is_some()
+    }
+
     /// The level of the mesh.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        self.others().map(|(_, reads)| reads).fold(FormatLevel::CURRENT, Ord::min).max(self.trust.pinned)
+        self.levels_of_others().fold(FormatLevel::CURRENT, Ord::min).max(self.trust.pinned)
     }
 
     /// Whether an edit keeps the unknown fields of the versions it follows. At the first level it must not: older sites
@@ -105,8 +163,7 @@ impl LevelSurvey<'_> {
 
     /// The highest level that any site has written. A site's claim counts only up to the level of the mesh.
     fn written(&self) -> FormatLevel {
-        let sound = self.trust.nodes().filter(|node| !self.trust.is_compromised(node));
-        sound.map(|node| self.stated(&node).wrote).fold(self.trust.pinned, Ord::max).min(self.level())
+        self.trust.level_counts.wrote.keys().copied().fold(self.trust.pinned, Ord::max).min(self.level())
     }
 
     /// The level that a new site must read to be admitted by this node.
@@ -128,7 +185,7 @@ impl LevelSurvey<'_> {
     #[must_use]
     pub fn held_back_by(&self) -> Vec<String> {
         let own = self.trust.lasting(&self.me).and_then(|grant| self.trust.grant(&grant));
-        let own = own.filter(|_| self.others().any(|(_, reads)| reads > FormatLevel::CURRENT));
+        let own = own.filter(|_| self.levels_of_others().any(|reads| reads > FormatLevel::CURRENT));
         self.others_below(FormatLevel::CURRENT).into_iter().chain(own.map(|grant| grant.site.clone())).collect()
     }
 
@@ -165,7 +222,7 @@ impl LevelSurvey<'_> {
     /// statement if that is out of date, and a pin if it is an authority. A lone node writes none.
     #[must_use]
     pub fn due(&self, grant: &RecordId) -> Vec<(RecordKind, Vec<u8>)> {
-        if self.others().next().is_some() { self.due_after(grant, FormatLevel::FIRST) } else { Vec::new() }
+        if self.has_others() { self.due_after(grant, FormatLevel::FIRST) } else { Vec::new() }
     }
 
     fn due_after(&self, grant: &RecordId, wrote: FormatLevel) -> Vec<(RecordKind, Vec<u8>)> {

@@ -11,6 +11,7 @@ mod genesis;
 mod level;
 mod projects;
 mod receipt;
+mod renewal;
 mod revocation;
 mod rulings;
 mod standing;
@@ -25,17 +26,19 @@ use serde::{Deserialize, Serialize};
 use crate::ProjectName;
 use crate::identity::NodeKey;
 use crate::record::{FormatLevel, GrantAction, MeshId, Record, RecordId, ScopeId};
+use crate::sharded_map::ShardedMap;
 
 pub use change::TrustImpact;
 pub use evaluate::{MAX_LEVEL, list_digest};
 pub use genesis::{GRANT_DAYS, RENEW_DAYS, RootStatement};
 pub use level::{LevelRefusal, LevelSurvey};
 pub use receipt::ActsReceipt;
+pub use renewal::{Renewal, is_renewal};
 pub use revocation::{VerdictDraft, VerdictOrder, VerdictPlan};
 pub use standing::Handshake;
 pub use value::{
     Compromise, Departure, Endorsement, EndorsementLists, Grant, GrantRight, IdBlock, LevelStatement, MAX_ENDORSED,
-    Revocation, RevocationVerdict, RightExtent, Suspension, Target, VerdictTerms,
+    Revocation, RevocationVerdict, RightExtent, SealedCa, Suspension, Target, VerdictTerms,
 };
 
 /// The permissions of all nodes, as of the records they were evaluated from.
@@ -43,25 +46,33 @@ pub use value::{
 pub struct MeshTrust {
     root: NodeKey,
     mesh: MeshId,
-    grants: BTreeMap<RecordId, standing::Counted>,
-    nodes: BTreeMap<NodeKey, standing::Standing>,
-    known: BTreeSet<NodeKey>,
+    grants: ShardedMap<RecordId, standing::Counted>,
+    nodes: ShardedMap<NodeKey, standing::Standing>,
+    renewals: ShardedMap<NodeKey, renewal::Renewed>,
+    known: ShardedMap<NodeKey, ()>,
     /// See [`MeshTrust::may_admit`].
     issuers: BTreeSet<NodeKey>,
     /// The nodes that a revocation or suspension names, whether it counts or not.
-    named_nodes: BTreeSet<NodeKey>,
+    named_nodes: ShardedMap<NodeKey, ()>,
     /// The authors of lists that a revocation names, and of suspensions that the root lifted.
     named_authors: BTreeSet<NodeKey>,
     /// The grants and farewells that a revocation names, and the predecessors of lifted suspensions.
-    named_records: BTreeSet<RecordId>,
+    named_records: ShardedMap<RecordId, ()>,
     /// The last grants and revocations of each authority that count.
     acted: BTreeMap<NodeKey, standing::UpTo>,
+    /// The same for renewals.
+    renewed_by: BTreeMap<NodeKey, standing::UpTo>,
+    /// The date of each authority's last receipt.
+    last_receipts: BTreeMap<NodeKey, crate::Timestamp>,
     /// The acts of the second node that the first node has confirmed.
     receipts: BTreeMap<(NodeKey, NodeKey), standing::UpTo>,
     /// The latest statement of each node about levels.
-    statements: BTreeMap<NodeKey, LevelStatement>,
-    /// The level that a node read when it joined: the node, the authority that recorded it, and the level.
-    join_levels: BTreeSet<(NodeKey, NodeKey, FormatLevel)>,
+    statements: ShardedMap<NodeKey, LevelStatement>,
+    /// The level that a node read when it joined, with the authority that recorded it. Sorted.
+    join_levels: ShardedMap<NodeKey, Vec<(NodeKey, FormatLevel)>>,
+    level_counts: level::LevelCounts,
+    /// See [`MeshTrust::ca_escrows`].
+    ca_escrows: BTreeSet<RecordId>,
     /// The highest level that an authority has pinned.
     pinned: FormatLevel,
 }

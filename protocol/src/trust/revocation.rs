@@ -298,7 +298,7 @@ impl VerdictPlan {
             let until = named.peek().map(|(scope, _)| *scope);
             let verdict = RevocationVerdict::Compromised(Compromise { scopes, ..self.compromise.clone() });
             let terms = self.replaces.clone().map(|replaces| VerdictTerms { from, until, replaces });
-            revocations.push(Revocation { target, verdict, terms });
+            revocations.push(Revocation { target, verdict, terms, any_rank: false });
             if until.is_none() {
                 break;
             }

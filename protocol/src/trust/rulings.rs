@@ -43,7 +43,7 @@ impl Ending {
 
 impl MeshTrust {
     pub(super) fn endings(&self, node: &NodeKey) -> impl Iterator<Item = (&RecordId, &Ending)> + use<'_> {
-        self.nodes.get(node).into_iter().flat_map(|standing| &standing.endings)
+        self.nodes.get(node).into_iter().flat_map(|standing| &standing.endings).map(|(id, ending)| (id, &**ending))
     }
 
     /// The revocations of the grant that a record was written under.

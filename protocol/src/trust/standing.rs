@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Compromise, Grant, GrantRight, IdBlock, Judge, MeshTrust, RightExtent, Target, VerdictTerms, VoidReason};
 use crate::identity::NodeKey;
+use crate::record::{FormatLevel, KindValue};
 use crate::record::{GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId};
 use crate::{ProjectName, Timestamp};
 
@@ -14,7 +15,10 @@ pub(super) type UpTo = BTreeMap<Incarnation, u64>;
 /// A grant that counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Counted {
+    /// With the term and the labels of its renewals.
     pub(super) grant: Arc<Grant>,
+    /// The encoded grant without them, if it has any.
+    pub(super) issued: Option<Arc<[u8]>>,
     /// See [`MeshTrust::is_unreadable`].
     pub(super) is_unreadable: bool,
     /// The time of writing, as claimed by its author.
@@ -29,7 +33,7 @@ pub(super) struct Counted {
 pub(super) struct Standing {
     pub(super) level: u32,
     pub(super) grants: BTreeSet<RecordId>,
-    pub(super) endings: BTreeMap<RecordId, Ending>,
+    pub(super) endings: BTreeMap<RecordId, Arc<Ending>>,
     pub(super) suspended: BTreeMap<RecordId, UpTo>,
 }
 
@@ -74,6 +78,13 @@ pub enum Handshake {
     RenewOnly,
     /// No access.
     Refused,
+}
+
+impl Counted {
+    pub(super) fn as_issued(&self) -> Arc<Grant> {
+        let issued = self.issued.as_deref().and_then(|bytes| Grant::from_bytes(bytes).ok());
+        issued.map_or_else(|| Arc::clone(&self.grant), Arc::new)
+    }
 }
 
 impl Standing {
@@ -141,10 +152,10 @@ impl MeshTrust {
     /// Whether the node ever had a grant chaining to the root. Records of others wait outside the set.
     #[must_use]
     pub fn is_known(&self, node: &NodeKey) -> bool {
-        self.known.contains(node)
+        self.known.contains_key(node)
     }
 
-    /// A grant that counts.
+    /// A grant that counts. The current one of a site has the term and the labels of its renewals.
     #[must_use]
     pub fn grant(&self, id: &RecordId) -> Option<&Grant> {
         self.grants.get(id).map(|counted| &*counted.grant)
@@ -159,14 +170,15 @@ impl MeshTrust {
 
     /// The nodes that have a grant that counts, ended or not, ascending.
     pub fn nodes(&self) -> impl Iterator<Item = NodeKey> {
-        self.nodes.keys().copied()
+        self.nodes.keys()
     }
 
     /// Returns the latest write time of a grant and its ancestors. That time has passed, according to authorities that
     /// could revoke the site anyway.
     #[must_use]
     pub fn passed(&self, grant: &RecordId) -> Option<Timestamp> {
-        self.chain(grant).map(|counted| counted.written).max()
+        let renewed = self.grant(grant).and_then(|grant| self.renewals.get(&grant.node));
+        self.chain(grant).map(|counted| counted.written).chain(renewed.map(|it| it.term.written.moment())).max()
     }
 
     /// Returns the rights of a grant and its ancestors, its own first. Grants with equal results have equal
@@ -191,21 +203,27 @@ impl MeshTrust {
     /// those that name such a grant may differ.
     #[must_use]
     pub fn changed_apart_from(&self, earlier: &Self, gained: &BTreeSet<RecordId>) -> BTreeSet<NodeKey> {
-        let nodes: BTreeSet<&NodeKey> = self.nodes.keys().chain(earlier.nodes.keys()).collect();
-        let differs = |node: &&NodeKey| {
-            let own = self.nodes.get(*node).map(|own| Standing { grants: &own.grants - gained, ..own.clone() });
-            own.as_ref() != earlier.nodes.get(*node)
-                || own.is_some_and(|standing| standing.grants.iter().any(|id| self.chain(id).ne(earlier.chain(id))))
-        };
+        let mut nodes = self.nodes.differences(&earlier.nodes);
         // A revocation of one node can let another endorse, which that node's own state does not show.
-        let asked: BTreeSet<NodeKey> = self.asked().symmetric_difference(&earlier.asked()).map(|(_, by)| *by).collect();
-        nodes.into_iter().filter(differs).copied().chain(asked).collect()
+        let asked = &self.asked(&nodes) ^ &earlier.asked(&nodes);
+        nodes.retain(|node| {
+            let own = self.nodes.get(node).map(|own| Standing { grants: &own.grants - gained, ..own.clone() });
+            own.as_ref() != earlier.nodes.get(node)
+        });
+        nodes.into_iter().chain(asked.into_iter().map(|(_, by)| by)).collect()
     }
 
-    /// Returns the list authors that revocations name, with their scopes.
-    fn asked(&self) -> BTreeSet<(ScopeId, NodeKey)> {
-        let verdicts =
-            self.nodes.values().flat_map(|standing| standing.endings.values().filter_map(Ending::compromise));
+    /// Returns the nodes whose grants, renewals or revocations differ in another state.
+    #[must_use]
+    pub fn differences(&self, other: &Self) -> BTreeSet<NodeKey> {
+        let mut nodes = &self.nodes.differences(&other.nodes) | &self.renewals.differences(&other.renewals);
+        nodes.extend(self.issuers.symmetric_difference(&other.issuers));
+        nodes
+    }
+
+    /// Returns the list authors that the revocations of these nodes name, with their scopes.
+    fn asked(&self, nodes: &BTreeSet<NodeKey>) -> BTreeSet<(ScopeId, NodeKey)> {
+        let verdicts = nodes.iter().flat_map(|node| self.endings(node)).filter_map(|(_, ending)| ending.compromise());
         verdicts.flat_map(|verdict| verdict.scopes.iter().map(|(scope, lists)| (*scope, lists.by))).collect()
     }
 
@@ -300,7 +318,7 @@ impl MeshTrust {
             // Only an issuer that could revoke the node may begin an epoch.
             let begins = |it: &&Counted| {
                 it.grant.epoch > 0
-                    && it.level <= standing.level
+                    && it.level <= self.rank(standing, it.grant.any_rank)
                     && it.issuer.is_none_or(|by| self.issues_everywhere(&by))
             };
             let epoch = unrevoked.clone().map(|(_, it)| it).filter(begins).map(|it| it.grant.epoch).max().unwrap_or(0);
@@ -328,6 +346,26 @@ impl MeshTrust {
     pub fn is_above(&self, grant: &RecordId, node: &NodeKey) -> bool {
         let (counted, standing) = (self.grants.get(grant), self.nodes.get(node));
         counted.zip(standing).is_some_and(|(counted, standing)| counted.level < standing.level)
+    }
+
+    /// A node's distance from the root. Against an act with `any_rank`, only its grants as an authority count.
+    pub(super) fn rank(&self, standing: &Standing, any_rank: bool) -> u32 {
+        let as_authority = standing.grants.iter().filter_map(|id| self.grants.get(id)).filter(|it| it.grant.admits());
+        if any_rank { as_authority.map(|it| it.level).min().unwrap_or(u32::MAX) } else { standing.level }
+    }
+
+    /// Whether the holder of this grant sets [`super::Revocation::any_rank`]: it admits everywhere, and all sites read it.
+    #[must_use]
+    pub fn acts_at_any_rank(&self, grant: &RecordId) -> bool {
+        let level = self.grant(grant).map(|grant| self.levels(grant.node).level());
+        level >= Some(FormatLevel::RENEWALS) && self.issues_everywhere(grant)
+    }
+
+    /// Whether an authority with this grant can revoke the node, or take rights from it.
+    #[must_use]
+    pub fn outranks(&self, grant: &RecordId, node: &NodeKey) -> bool {
+        let both = self.grants.get(grant).zip(self.nodes.get(node));
+        both.is_some_and(|(counted, standing)| counted.level < self.rank(standing, self.acts_at_any_rank(grant)))
     }
 
     /// Whether this grant is no further from the root than the node, so that acts under it can suspend the node.
@@ -370,10 +408,30 @@ impl MeshTrust {
         {
             return Err(VoidReason::NoRight);
         }
+        let is_entitled = match body.kind {
+            RecordKind::RENEWAL => self.issues_everywhere(&body.grant),
+            // Only the first site has created a CA, and it alone has the first ids.
+            RecordKind::SEALED_CA => {
+                body.key.as_bytes() == self.root.0 && counted.level == 1 && counted.grant.ids.contains(1)
+            }
+            _ => true,
+        };
+        if !is_entitled {
+            return Err(VoidReason::NoRight);
+        }
         if let Some(reason) = self.voided(record) {
             return Err(reason);
         }
-        if matches!(body.kind, RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::ENDORSEMENT | RecordKind::RULES)
+        let cuts_renewals = body.kind == RecordKind::CUT && scope == ScopeId::trust(&self.mesh);
+        if (cuts_renewals
+            || matches!(
+                body.kind,
+                RecordKind::GRANT
+                    | RecordKind::RENEWAL
+                    | RecordKind::REVOCATION
+                    | RecordKind::ENDORSEMENT
+                    | RecordKind::RULES
+            ))
             && let Some((id, _)) = standing.suspended.iter().find(|(_, upto)| !reaches(upto, body.position))
         {
             return Err(VoidReason::Suspended(*id));
@@ -384,7 +442,7 @@ impl MeshTrust {
     /// Whether a revocation names the record's author as the endorser of its scope. For a scope that no authority may
     /// read, that need not be an authority.
     fn is_asked_to_endorse(&self, record: &Record, kind: RecordKind) -> bool {
-        let named = |ending: &Ending| {
+        let named = |ending: &Arc<Ending>| {
             let lists = ending.compromise().and_then(|verdict| verdict.scopes.get(&record.scope()));
             lists.is_some_and(|lists| lists.by == record.author())
         };

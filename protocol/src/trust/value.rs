@@ -35,11 +35,15 @@ pub struct Grant {
     /// written under them stay valid.
     #[serde(skip)]
     pub epoch: u64,
+    /// As [`Revocation::any_rank`], for the epoch.
+    #[serde(skip)]
+    pub any_rank: bool,
 }
 
 layout!(Grant {
     base: [node, site, labels, rights, ids, not_before, not_after, serial];
     1 => epoch, level 4, critical;
+    2 => any_rank, level 5, critical;
 });
 
 impl KindValue for Grant {
@@ -133,13 +137,15 @@ pub struct Revocation {
     pub verdict: RevocationVerdict,
     /// Selects the rules of [`VerdictTerms`] for a compromise. Other verdicts ignore it.
     pub terms: Option<VerdictTerms>,
+    /// Whether it also reaches a site that is no authority, and no further from the root than its author.
+    pub any_rank: bool,
 }
 
 impl Revocation {
     /// A revocation without terms, which every version reads.
     #[must_use]
     pub const fn new(target: Target, verdict: RevocationVerdict) -> Self {
-        Self { target, verdict, terms: None }
+        Self { target, verdict, terms: None, any_rank: false }
     }
 }
 
@@ -170,6 +176,7 @@ impl VerdictTerms {
 layout!(Revocation {
     base: [target, verdict];
     1 => terms, level 2, critical;
+    2 => any_rank, level 5, critical;
 });
 
 impl KindValue for Revocation {
@@ -383,5 +390,41 @@ impl KindValue for LevelStatement {
     /// Unchanged: it gives no access.
     fn strictest(self) -> Self {
         self
+    }
+}
+
+/// A certificate of the mesh's CA with its private key, which only the recipient can read. The record's key is the
+/// recipient's. The root key receives the CA itself, and an authority an intermediate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SealedCa {
+    /// The key that opens it.
+    pub recipient: NodeKey,
+    /// BLAKE3 of the CA's own certificate.
+    pub ca: [u8; 32],
+    /// The end of the certificate.
+    pub until: Timestamp,
+    /// If the CA replaced another: the time until which clients that trust only the former one can connect.
+    pub former_until: Option<Timestamp>,
+    /// The ciphertext.
+    pub sealed: Vec<u8>,
+}
+
+layout!(SealedCa {
+    base: [recipient, ca, until, former_until, sealed];
+});
+
+impl KindValue for SealedCa {
+    /// No other record depends on it, and older versions pass it on unread.
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    fn strictest(self) -> Self {
+        Self { sealed: Vec::new(), ..self }
     }
 }

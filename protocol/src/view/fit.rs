@@ -6,9 +6,11 @@ use super::topic::versions;
 use super::withdrawal::{Ownership, undeleted};
 use super::{Topic, View, ViewStore};
 use crate::identity::NodeKey;
+use crate::record::KindValue;
 use crate::record::value::{ManifestValue, TagValue, Value};
 use crate::record::{FormatLevel, GrantAction, MAX_PREV, RecordId, RecordKind, RecordLookup, ValueLayout as _};
 use crate::trust::MeshTrust;
+use crate::trust::Renewal;
 
 /// The reason a site rejects a tag or a delete whose record would have no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +36,7 @@ impl ContentRefusal {
 
 impl<K: ViewStore> View<K> {
     /// Returns the value that `author` must write under `grant` in place of `value`, or `None` if it needs no change.
-    /// The home guards its tags, and a site without the right to delete withdraws.
+    /// The home guards its tags, a site without the right to delete withdraws, and a renewal repeats the earlier ones.
     pub fn fit(
         &self,
         records: &impl RecordLookup,
@@ -67,6 +69,10 @@ impl<K: ViewStore> View<K> {
                 let last = self.topic(topic).said.and_then(|rank| value_of(records, topic.kind, &rank.id));
                 let Some(Value::Pushed(last)) = last else { return Err(ContentRefusal::OthersContent) };
                 Value::Pushed(ManifestValue { children: Vec::new(), blobs: Vec::new(), withdrawn: true, ..last })
+            }
+            (RecordKind::RENEWAL, Some(bytes)) => {
+                let renewal = topic.key.as_bytes().try_into().ok().zip(Renewal::from_bytes(bytes).ok());
+                return Ok(renewal.map(|(node, renewal)| trust.completed(&NodeKey(node), renewal).to_bytes()));
             }
             // The first level can't read the time of a copy, and the image matters more than its age.
             (RecordKind::MANIFEST, Some(bytes)) if !reads_fields() => return Ok(ManifestValue::undated(bytes)),

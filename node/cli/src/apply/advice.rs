@@ -50,7 +50,12 @@ pub(super) fn unmatched(desired: &Desired, sites: State) -> Vec<String> {
     for (key, mut labels) in sites {
         labels.extend(desired.things.get(&key).cloned().unwrap_or_default());
         let labels = labels.into_iter().filter(|(_, value)| value != "").map(|(name, value)| (name, raw(&value, "")));
-        placed.push(PlacedSite { key: NodeKey([0; 32]), name: key.name, labels: labels.collect(), absent: false });
+        placed.push(PlacedSite {
+            key: NodeKey([0; 32]),
+            name: key.name,
+            labels: std::sync::Arc::new(labels.collect()),
+            absent: false,
+        });
     }
     let warning = |(key, selector): (&Key, String)| {
         let rule =

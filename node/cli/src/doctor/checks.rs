@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use api_types::diagnostics::NodeCheckState as State;
+use api_types::overview::ExpiryKind;
 use api_types::overview::ProblemSeverity;
 use api_types::overview::rules::{self, Finding};
 use api_types::sites::MeshOverview;
@@ -97,7 +98,11 @@ pub fn all(facts: &Facts) -> Vec<Check> {
         grant,
     ];
     let https = facts.mesh.as_ref().and_then(|mesh| Some(certificate::check(mesh.https.as_ref()?, facts.now)));
+    // These two have checks that work without the list too.
+    let expiries =
+        facts.expiries.iter().filter(|it| !matches!(it.kind, ExpiryKind::Admission | ExpiryKind::HttpsCertificate));
     let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
+    let limits = expiries.map(|it| super::expiries::check(it, facts.now)).chain(limits);
     let limits = limits.chain(facts.node.iter().flat_map(|status| crate::scan::checks(status, facts.now)));
     let limits = limits.chain(facts.node.iter().flat_map(|status| super::copies::checks(status, facts.now)));
     let in_mesh = shared(facts).is_some();
@@ -446,6 +451,9 @@ fn root_key(facts: &Facts) -> Check {
 fn grant(facts: &Facts) -> Check {
     let name = "grant";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
+    if let Some(own) = facts.expiries.iter().find(|it| it.kind == ExpiryKind::Admission) {
+        return super::expiries::check(own, facts.now);
+    }
     let ends = Timestamp(mesh.grant_ends);
     let finding = rules::grant(ends, facts.now);
     let cause = match finding {

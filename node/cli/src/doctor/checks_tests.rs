@@ -35,6 +35,7 @@ fn sound() -> Facts {
         open_files: Some(65_536),
         falling_back: Vec::new(),
         failing_sources: Vec::new(),
+        expiries: Vec::new(),
         password_files: Vec::new(),
     }
 }

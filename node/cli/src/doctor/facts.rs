@@ -86,6 +86,8 @@ pub struct Facts {
     pub falling_back: Vec<&'static str>,
     /// Directories and providers that the node can't query.
     pub failing_sources: Vec<IdentitySourceResp>,
+    /// The next expiry of each kind.
+    pub expiries: Vec<api_types::overview::Expiry>,
 }
 
 /// Gathers the facts.
@@ -132,6 +134,7 @@ pub(super) fn of_node(
     let answering = connection.as_ref().ok().filter(|_| node.is_ok());
     let falling_back = answering.map(super::fallback::look).unwrap_or_default();
     let failing_sources = answering.map(super::sources::look).unwrap_or_default();
+    let expiries = answering.map(super::expiries::look).unwrap_or_default();
     let reachability = answering.map(super::reachability::look);
     let mesh = connection.and_then(|connection| overview(&connection)).ok().map(|mesh| mesh.typed);
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
@@ -153,6 +156,7 @@ pub(super) fn of_node(
         password_files: password_files(&data),
         falling_back,
         failing_sources,
+        expiries,
         config,
     }
 }

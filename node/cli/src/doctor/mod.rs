@@ -4,6 +4,7 @@
 
 pub mod checks;
 pub(crate) mod copies;
+mod expiries;
 pub mod facts;
 mod fallback;
 mod links;

@@ -57,13 +57,13 @@ pub(crate) struct Rename {
 }
 
 #[derive(Debug, Args)]
-struct RootKey {
-    /// File with the exported root key, for a change of the first site.
+pub(crate) struct RootKey {
+    /// Sign with this exported root key, and apply the result.
     #[arg(long, value_name = "FILE")]
-    root_key: Option<PathBuf>,
+    pub(super) root_key: Option<PathBuf>,
     /// Read its passphrase from this file.
     #[arg(long, value_name = "FILE", requires = "root_key")]
-    passphrase_file: Option<PathBuf>,
+    pub(super) passphrase_file: Option<PathBuf>,
 }
 
 /// `region=eu tier=store`.

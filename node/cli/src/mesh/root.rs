@@ -34,20 +34,21 @@ pub(crate) enum Root {
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
     },
-    /// Print a request for an action that needs the root key. Sign it with `portolan mesh root sign`.
+    /// Print a request for an action that needs the root key. Sign it with `portolan mesh root sign`, or add --root-key.
     Request {
         /// The action.
         act: Act,
-        /// The site that the action applies to.
-        site: String,
+        /// The site that the action applies to; none for new-ca.
+        #[arg(required_if_eq_any = ["renew", "authority", "remove", "retire", "revoke", "reinstate"].map(|act| ("act", act)))]
+        site: Option<String>,
         /// For renew: a label to set, such as region=north. An empty value removes it. Can be repeated.
         #[arg(long = "label", value_name = "NAME=VALUE")]
         labels: Vec<String>,
         /// For renew: a new name for the site.
         #[arg(long)]
         name: Option<String>,
-        /// With --name: rename it although rules or settings depend on its name.
-        #[arg(long = "force", requires = "name")]
+        /// With --name: rename it although rules or settings depend on its name. For new-ca: although clients are refused at once.
+        #[arg(long = "force")]
         is_forced: bool,
         /// For revoke: when the site was compromised, as for `portolan mesh revoke`.
         #[arg(long, value_name = "TIME")]
@@ -55,6 +56,8 @@ pub(crate) enum Root {
         /// For revoke: show what would go, stay and come back, and print no request.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        key: super::editing::RootKey,
     },
     /// Sign a request, on the machine that has the root key. It needs no node.
     Sign {
@@ -88,6 +91,8 @@ pub(crate) enum Act {
     Revoke,
     /// Reinstate a suspended authority.
     Reinstate,
+    /// Replace the mesh's CA for HTTPS, if its key was lost or stolen.
+    NewCa,
 }
 
 impl Act {
@@ -98,6 +103,7 @@ impl Act {
             Self::Remove => RootAction::Retire,
             Self::Revoke => RootAction::Revoke,
             Self::Reinstate => RootAction::Reinstate,
+            Self::NewCa => RootAction::NewCa,
         }
     }
 }
@@ -106,7 +112,8 @@ impl Root {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Export { file, passphrase_file } => export(session, file, passphrase_file.as_deref()),
-            Self::Request { act, site, labels, name, is_forced, since, dry_run } => {
+            Self::Request { act, site, labels, name, is_forced, since, dry_run, key } => {
+                let site = &site.clone().unwrap_or_default();
                 let (since, preview) = (super::since::read(session, since.as_deref())?, dry_run.then_some(true));
                 let labels = Some(super::admission::labels(labels)?).filter(|labels| !labels.is_empty());
                 let (name, force) = (name.clone(), is_forced.then_some(true));
@@ -119,7 +126,17 @@ impl Root {
                         return removal::print_preview(session, site, effect, &answer.json["effect"]);
                     }
                     Some(effect) => removal::announce(session, site, effect),
+                    None if *act == Act::Remove => {
+                        super::last_copies::warn_of_loss(session, site)?;
+                        session
+                            .terminal
+                            .warn(&format!("this removes {} for good, and hands no images over", line(site)));
+                    }
                     None => {}
+                }
+                if let Some(file) = &key.root_key {
+                    let (signed, _) = sign(session, &answer.request, Some(file), key.passphrase_file.as_deref())?;
+                    return apply(session, signed);
                 }
                 session.terminal.progress(&format!("request for the root key: {}", line(&answer.asks.join("; "))));
                 session.terminal.answer(&format!("{}\n", line(&answer.request)), &answer)?;
@@ -198,8 +215,10 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
     }
     identity_files.remove_root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     let shown = file.display();
-    let said =
-        format!("the root key is in {shown}, and no longer in the data directory: move the file to a safe place");
+    let said = format!(
+        "the root key is in {shown}, and no longer in the data directory: move the file to a safe place. \
+         You need it twice a year, for renewals. Earlier back-ups still contain the key"
+    );
     session.done(&said, &json!({ "file": shown.to_string(), "root": root.key().to_string() }))
 }
 

@@ -57,7 +57,7 @@ impl Inner {
         let here = trust.grant(&meta.membership().grant).map(|grant| PlacedSite {
             key: grant.node,
             name: grant.site.clone(),
-            labels: grant.labels.clone(),
+            labels: grant.labels.clone().into(),
             absent: false,
         });
         for rule in rules.of_project(project) {

@@ -60,6 +60,7 @@ pub struct Content {
     home_tags: Arc<home::HomeShares>,
     lookups: Arc<lookup::Lookups>,
     unseen_sites: Arc<placement_view::UnseenSites>,
+    site_list: Arc<placement_view::SiteList>,
 }
 
 impl Content {
@@ -71,7 +72,7 @@ impl Content {
             projects: Arc::clone(projects),
             home_tags: Arc::default(),
             lookups: Arc::default(),
-            unseen_sites: Arc::default(),
+            unseen_sites: Arc::default(), site_list: Arc::default(),
         })
     }
 

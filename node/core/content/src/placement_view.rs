@@ -1,7 +1,7 @@
-//! A snapshot of the rules and the roster. State: the time since which each unseen site has been missing.
+//! A snapshot of the rules and the roster. State: the list of sites, and the time since which each unseen site has been missing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::cost::Mutex;
@@ -22,11 +22,38 @@ const LONE_SITE: &str = "local";
 #[derive(Debug, Default)]
 pub(crate) struct UnseenSites(Mutex<BTreeMap<NodeKey, Duration>>);
 
+/// The last list of sites, which is updated from roster to roster.
+#[derive(Debug, Default)]
+pub(crate) struct SiteList(Mutex<(Weak<SiteRoster>, Arc<Vec<PlacedSite>>)>);
+
+impl SiteList {
+    fn of(&self, roster: &Arc<SiteRoster>) -> Arc<Vec<PlacedSite>> {
+        let (known, list) = &mut *self.0.lock();
+        let changed = std::mem::replace(known, Arc::downgrade(roster)).upgrade().map(|known| known.differences(roster));
+        if changed.as_ref().is_none_or(|changed| !changed.is_empty()) {
+            let kept = list.iter().filter(|site| changed.as_ref().is_some_and(|changed| !changed.contains(&site.key)));
+            let new = roster.keys().iter().filter(|key| changed.as_ref().is_none_or(|changed| changed.contains(key)));
+            // Most sites have the labels of many others.
+            let mut shared = BTreeMap::new();
+            let new = new.filter_map(|key| roster.grant_of(key)).map(|it| PlacedSite {
+                key: it.node,
+                name: it.site.clone(),
+                labels: Arc::clone(shared.entry(&it.labels).or_insert_with(|| Arc::new(it.labels.clone()))),
+                absent: false,
+            });
+            let mut sites = Vec::from_iter(kept.cloned().chain(new));
+            sites.sort_by(|one, other| (&one.name, &one.key).cmp(&(&other.name, &other.key)));
+            *list = Arc::new(sites);
+        }
+        Arc::clone(list)
+    }
+}
+
 /// The replication policies and the sites, as this node knows them at one moment.
 #[derive(Clone, Debug)]
 pub struct PlacementView {
     rules: PlacementRules,
-    sites: Vec<PlacedSite>,
+    sites: Arc<Vec<PlacedSite>>,
     me: NodeKey,
     /// `None` on a node that is in no mesh.
     roster: Option<Arc<SiteRoster>>,
@@ -111,7 +138,7 @@ impl Content {
         let grant = trust.grant(&trust.lasting(&meta.author()).unwrap_or_else(|| meta.membership().grant));
         let (name, labels) =
             grant.map_or_else(|| (LONE_SITE.to_owned(), BTreeMap::new()), |it| (it.site.clone(), it.labels.clone()));
-        PlacedSite { key: meta.author(), name, labels, absent: false }
+        PlacedSite { key: meta.author(), name, labels: labels.into(), absent: false }
     }
 
     /// The saved policies and the sites.
@@ -124,18 +151,15 @@ impl Content {
         let roster = self.site.records().present();
         let me = roster.me();
         if self.store.meta().membership().grant == RecordId::NONE {
-            let site = PlacedSite { key: me, name: LONE_SITE.to_owned(), labels: BTreeMap::new(), absent: false };
-            return PlacementView { rules, sites: vec![site], me, roster: None };
+            let site = PlacedSite { key: me, name: LONE_SITE.to_owned(), labels: Arc::default(), absent: false };
+            return PlacementView { rules, sites: vec![site].into(), me, roster: None };
         }
         let counts_copies = rules.all().any(|(_, rule)| rule.policy().min_copies > 0);
         let absent = if counts_copies { self.absent_sites(&me).await } else { BTreeSet::new() };
-        let site = |key: &NodeKey| {
-            let grant = roster.grant_of(key)?;
-            let (name, labels) = (grant.site.clone(), grant.labels.clone());
-            Some(PlacedSite { key: *key, name, labels, absent: absent.contains(key) })
-        };
-        let mut sites: Vec<_> = roster.keys().iter().filter_map(site).collect();
-        sites.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut sites = self.site_list.of(&roster);
+        if !absent.is_empty() {
+            Arc::make_mut(&mut sites).iter_mut().for_each(|site| site.absent = absent.contains(&site.key));
+        }
         PlacementView { rules, sites, me, roster: Some(roster) }
     }
 
@@ -145,7 +169,7 @@ impl Content {
         let Some(picture) = member.picture().await else { return BTreeSet::new() };
         let seconds = self.model.read(|snapshot| snapshot.configured_number("replication_grace_seconds"));
         let grace = Duration::from_secs(seconds.unwrap_or(REPLICATION_GRACE).unsigned_abs());
-        let now = self.clock.monotonic();
+        let (now, roster) = (self.clock.monotonic(), self.site.records().present());
         let mut unseen = self.unseen_sites.0.lock();
         let (before, mut absent) = (std::mem::take(&mut *unseen), BTreeSet::new());
         for site in picture.sites.iter().filter(|site| site.key != *me && site.link.is_none() && !site.fresh) {
@@ -157,7 +181,7 @@ impl Content {
                     now.saturating_sub(since)
                 }
             };
-            absent.extend((away >= grace).then_some(site.key));
+            absent.extend((away >= grace || roster.is_expired(&site.key)).then_some(site.key));
         }
         absent
     }

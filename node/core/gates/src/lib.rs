@@ -47,7 +47,7 @@ pub use content::{ContentClass, why_unscannable};
 pub use exception_kind::ExceptionKind;
 pub use gate_kind::GateKind;
 pub use report::DryRunQuery;
-pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, enforces_gates, needs_verdicts};
+pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, allowlist_expiry, enforces_gates, needs_verdicts};
 pub use trust_entry_kind::TrustEntryKind;
 pub use verdicts::{SiteVerdict, epoch_topic, verdict_topic};
 

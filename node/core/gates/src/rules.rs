@@ -153,6 +153,13 @@ fn has_scanner(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
         || snapshot.items().ids(RecordKind::SCANNER, None).next().is_some()
 }
 
+/// The end of the allowlist of vulnerabilities that is in force in a project, if it has one.
+#[must_use]
+pub fn allowlist_expiry(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Option<Timestamp> {
+    let GateOrigin::PreventVulnerable(allowed, ends) = switches(snapshot, project).pop()?.origin else { return None };
+    (!allowed.is_empty() && ends.0 < u64::MAX).then_some(ends)
+}
+
 /// Harbor's switches, as gates. Like Harbor they are enforced for everybody, but a signer can read the manifest.
 fn switches(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
     let named =

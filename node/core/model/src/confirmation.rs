@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use protocol::Timestamp;
 use protocol::record::RecordKind;
 use protocol::record::governed::{
-    ExternalAccount, ExternalGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
+    ExternalAccount, ExternalGroupKey, IdRuns, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
 };
 use protocol::record::value::Value;
 use serde_json::json;
 use storage::meta::GovernedKind;
 
 use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::external::joint_key;
 use crate::sources::{LOCAL_SOURCE, group_key};
 use crate::users::VERIFIERS;
 use crate::users::{FORBIDDEN_IN_NAMES, MAX_TEXT, is_email, verifier_name};
@@ -54,6 +55,46 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`] for an unusable id or name, [`ModelError::Refused`] for a closed source.
     pub fn confirm_user(&mut self, person: &ExternalUser, verifier: Option<&[u8]>) -> Result<String, ModelError> {
+        self.accept_user(person, verifier, false)
+    }
+
+    /// The same during the refresh of a whole directory, after which [`Self::confirm_jointly`] writes the time.
+    pub fn refresh_user(&mut self, person: &ExternalUser) -> Result<String, ModelError> {
+        self.accept_user(person, None, true)
+    }
+
+    /// Confirms the accounts that a directory has accepted since `began` by one record, unless the last is recent. An
+    /// account that could not be read keeps the time that it had.
+    pub fn confirm_jointly(&mut self, directory: u32, accepted: &BTreeSet<u32>, began: Timestamp) {
+        let (snapshot, source) = (self.snapshot, SourceId::Ldap(directory));
+        let last = snapshot.joint_confirmation(source).cloned().unwrap_or_default();
+        let mut joint = last.clone();
+        if self.is_due(last.person) && !accepted.is_empty() {
+            (joint.person, joint.users) = (began, IdRuns::of(accepted));
+            self.put(
+                self.mesh_wide(RecordKind::CONFIRMATION, &joint_key(directory)),
+                &Value::Confirmation(joint.clone()),
+            );
+        }
+        for user in snapshot.users_of(source).filter(|user| !joint.users.contains(user.is.id)) {
+            if accepted.contains(&user.is.id) {
+                self.renew(&user.name, user.is.created, Some(user), false);
+            } else if let Some(known) = snapshot.confirmation(user).filter(|_| last.users.contains(user.is.id)) {
+                self.put(self.mesh_wide(RecordKind::CONFIRMATION, &user.name), &Value::Confirmation(known));
+            }
+        }
+    }
+
+    fn is_due(&self, last: Timestamp) -> bool {
+        self.now.since(last) >= self.snapshot.offline_period() / RENEWALS || last > self.now
+    }
+
+    fn accept_user(
+        &mut self,
+        person: &ExternalUser,
+        verifier: Option<&[u8]>,
+        is_joint: bool,
+    ) -> Result<String, ModelError> {
         let snapshot = self.snapshot;
         TextRules::name("the person's id at the source", MAX_TEXT).check(&person.subject)?;
         TextRules::name("the person's name at the source", MAX_TEXT).check(&person.login)?;
@@ -98,7 +139,9 @@ impl ModelTransaction<'_> {
             refused: None,
             password_mark,
         });
-        self.renew(&name, user.created, old, verifier.is_some());
+        if !is_joint || old.is_none_or(|old| snapshot.confirmation(old).is_none()) {
+            self.renew(&name, user.created, old, verifier.is_some());
+        }
         self.put_outside(&name, old.map(|old| &old.is), user);
         Ok(name)
     }
@@ -169,11 +212,11 @@ impl ModelTransaction<'_> {
 
     /// Writes the time of a confirmation, unless the last one is recent.
     fn renew(&mut self, name: &str, created: Timestamp, old: Option<&UserEntry>, with_password: bool) {
-        let known = old.and_then(|old| self.snapshot.confirmation(old)).cloned().unwrap_or_default();
+        let known = old.and_then(|old| self.snapshot.confirmation(old)).unwrap_or_default();
         let last = if with_password { known.password } else { known.person };
-        if self.now.since(last) >= self.snapshot.offline_period() / RENEWALS || last > self.now {
+        if self.is_due(last) {
             let password = if with_password { self.now } else { known.password };
-            let confirmation = PersonConfirmation { created, person: self.now, password };
+            let confirmation = PersonConfirmation { created, person: self.now, password, ..known };
             self.put(self.mesh_wide(RecordKind::CONFIRMATION, name), &Value::Confirmation(confirmation));
         }
     }
@@ -212,4 +255,59 @@ fn shortened(characters: impl Iterator<Item = char>, bytes: usize) -> String {
         text.push(c);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::record::governed::LdapDirectory;
+
+    use super::*;
+    use crate::tests::House;
+
+    #[tokio::test]
+    async fn one_record_confirms_the_people_who_were_read_and_nobody_else() {
+        let (house, source) = (House::new(), SourceId::Ldap(1));
+        let topic = house.change(|draft| Ok(draft.mesh_wide(RecordKind::LDAP_DIRECTORY, "1"))).await.unwrap();
+        house.model.hear(
+            topic,
+            Value::LdapDirectory(LdapDirectory { id: 1, name: "corp".into(), ..LdapDirectory::default() }),
+        );
+        let day = |number: u64| Timestamp(1_800_000_000_000 + number * 86_400_000);
+        let (all, mut held) = (["ann", "bob", "cid"], 0);
+        for (today, read, records, confirmed) in [
+            (0, &all[..], None, [0; 3]),
+            (1, &all, None, [1; 3]),
+            (2, &all, Some(1), [2; 3]),
+            (2, &all, Some(0), [2; 3]),
+            (3, &["ann", "cid"], Some(2), [3, 2, 3]),
+            (4, &["ann", "cid"], Some(1), [4, 2, 4]),
+            (5, &[], Some(0), [4, 2, 4]),
+        ] {
+            let act = storage::meta::AuditContext { at: day(today), ..house.model.own_context("test") };
+            let refresh = |draft: &mut ModelTransaction<'_>| {
+                for name in read {
+                    let (email, real_name, groups, administrator, password_mark) = Default::default();
+                    let (subject, login) = ((*name).into(), (*name).into());
+                    draft.refresh_user(&ExternalUser {
+                        source,
+                        subject,
+                        login,
+                        email,
+                        real_name,
+                        groups,
+                        administrator,
+                        password_mark,
+                    })?;
+                }
+                let accepted = read.iter().filter_map(|name| Some(draft.snapshot.user(name)?.is.id)).collect();
+                draft.confirm_jointly(1, &accepted, day(today));
+                Ok::<_, ModelError>(())
+            };
+            house.model.change(&act, refresh).await.unwrap();
+            let before = std::mem::replace(&mut held, house.store.meta().history_counts().unwrap().held);
+            assert!(records.is_none_or(|records| held == before + records), "day {today}");
+            let times = house.model.read(|it| all.map(|name| it.confirmation(it.user(name).unwrap()).unwrap().person));
+            assert_eq!(times, confirmed.map(day), "day {today}");
+        }
+    }
 }

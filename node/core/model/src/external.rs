@@ -72,6 +72,11 @@ impl ExternalIndex {
     }
 }
 
+/// The key of a directory's joint confirmation. No account has a slash in its name.
+pub(super) fn joint_key(directory: u32) -> String {
+    format!("ldap/{directory}")
+}
+
 /// A name and password that a directory has to check.
 #[derive(Clone, Debug)]
 pub struct DirectoryLogin {
@@ -150,8 +155,17 @@ impl ModelSnapshot {
 
     /// The times at which a user's source last confirmed them.
     #[must_use]
-    pub fn confirmation(&self, user: &UserEntry) -> Option<&PersonConfirmation> {
-        self.outside.confirmations.get(&user.name).filter(|confirmation| confirmation.created == user.is.created)
+    pub fn confirmation(&self, user: &UserEntry) -> Option<PersonConfirmation> {
+        let own = self.outside.confirmations.get(&user.name).filter(|own| own.created == user.is.created)?;
+        let joint = user.is.outside.as_ref().and_then(|it| self.joint_confirmation(it.source));
+        let joint = joint.filter(|joint| joint.users.contains(user.is.id)).map(|joint| joint.person);
+        Some(PersonConfirmation { person: own.person.max(joint.unwrap_or_default()), ..own.clone() })
+    }
+
+    /// A directory's last confirmation of all its users. It extends the confirmation that each has of their own.
+    pub(super) fn joint_confirmation(&self, source: SourceId) -> Option<&PersonConfirmation> {
+        let SourceId::Ldap(directory) = source else { return None };
+        self.outside.confirmations.get(joint_key(directory).as_str())
     }
 
     /// Whether a user is local, or was confirmed by their source within the offline period.

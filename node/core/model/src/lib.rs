@@ -163,7 +163,8 @@ impl Model {
     /// The same for a site that allocates ids from this block.
     fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
-        let mut snapshot = ModelSnapshot::new(mesh).giving(block);
+        let mut snapshot = ModelSnapshot::new(mesh);
+        snapshot.allocate_from(block);
         for of in IdOf::all() {
             if let Some(last) = draft::LAST_IDS.get(store.meta(), &of.local())? {
                 snapshot.given_out(of, last);
@@ -186,6 +187,7 @@ impl Model {
 
     /// Applies new entries, from this node's changes or from other sites' records.
     pub fn refresh(&self) -> Result<(), MetaError> {
+        self.follow_grant();
         loop {
             let last = self.read(ModelSnapshot::last);
             let entries = self.store.meta().entries(last, PAGE)?;
@@ -262,6 +264,7 @@ impl Model {
         let dry_run = dry_run::active();
         let _turn = dry_run.as_ref().map_or(&self.turn, |copy| &copy.turn).lock().await;
         let mut charged = 0;
+        self.follow_grant();
         for _ in 0..TRIES {
             let amend = self.read(|snapshot| {
                 let mut draft = ModelTransaction::new(snapshot, act.at);
@@ -295,6 +298,15 @@ impl Model {
         Err(ModelError::Contended)
     }
 
+    /// Takes the block of ids from this site's present grant.
+    fn follow_grant(&self) {
+        let (meta, own) = (self.store.meta(), self.store.meta().membership().grant);
+        let block = meta.trust().ids(&own).own();
+        if block.count > 0 && block != self.snapshot.get().block() {
+            self.snapshot.update(|snapshot| snapshot.allocate_from(block));
+        }
+    }
+
     /// A number that grows with each change of projects, accounts, rights or rules.
     pub fn configuration_version(&self) -> u64 {
         self.read(ModelSnapshot::last_configured)
@@ -307,11 +319,25 @@ impl Model {
         own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
     }
 
+    /// Whether the mesh has other sites, and all read [`ModelTransaction::confirm_jointly`].
+    pub fn confirms_jointly(&self) -> bool {
+        let trust = self.store.meta().trust();
+        let levels = trust.levels(self.store.meta().author());
+        levels.has_others() && levels.level() >= protocol::record::FormatLevel::RENEWALS
+    }
+
     /// Runs `decide` as a dry run, to reject a request before it costs anything.
     ///
     /// # Errors
     /// The error of `decide`.
-    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut ModelTransaction<'_>) -> Result<T, E>) -> Result<T, E> {
+    pub fn consider<T, E: From<ModelError>>(
+        &self,
+        decide: impl FnOnce(&mut ModelTransaction<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        if !self.may_govern() {
+            return Err(ModelError::NotHere.into());
+        }
+        self.follow_grant();
         self.read(|snapshot| decide(&mut ModelTransaction::new(snapshot, self.store.now())))
     }
 

@@ -62,7 +62,7 @@ pub struct ModelSnapshot {
     block: IdBlock,
     last: u64,
     last_configured: u64,
-    ids: BTreeMap<IdOf, u32>,
+    ids: BTreeMap<(IdOf, u32), u32>,
     projects: BTreeMap<Arc<str>, Arc<ProjectEntry>>,
     pub(super) project_ids: IdIndex<ScopeId, ProjectEntry>,
     scopes: BTreeMap<ScopeId, ProjectName>,
@@ -137,9 +137,8 @@ impl ModelSnapshot {
     }
 
     /// Sets the block from which this site allocates ids.
-    #[must_use]
-    pub(super) fn giving(self, block: IdBlock) -> Self {
-        Self { block, ..self }
+    pub(super) const fn allocate_from(&mut self, block: IdBlock) {
+        self.block = block;
     }
 
     /// Builds a snapshot from entries, without checking their authors or their consistency.
@@ -190,15 +189,15 @@ impl ModelSnapshot {
 
     /// Records an allocated id. Ids from another site's block are ignored.
     pub(super) fn given_out(&mut self, of: IdOf, id: u32) {
-        if self.block.contains(id) {
-            let known = self.ids.entry(of).or_default();
-            *known = id.max(*known);
-        }
+        // Other blocks count too: a restored site learns of its present block after the items that it has made there.
+        let first = if self.block.contains(id) { self.block.first } else { id - id % IdBlock::SIZE };
+        let known = self.ids.entry((of, first)).or_default();
+        *known = id.max(*known);
     }
 
     /// The last id allocated from this site's block; `None` if there is none.
     pub(super) fn last_id(&self, of: IdOf) -> Option<u32> {
-        self.ids.get(&of).copied()
+        self.ids.get(&(of, self.block.first)).copied()
     }
 
     /// Applies an entry.

@@ -51,14 +51,14 @@ impl Admission for SiteAdmission {
             // A self-consistent chain may be new here: another authority may have admitted the site a moment ago.
             for held in chain {
                 let (trust, id, author) = (meta.trust(), held.record.id(), held.record.author());
-                if trust.grant(&id).is_some() {
+                if trust.includes(&held) {
                     continue;
                 }
                 // Any site can sign a grant. Storing those would let it pass its limit with every hello.
                 if RecordAllowance::of(&trust, &author).is_some()
                     && !trust.is_endorsed(&author, &held.record.scope(), &id)
                 {
-                    break;
+                    continue;
                 }
                 // On a full disk the stored state decides: the peer's earlier grant may still be valid.
                 if let Err(error) = site.records().ingest(vec![held]).await {

@@ -1,7 +1,8 @@
 //! The mesh's own CA for HTTPS: each site's intermediate CA certificate, and the server certificate that it issues with
 //! it.
 //!
-//! The first site creates the mesh's root CA. Authorities get intermediates that may certify any name and other sites.
+//! The first site creates the mesh's root CA, and hands its key over to the root key (`ca_escrow`).
+//! Authorities get intermediates that may certify any name and other sites.
 //! Other sites get intermediates constrained to the names in their grant. Each site issues its own server certificate,
 //! so it renews that on its own. Keys are ECDSA on P-256, which browsers also accept; *ring* generates them with its
 //! own randomness.
@@ -14,6 +15,7 @@ use base::config::HostPattern;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use protocol::Timestamp;
+use protocol::identity::NodeKey;
 use protocol::io::Entropy;
 use protocol::record::MeshId;
 use rcgen::{
@@ -27,12 +29,16 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-/// The lifetime of a mesh's CA in days. It has no successor, so it outlives the machines.
+/// The lifetime of a mesh's CA in days. It outlives the machines.
 const CA_DAYS: u64 = 25 * 365;
 
 /// The days for which a site may certify its names without contacting an authority.
 pub const SITE_DAYS: u64 = 400;
 
+/// The remaining days at which a site asks for the next term. An authority that the root key renews in time has 220.
+const RENEW_DAYS: u64 = 280;
+/// The remaining days below which that has failed.
+const OVERDUE_DAYS: u64 = 180;
 /// The days for which a server certificate is valid before and after its issue, within its issuer's span. So it also fits
 /// a node whose clock is far off. Apple's clients accept 825 days in all.
 const SHOWN_DAYS: (u64, u64) = (60, 760);
@@ -46,7 +52,7 @@ const DAY: u64 = 24 * 60 * 60 * 1000;
 const POINT: usize = 65;
 
 /// Most certificates between a site and its CA, both counted.
-const MAX_CHAIN: usize = 5;
+const MAX_CHAIN: usize = 10;
 
 /// The maximum size of one certificate in bytes.
 const MAX_CERTIFICATE: usize = 4096;
@@ -176,11 +182,61 @@ impl Authority {
         Self::self_signed(Self::of_kept(self.keep())?.key, self.certified.subject.clone(), now, entropy)
     }
 
-    /// Whether its certificate has begun, and has half a site's term left.
+    /// A CA in place of a lost one. If this site can still certify under the former CA, it cross-certifies the new one,
+    /// and the former's clients connect until the returned time.
+    pub(crate) fn succeeding(
+        present: Option<&Self>,
+        now: Timestamp,
+        entropy: &dyn Entropy,
+    ) -> Result<(Self, Option<Timestamp>), NotCertified> {
+        let mut ca = Self::self_signed(new_key()?, format!("Portolan mesh {:08x}", now.as_secs()), now, entropy)?;
+        let Some(former) = present.filter(|it| it.names.is_empty() && now < it.certified.until) else {
+            return Ok((ca, None));
+        };
+        let mut cross = former.certify(ca.key.der_bytes(), &ca.certified.subject, Vec::new(), now, entropy)?;
+        cross.chain.pop();
+        ca.certified.chain.splice(..0, cross.chain);
+        Ok((ca, Some(cross.until)))
+    }
+
+    /// Leaves a CA with only its own certificate.
+    pub(crate) fn drop_cross_certificate(&mut self) {
+        self.certified.chain.drain(..self.certified.chain.len() - 1);
+    }
+
+    /// Issues an intermediate for any name, with a new key.
+    pub(crate) fn delegate(&self, to: &NodeKey, now: Timestamp, entropy: &dyn Entropy) -> Result<Self, NotCertified> {
+        let (key, subject) = (new_key()?, format!("Portolan authority {:.8} {:08x}", to.to_string(), now.as_secs()));
+        let certified = self.certify(key.der_bytes(), &subject, Vec::new(), now, entropy)?;
+        Self::take_up(key, certified)
+    }
+
+    /// Identifies the CA that it descends from.
+    pub(crate) fn ca_id(&self) -> [u8; 32] {
+        blake3::hash(self.certified.chain.last().map(Vec::as_slice).unwrap_or_default()).into()
+    }
+
+    /// Whether it is the mesh's CA itself.
+    #[must_use]
+    pub const fn is_root(&self) -> bool {
+        self.certified.chain.len() == 1
+    }
+
+    /// Whether its certificate has begun.
+    pub(crate) fn has_begun(&self, now: Timestamp) -> bool {
+        self.certified.until < later(now, EARLY_DAYS + if self.is_root() { CA_DAYS } else { SITE_DAYS })
+    }
+
+    /// Whether its renewal has failed.
+    #[must_use]
+    pub fn is_overdue(&self, now: Timestamp) -> bool {
+        self.certified.until < later(now, OVERDUE_DAYS)
+    }
+
+    /// Whether its certificate has begun, and is not due for renewal.
     #[must_use]
     pub fn is_current(&self, now: Timestamp) -> bool {
-        let days = if self.certified.chain.len() == 1 { CA_DAYS } else { SITE_DAYS };
-        (later(now, SITE_DAYS / 2)..later(now, days + EARLY_DAYS)).contains(&self.certified.until)
+        self.has_begun(now) && later(now, RENEW_DAYS) <= self.certified.until
     }
 
     fn self_signed(key: KeyPair, subject: String, now: Timestamp, entropy: &dyn Entropy) -> Result<Self, NotCertified> {
@@ -244,7 +300,8 @@ impl Authority {
             return Err(NotCertified::Malformed);
         }
         let until = later(now, SITE_DAYS).min(self.certified.until);
-        let mut params = issuing(subject, now, until, entropy)?;
+        // A shortened term begins earlier, so that a clock that is ahead does not date it in the future.
+        let mut params = issuing(subject, Timestamp(until.0.saturating_sub(SITE_DAYS * DAY)), until, entropy)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         if !names.is_empty() {
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

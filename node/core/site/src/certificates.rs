@@ -132,12 +132,16 @@ impl CertificateSource for Certificates {
             cause: format!("it lacks {}, which no label of this site allows", missing_names.join(", ")),
             fix: format!("at an authority: portolan mesh label SITE https={name} (https.2 for a second name)"),
         });
+        let overdue = self.authority().filter(|it| it.is_overdue(self.clock.now())).map(|_| Problem {
+            cause: "no authority has extended it: none is reachable, or their own certificates end too".into(),
+            fix: "connect this site to an authority, and follow `portolan problem list` there".into(),
+        });
         Status {
             source: "mesh".into(),
             validity,
             refused: problem.is_some(),
             missing_names,
-            problem,
+            problem: problem.or(overdue),
             next_attempt: None,
         }
     }

@@ -27,6 +27,11 @@ impl SiteFilter {
     #[must_use]
     pub fn selects(&self, name: &str, labels: &Labels) -> bool {
         let (name, labels) = (name.to_owned(), labels.clone());
-        self.0.selects_site(&PlacedSite { key: NodeKey([0; 32]), name, labels, absent: false })
+        self.0.selects_site(&PlacedSite {
+            key: NodeKey([0; 32]),
+            name,
+            labels: std::sync::Arc::new(labels),
+            absent: false,
+        })
     }
 }

@@ -22,6 +22,7 @@ pub mod admission;
 mod attempt_limit;
 pub mod blobs;
 pub mod ca;
+mod ca_escrow;
 pub mod certificates;
 pub mod damage;
 pub mod enrolment;

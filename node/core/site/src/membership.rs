@@ -51,6 +51,7 @@ use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::io::{Clock, Entropy};
 use protocol::record::{GrantAction, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _};
+use protocol::trust::Renewal;
 use protocol::trust::{Grant, MeshTrust, RightExtent};
 use protocol::view::Topic;
 use serde_json::{Value, json};
@@ -107,8 +108,8 @@ pub enum MeshError {
     NotSuspended(String),
     /// All id blocks are allocated.
     #[error(
-        "this site has no block of ids left for a new site: invite it at the first site, or use the root key to \
-         create an authority (`portolan mesh root request authority SITE`)"
+        "this site has no block of ids left for another authority: invite an ordinary site, and promote it with the \
+         root key (`portolan mesh root request authority SITE`)"
     )]
     NoIds,
     /// Too many invitations are open.
@@ -184,6 +185,8 @@ pub struct Site {
     turn: tokio::sync::Mutex<()>,
     /// One renewal of this site's own grant at a time.
     renewing: tokio::sync::Mutex<()>,
+    /// Held while a grant is adopted.
+    adopting: Mutex<()>,
     /// Held while a departure is checked, which reads all records.
     checking_farewell: tokio::sync::Mutex<()>,
     /// Held while records are set aside or restored, and by a reader that must see each of them once.
@@ -231,6 +234,7 @@ impl Site {
             exchanges: OnceLock::new(),
             turn: tokio::sync::Mutex::default(),
             renewing: tokio::sync::Mutex::default(),
+            adopting: Mutex::default(),
             checking_farewell: tokio::sync::Mutex::default(),
             moving_records: tokio::sync::Mutex::default(),
             look: Notify::new(),
@@ -245,6 +249,7 @@ impl Site {
     /// Adds the protocols of membership.
     pub fn register(self: &Arc<Self>, protocols: &mut PeerProtocols) {
         protocols.add(&renewal::RENEW, self, Self::renew_peer);
+        protocols.add(&renewal::RENEW_FOR, self, async |site, _, (node, grant)| Ok(site.renew_here(node, grant).await));
         protocols.add_streaming(&ping::PING, self, |_, _, frame, responder| ping::echo(frame, responder));
         protocols.add(&positions::POSITIONS, self, async |site, _, ()| site.report_positions());
         protocols.add(&positions::WRITTEN, self, Self::report_written);
@@ -365,8 +370,9 @@ impl Site {
     /// Returns the node of a site, by its name or a prefix of its key. Current members take precedence over former
     /// ones.
     pub fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
-        let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
-        let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
+        let may_be_key = site.len() >= MIN_KEY && site.bytes().all(|digit| digit.is_ascii_hexdigit());
+        let is_key = |node: &NodeKey| may_be_key && node.to_string().starts_with(site);
+        let named = trust.nodes().filter(|node| newest(trust, node).is_some_and(|it| it.site == site) || is_key(node));
         let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());
         if there.len() > 1 {
             return Err(MeshError::Invalid(format!(
@@ -388,18 +394,31 @@ impl Site {
         over.iter().map(veil).collect()
     }
 
-    /// Writes a grant and its audit event.
-    async fn write_grant(&self, grant: &Grant, operation: Operation) -> Result<RecordId, MeshError> {
-        self.check_clock()?;
+    /// Writes a grant, or the renewal that has the same effect, and the audit event.
+    async fn write_grant(
+        &self,
+        grant: &Grant,
+        renewal: Option<Renewal>,
+        operation: Operation,
+    ) -> Result<RecordId, MeshError> {
         let request = if operation == Operation::Create { "join" } else { "renew" };
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         let told = told(operation, &grant.site, Some(after));
-        let (topic, value) = (self.topic(RecordKind::GRANT, &grant.node), grant.to_bytes());
-        Ok(self
-            .store
-            .meta()
-            .write_trust_record(topic, Some(value), self.store.due(), self.own_context(request), Some(told))
-            .await?)
+        self.write_terms(grant, renewal, self.own_context(request), told).await
+    }
+
+    async fn write_terms(
+        &self,
+        grant: &Grant,
+        renewal: Option<Renewal>,
+        act: AuditContext,
+        event: EventDetail,
+    ) -> Result<RecordId, MeshError> {
+        self.check_clock()?;
+        let (kind, value) =
+            renewal.map_or_else(|| (RecordKind::GRANT, grant.to_bytes()), |it| (RecordKind::RENEWAL, it.to_bytes()));
+        let topic = self.topic(kind, &grant.node);
+        Ok(self.store.meta().write_trust_record(topic, Some(value), self.store.due(), act, Some(event)).await?)
     }
 
     /// The topic about a node in the trust scope.

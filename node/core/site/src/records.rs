@@ -37,6 +37,8 @@ pub struct SiteRecords {
     model: Arc<Model>,
     clock: Arc<dyn Clock>,
     roster: Mutex<Arc<SiteRoster>>,
+    /// The time of its last update. Locked during one, so that no older roster replaces a newer.
+    updated: Mutex<protocol::Timestamp>,
     /// The names of the projects that were taken from this site. The flag spares pulls the lock while there are none.
     withdrawn: (AtomicBool, Mutex<BTreeSet<String>>),
     /// Also signals changes of the roster, which changes with time alone when a grant lapses.
@@ -53,7 +55,15 @@ impl SiteRecords {
         let (trust, me) = (store.meta().trust(), store.meta().author());
         let scopes = store.meta().scopes()?;
         let roster = Mutex::new(Arc::new(SiteRoster::new(me, trust, &scopes, clock.now())));
-        let this = Self { store, model, clock, roster, withdrawn: Default::default(), changes: watch::Sender::new(0) };
+        let this = Self {
+            updated: Mutex::new(clock.now()),
+            store,
+            model,
+            clock,
+            roster,
+            withdrawn: Default::default(),
+            changes: watch::Sender::new(0),
+        };
         this.follow_withdrawals(&this.present());
         Ok(Arc::new(this))
     }
@@ -124,6 +134,7 @@ impl SiteRecords {
     }
 
     fn renew(&self, by_time: bool) {
+        let mut updated = self.updated.lock();
         let (meta, known) = (self.store.meta(), self.present());
         if !by_time && meta.scope_count().is_ok_and(|count| known.is_of(&meta.trust(), count)) {
             return;
@@ -132,8 +143,14 @@ impl SiteRecords {
             Ok(scopes) => (meta.trust(), scopes),
             Err(error) => return tracing::warn!(%error, "the projects of the mesh can't be read"),
         };
-        let roster = SiteRoster::new(meta.author(), trust, &scopes, self.clock.now());
-        if by_time && roster.keys() == known.keys() {
+        let now = self.clock.now();
+        let has_moved = std::mem::replace(&mut *updated, now).0.abs_diff(now.0) > LOOK.as_secs() * 1000;
+        let roster = if by_time || has_moved {
+            SiteRoster::new(meta.author(), trust, &scopes, now)
+        } else {
+            known.updated(trust, &scopes, now)
+        };
+        if by_time && roster.has_sites_of(&known) {
             return;
         }
         let mut present = self.roster.lock();

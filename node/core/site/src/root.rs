@@ -14,10 +14,12 @@ use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Entropy;
 use protocol::record::value::Value;
 use protocol::record::{Incarnation, MalformedRecord, MeshId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
+use protocol::record::{RecordKey, ValueLayout};
 use protocol::trust::{Revocation, RevocationVerdict, RootStatement, Target};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
+use crate::ca_escrow;
 use crate::enrolment::fingerprint;
 
 /// The prefix of a request.
@@ -97,7 +99,7 @@ impl UnsignedRootStatements {
     /// Describes the requested statements, one per line.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        self.words.iter().map(|word| line(word.kind, &word.value)).collect()
+        self.words.iter().map(|word| line(&self.root, word.kind, &word.value)).collect()
     }
 
     /// Signs all statements with the root key.
@@ -108,7 +110,7 @@ impl UnsignedRootStatements {
         if root.key() != self.root {
             return Err(RootTextError::Root);
         }
-        let said = self.words.into_iter().map(|word| {
+        let said = self.words.into_iter().filter_map(|word| with_certificate(word, root, entropy)).map(|word| {
             let mut life = [0; 8];
             entropy.fill(&mut life);
             word.by_root(root, Incarnation(u64::from_le_bytes(life)), self.at)
@@ -117,6 +119,17 @@ impl UnsignedRootStatements {
             said.collect::<Result<_, MalformedRecord>>().map_err(|_| RootTextError::Request)?;
         Ok(SignedRootStatements(said.iter().map(EncodedRecord::of).collect()))
     }
+}
+
+/// Issues the certificate that a statement requests. An unreadable escrow must not hold up the other statements.
+fn with_certificate(word: RootStatement, root: &NodeSecret, entropy: &dyn Entropy) -> Option<RootStatement> {
+    let Ok(Value::SealedCa(asked)) = Value::read(word.kind, &word.value) else { return Some(word) };
+    let sealed = if asked.recipient == root.key() {
+        ca_escrow::open(&asked, root).map(|_| asked)?
+    } else {
+        ca_escrow::seal(&ca_escrow::issue(&asked, root, entropy)?, asked.recipient, entropy)?
+    };
+    Some(RootStatement { key: RecordKey::hash(&sealed.recipient.0), value: sealed.to_bytes(), ..word })
 }
 
 impl SignedRootStatements {
@@ -138,26 +151,29 @@ impl SignedRootStatements {
 /// Describes signed statements, one per line.
 #[must_use]
 pub fn lines(said: &[StoredRecord]) -> Vec<String> {
-    let read = |held: &StoredRecord| Some(line(held.record.body()?.kind, held.value.as_deref()?));
+    let read =
+        |held: &StoredRecord| Some(line(&held.record.author(), held.record.body()?.kind, held.value.as_deref()?));
     said.iter().filter_map(read).collect()
 }
 
 /// Describes a statement by decoding its bytes.
-fn line(kind: RecordKind, value: &[u8]) -> String {
+fn line(root: &NodeKey, kind: RecordKind, value: &[u8]) -> String {
     match Value::read(kind, value) {
         Ok(Value::Grant(grant)) => {
             let rights: Vec<String> = grant.rights.iter().map(|right| format!("{:?}", right.action)).collect();
             let labels: Vec<String> = grant.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
             let labels = if labels.is_empty() { String::new() } else { format!(", labelled {}", labels.join(", ")) };
+            let issues = grant.rights.iter().any(|right| right.action == protocol::record::GrantAction::Issue);
+            let role = if issues { " as an authority" } else { "" };
             format!(
-                "site {} ({}) is admitted until {} with the rights {}{labels}",
+                "site {} ({}) is admitted{role} until {} with the rights {}{labels}",
                 grant.site,
                 fingerprint(&grant.node),
                 day(grant.not_after),
                 rights.join(", ").to_lowercase()
             )
         }
-        Ok(Value::Revocation(Revocation { target, verdict, terms })) => {
+        Ok(Value::Revocation(Revocation { target, verdict, terms, .. })) => {
             let whom = match target {
                 Target::Node(node) => format!("the node {}", fingerprint(&node)),
                 Target::Grant(grant) => format!("the grant {grant}"),
@@ -182,6 +198,13 @@ fn line(kind: RecordKind, value: &[u8]) -> String {
         }
         Ok(Value::Suspension(suspension)) if suspension.lifted => {
             format!("the node {} is no longer suspended", fingerprint(&suspension.node))
+        }
+        Ok(Value::SealedCa(ca)) if ca.recipient == *root => format!(
+            "the mesh gets a new CA for HTTPS, which the requesting site has made: clients need its certificate {}",
+            ca.former_until.map_or_else(|| "at once".into(), |until| format!("before {}", day(until)))
+        ),
+        Ok(Value::SealedCa(ca)) => {
+            format!("the node {} may issue HTTPS certificates until {}", fingerprint(&ca.recipient), day(ca.until))
         }
         Ok(_) | Err(_) => format!("a kind of record that this version does not know: {kind}"),
     }
@@ -244,13 +267,13 @@ mod tests {
     fn each_act_is_told_in_words() {
         let node = NodeKey([7; 32]);
         let lifted = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
-        assert!(line(RecordKind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
+        assert!(line(&NodeKey([0; 32]), RecordKind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
         let verdict = RevocationVerdict::Retired { farewell: None };
         let retired = Value::Revocation(Revocation::new(Target::Node(node), verdict)).encode();
         assert_eq!(
-            line(RecordKind::REVOCATION, &retired),
+            line(&NodeKey([0; 32]), RecordKind::REVOCATION, &retired),
             "the node 0707-0707-0707-0707-0707 is retired: its records stay valid"
         );
-        assert!(line(RecordKind::GRANT, b"?").starts_with("a kind of record"));
+        assert!(line(&NodeKey([0; 32]), RecordKind::GRANT, b"?").starts_with("a kind of record"));
     }
 }

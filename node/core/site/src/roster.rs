@@ -12,6 +12,7 @@ use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordId, ScopeId, StoredRecord};
 use protocol::record_rate::RecordAllowance;
 use protocol::roster::{Audience, Roster, SitePlacement};
+use protocol::sharded_map::ShardedMap;
 use protocol::trust::{GrantRight, Handshake, MeshTrust, RightExtent};
 use protocol::{ProjectName, Timestamp};
 
@@ -24,14 +25,16 @@ const NO_PROJECT: ScopeId = ScopeId([0; 32]);
 /// For each class of sites, whether it has some right.
 type Classes = Arc<[bool]>;
 
-/// A site that would be admitted.
-#[derive(Debug)]
+/// A member of the mesh.
+#[derive(Clone, Debug, PartialEq)]
 struct Site {
     place: SitePlacement,
     /// The grant that would admit it.
     grant: RecordId,
     /// Its class of rights.
     class: usize,
+    is_expired: bool,
+    administers: bool,
 }
 
 /// The mesh's sites and their rights at one moment.
@@ -40,11 +43,13 @@ pub struct SiteRoster {
     me: NodeKey,
     trust: Arc<MeshTrust>,
     keys: Vec<NodeKey>,
-    sites: BTreeMap<NodeKey, Site>,
+    sites: ShardedMap<NodeKey, Site>,
     /// The record rate limit of every node that has a grant, ended or not.
-    allowances: BTreeMap<NodeKey, Option<RecordAllowance>>,
-    /// Representative grants of each class: all its sites may hold the same scopes.
-    classes: Vec<Vec<RecordId>>,
+    allowances: ShardedMap<NodeKey, Option<RecordAllowance>>,
+    /// The number of each class, by its [`MeshTrust::rights_of`].
+    class_numbers: Arc<BTreeMap<Vec<Vec<GrantRight>>, usize>>,
+    /// A grant of each class that has sites. They all may hold the same scopes.
+    classes: Vec<Option<RecordId>>,
     names: BTreeMap<ScopeId, ProjectName>,
     /// The classes that may hold each scope: a project's, or that of user details.
     allowed: BTreeMap<ScopeId, Classes>,
@@ -56,70 +61,106 @@ impl SiteRoster {
     /// Builds the roster as `me` sees it, from this trust, time and projects.
     #[must_use]
     pub fn new(me: NodeKey, trust: Arc<MeshTrust>, scopes: &[(ProjectName, ScopeId)], now: Timestamp) -> Self {
-        let mut sites = BTreeMap::new();
-        let mut classes: BTreeMap<Vec<Vec<GrantRight>>, (usize, Vec<RecordId>)> = BTreeMap::new();
-        for key in trust.nodes() {
-            let Handshake::Full(grant) = trust.handshake(&key, now, false) else { continue };
-            let Some(said) = trust.grant(&grant) else { continue };
-            let label = |name: &str| said.labels.get(name).map(|text| Arc::from(text.as_str()));
-            let place = SitePlacement {
-                region: label("region").unwrap_or_else(|| Arc::from("")),
-                uplink: label("uplink"),
-                is_authority: said
-                    .rights
-                    .iter()
-                    .any(|right| right.action == GrantAction::Issue && right.over == RightExtent::Everything),
-                is_metered: said.labels.get("metered").is_some_and(|text| {
-                    !["false", "no", "off", "0", ""].iter().any(|no| text.eq_ignore_ascii_case(no))
-                }),
-            };
-            let next = classes.len();
-            let class = classes.entry(trust.rights_of(&grant)).or_insert_with(|| (next, vec![grant])).0;
-            sites.insert(key, Site { place, grant, class });
-        }
-        let mut by_number: Vec<Vec<RecordId>> = vec![Vec::new(); classes.len()];
-        for (number, grants) in classes.into_values() {
-            if let Some(place) = by_number.get_mut(number) {
-                *place = grants;
+        Self::empty(me, Arc::new(MeshTrust::from_records(*trust.root(), []))).updated(trust, scopes, now)
+    }
+
+    fn empty(me: NodeKey, trust: Arc<MeshTrust>) -> Self {
+        let (keys, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of) =
+            Default::default();
+        Self { me, trust, keys, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of }
+    }
+
+    /// The roster after a change of trust or projects. It judges only the sites that have changed.
+    #[must_use]
+    pub fn updated(&self, trust: Arc<MeshTrust>, scopes: &[(ProjectName, ScopeId)], now: Timestamp) -> Self {
+        let changed = trust.differences(&self.trust);
+        let mut roster = Self {
+            sites: self.sites.clone(),
+            allowances: self.allowances.clone(),
+            class_numbers: Arc::clone(&self.class_numbers),
+            names: scopes.iter().map(|(name, scope)| (*scope, name.clone())).collect(),
+            ..Self::empty(self.me, trust)
+        };
+        for key in changed {
+            roster.allowances.insert(key, RecordAllowance::of(&roster.trust, &key));
+            match roster.judged(&key, now) {
+                Some(site) => roster.sites.insert(key, site),
+                None => roster.sites.remove(&key),
             }
         }
-        let keys = sites.keys().copied().collect();
-        let names = scopes.iter().map(|(name, scope)| (*scope, name.clone())).collect();
-        let mut roster = Self {
-            me,
-            allowances: trust.nodes().map(|node| (node, RecordAllowance::of(&trust, &node))).collect(),
-            trust,
-            keys,
-            sites,
-            classes: by_number,
-            names,
-            allowed: BTreeMap::new(),
-            audiences: Vec::new(),
-            audience_of: BTreeMap::new(),
-        };
-        roster.work_out(scopes);
+        roster.classes = vec![None; roster.class_numbers.len()];
+        for (key, site) in roster.sites.iter() {
+            roster.keys.push(*key);
+            roster.classes[site.class] = Some(site.grant);
+        }
+        roster.work_out(scopes, self);
         roster
     }
 
-    fn work_out(&mut self, scopes: &[(ProjectName, ScopeId)]) {
+    fn judged(&mut self, key: &NodeKey, now: Timestamp) -> Option<Site> {
+        let (grant, is_expired) = match self.trust.handshake(key, now, false) {
+            Handshake::Full(grant) => (grant, false),
+            Handshake::RenewOnly => (self.trust.current(key)?, true),
+            Handshake::Refused => return None,
+        };
+        let (said, rights) = (self.trust.grant(&grant)?, self.trust.rights_of(&grant));
+        let label = |name: &str| said.labels.get(name).map(|text| Arc::from(text.as_str()));
+        let place = SitePlacement {
+            region: label("region").unwrap_or_default(),
+            uplink: label("uplink"),
+            is_authority: said
+                .rights
+                .iter()
+                .any(|right| right.action == GrantAction::Issue && right.over == RightExtent::Everything),
+            is_metered: said
+                .labels
+                .get("metered")
+                .is_some_and(|text| !["false", "no", "off", "0", ""].iter().any(|no| text.eq_ignore_ascii_case(no))),
+        };
+        let (known, next) = (self.class_numbers.get(&rights).copied(), self.class_numbers.len());
+        let class = known.unwrap_or_else(|| *Arc::make_mut(&mut self.class_numbers).entry(rights).or_insert(next));
+        let administers =
+            self.trust.allows(&grant, GrantAction::Administer, &ScopeId::mesh_wide(self.trust.mesh()), None);
+        Some(Site { place, grant, class, is_expired, administers })
+    }
+
+    /// Whether another roster has the same sites, with the same grants and expiries.
+    pub(crate) fn has_sites_of(&self, other: &Self) -> bool {
+        let terms = |site: &Site| (site.grant, site.is_expired);
+        self.sites.values().map(terms).eq(other.sites.values().map(terms))
+    }
+
+    /// The sites whose entries differ in another roster, or whose labels may.
+    #[must_use]
+    pub fn differences(&self, other: &Self) -> BTreeSet<NodeKey> {
+        &self.sites.differences(&other.sites) | &self.trust.differences(&other.trust)
+    }
+
+    /// Whether another roster is this one, or differs only by renewals. Trust that was replaced without any change does not count:
+    /// the store signals so that cuts have moved records.
+    #[must_use]
+    pub fn has_rights_of(&self, other: &Self) -> bool {
+        let is_renewed =
+            || self.trust.changed_since(&other.trust).is_empty() && !self.trust.differences(&other.trust).is_empty();
+        std::ptr::eq(self, other) || self.names == other.names && is_renewed()
+    }
+
+    fn work_out(&mut self, scopes: &[(ProjectName, ScopeId)], earlier: &Self) {
         let mut known: BTreeMap<Classes, (Classes, u64)> = BTreeMap::new();
         let mine = self.sites.get(&self.me).map(|site| site.class);
         let personal = ScopeId::personal(self.trust.mesh());
+        let has_same_classes = self.classes.iter().map(Option::is_some).eq(earlier.classes.iter().map(Option::is_some));
         let projects = scopes.iter().map(|(name, scope)| (Some(name), scope));
         for (name, scope) in projects.chain([(None, &personal)]) {
-            let may = |grants: &Vec<RecordId>| {
-                grants.iter().any(|grant| self.trust.allows(grant, GrantAction::Hold, scope, name))
+            // A class without sites makes no audience narrow.
+            let may = |grant: &Option<RecordId>| {
+                grant.is_none_or(|grant| self.trust.allows(&grant, GrantAction::Hold, scope, name))
             };
-            let allowed: Classes = self.classes.iter().map(may).collect();
+            let allowed = earlier.allowed.get(scope).filter(|_| has_same_classes).cloned();
+            let allowed: Classes = allowed.unwrap_or_else(|| self.classes.iter().map(may).collect());
             let is_mine = mine.and_then(|class| allowed.get(class)).copied().unwrap_or(false);
-            let (allowed, audience) = match known.get(&allowed) {
-                Some(known) => known.clone(),
-                None => {
-                    let number = self.make_audience(&allowed, is_mine);
-                    known.insert(Arc::clone(&allowed), (Arc::clone(&allowed), number));
-                    (allowed, number)
-                }
-            };
+            let entry = known.entry(allowed).or_insert_with_key(|it| (Arc::clone(it), self.make_audience(it, is_mine)));
+            let (allowed, audience) = entry.clone();
             self.allowed.insert(*scope, allowed);
             if audience != 0 {
                 self.audience_of.insert(*scope, audience);
@@ -150,7 +191,7 @@ impl SiteRoster {
         Arc::ptr_eq(&self.trust, trust) && self.names.len() == scopes
     }
 
-    /// The sites that would be admitted.
+    /// The members: all sites that were not removed, also those whose grants have expired.
     #[must_use]
     pub fn keys(&self) -> &[NodeKey] {
         &self.keys
@@ -172,7 +213,7 @@ impl SiteRoster {
     /// Whether a site may administer the mesh.
     #[must_use]
     pub fn administers(&self, site: &NodeKey) -> bool {
-        self.may(site, GrantAction::Administer, &ScopeId::mesh_wide(self.trust.mesh()), None)
+        self.sites.get(site).is_some_and(|site| site.administers)
     }
 
     /// Whether a site matches one of these entries: its name, or one of its labels as `NAME=VALUE`.
@@ -228,8 +269,7 @@ impl SiteRoster {
     }
 
     fn may(&self, site: &NodeKey, action: GrantAction, scope: &ScopeId, name: Option<&ProjectName>) -> bool {
-        let grants = self.sites.get(site).and_then(|site| self.classes.get(site.class));
-        grants.is_some_and(|grants| grants.iter().any(|grant| self.trust.allows(grant, action, scope, name)))
+        self.sites.get(site).is_some_and(|site| self.trust.allows(&site.grant, action, scope, name))
     }
 
     /// Sites that may hold a scope.
@@ -246,6 +286,10 @@ impl Roster for SiteRoster {
 
     fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         self.sites.get(site).map(|site| site.place.clone())
+    }
+
+    fn is_expired(&self, site: &NodeKey) -> bool {
+        self.sites.get(site).is_some_and(|site| site.is_expired)
     }
 
     fn count(&self) -> usize {
@@ -267,19 +311,13 @@ impl Roster for SiteRoster {
     fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool {
         let Some(of) = self.sites.get(site) else { return false };
         let mesh = self.trust.mesh();
-        if *scope == ScopeId::trust(mesh) || *scope == ScopeId::mesh_wide(mesh) {
-            return true;
-        }
+
         match self.allowed.get(scope) {
             Some(allowed) => allowed.get(of.class).copied().unwrap_or(false),
+            None if *scope == ScopeId::trust(mesh) || *scope == ScopeId::mesh_wide(mesh) => true,
             // If the project's name is not known (yet), only rights over the scope itself apply. This site may still
             // request it: the sender knows the name, and the received records are checked against that.
-            None => {
-                *site == self.me
-                    || self.classes.get(of.class).is_some_and(|grants| {
-                        grants.iter().any(|grant| self.trust.allows(grant, GrantAction::Hold, scope, None))
-                    })
-            }
+            None => *site == self.me || self.may(site, GrantAction::Hold, scope, None),
         }
     }
 
@@ -354,7 +392,8 @@ mod tests {
         narrow.labels.insert("metered".into(), "true".into());
         let mut late = grant(5, &[]);
         late.not_after = Timestamp(1500);
-        let trust = trust(&[grant(1, &[]), grant(2, &[]), narrow, grant(4, &[RightExtent::Scope(secret)]), late]);
+        let grants = [grant(1, &[]), grant(2, &[]), narrow, grant(4, &[RightExtent::Scope(secret)]), late];
+        let (with_expired, trust) = (trust(&grants), trust(&grants[..4]));
         let scope = |n: u8| ScopeId([n; 32]);
         let scopes: Vec<(ProjectName, ScopeId)> = vec![
             ("shop-a".parse().unwrap(), scope(1)),
@@ -362,8 +401,12 @@ mod tests {
             ("plant".parse().unwrap(), scope(3)),
         ];
         let at = |me: u8| SiteRoster::new(key(me), Arc::clone(&trust), &scopes, Timestamp(2000));
-        let roster = at(1);
-        assert_eq!(roster.count(), 4, "whose grant lapsed is not let in");
+        let larger = at(1).updated(with_expired, &scopes, Timestamp(2000));
+        assert!(
+            larger.is_expired(&key(5)) && !larger.is_expired(&key(4)) && larger.holders(&scope(3)).contains(&key(5))
+        );
+        let roster = larger.updated(Arc::clone(&trust), &scopes, Timestamp(2000));
+        assert_eq!((larger.count(), roster.count()), (5, 4));
         assert!(roster.place(&key(5)).is_none());
         let place = roster.place(&key(3)).unwrap();
         assert!((&*place.region, place.is_metered, place.is_authority) == ("north", true, false));

@@ -51,10 +51,7 @@ impl Services for SiteServices {
     }
 
     fn lapsed(&self, link: Link) -> PortFuture<'_, ()> {
-        Box::pin(async move {
-            self.site.lapsed(link).await;
-            Ok(())
-        })
+        Box::pin(async move { self.site.lapsed(link).await.map_err(Error::other) })
     }
 
     fn fields(&self) -> presence::PresenceFields {

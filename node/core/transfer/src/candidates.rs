@@ -118,7 +118,7 @@ impl Transfers {
     fn keepers(&self, mut keepers: Vec<NodeKey>, scope: ScopeId) -> Vec<NodeKey> {
         let (meta, roster) = (self.0.parts.store.meta(), self.0.parts.site.records().present());
         let trust = meta.trust();
-        keepers.extend(trust.nodes().filter(|node| is_authority(&trust, node)));
+        keepers.extend(trust.revokers().filter(|node| is_authority(&trust, node)));
         keepers.retain(|node| *node != meta.author() && roster.may_hold(node, &scope));
         keepers.truncate(KEEPERS);
         keepers

@@ -95,6 +95,12 @@ impl Admin {
         });
     }
 
+    async fn may_reach(&self, node: NodeKey) -> bool {
+        let (key, Some(member)) = (node.to_string(), self.site.member()) else { return false };
+        member.connected(node).await.is_some()
+            || self.site.site_states().await.sites.iter().any(|site| site.node == key && site.may_answer())
+    }
+
     async fn batch_after(&self, after: u64) -> Result<Batch, AuditError> {
         let last = self.audit.log().last();
         let (changes, mut end) = self.audit.log().changes_after(after).await?;
@@ -141,7 +147,7 @@ impl Admin {
 
     /// Sends some batches. An absent authority is no error.
     async fn deliver_to(&self, node: NodeKey, delivery: &mut Delivery) -> Result<(), AuditError> {
-        let (log, key) = (self.audit.log(), node.to_string());
+        let log = self.audit.log();
         for _ in 0..16 {
             let confirmed = log.confirmed(node)?;
             let batch = match self.batch_after(delivery.read_to.max(confirmed)).await {
@@ -153,7 +159,7 @@ impl Admin {
                 delivery.read_to = batch.end;
             } else if self.site.background_paused_until().is_some()
                 || self.site.waits_for_link().await
-                || !self.site.shown().await.sites.iter().any(|site| site.node == key && site.may_answer())
+                || !self.may_reach(node).await
             {
                 delivery.due = self.clock.monotonic() + RETRY.first;
                 break;

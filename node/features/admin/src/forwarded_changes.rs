@@ -42,7 +42,11 @@ struct CompromisedSites(BTreeMap<NodeKey, Timestamp>);
 
 impl CompromisedSites {
     fn of(trust: &MeshTrust) -> Self {
-        Self(trust.nodes().filter_map(|node| Some((node, trust.compromised_since(&node)?))).collect())
+        Self::among(trust, trust.nodes())
+    }
+
+    fn among(trust: &MeshTrust, nodes: impl Iterator<Item = NodeKey>) -> Self {
+        Self(nodes.filter_map(|node| Some((node, trust.compromised_since(&node)?))).collect())
     }
 
     /// The sites that were stolen when the record was written.
@@ -131,7 +135,11 @@ impl Admin {
         let meta = self.store.meta();
         let (trust, mut topics) = (meta.trust(), BTreeSet::new());
         if !progress.trust.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &trust)) {
-            let compromised = CompromisedSites::of(&trust);
+            let known = progress.compromised.0.keys().copied();
+            let compromised = match &progress.trust {
+                Some(seen) => CompromisedSites::among(&trust, known.chain(trust.differences(seen))),
+                None => CompromisedSites::of(&trust),
+            };
             if compromised != progress.compromised {
                 (progress.compromised, progress.read_to) = (compromised, 0);
             }

@@ -46,6 +46,6 @@ impl Admin {
         };
         member.picture().await?.alone?;
         // Only the whole overview knows whether this site has left the others.
-        self.site.shown().await.alone
+        self.site.site_states().await.alone
     }
 }

@@ -9,7 +9,8 @@ use auth::policy::{AdminPermit, recheck_admin_permit};
 use base::config::Config;
 use base::cost::Mutex;
 use model::{ModelError, ModelTransaction};
-use protocol::record::{FormatLevel, RecordId};
+use protocol::record::FormatLevel;
+use protocol::trust::Grant;
 use serde_json::json;
 use site::SiteFilter;
 
@@ -23,7 +24,7 @@ pub(crate) struct RunningConfig {
     own: Arc<Config>,
     in_effect: Mutex<Arc<Config>>,
     /// The setting and the grant from which `in_effect` follows.
-    source: Mutex<Option<(String, RecordId)>>,
+    source: Mutex<Option<(String, Grant)>>,
 }
 
 impl RunningConfig {
@@ -113,12 +114,13 @@ impl Admin {
     /// Applies the setting, if it or this site's name or labels have changed.
     pub(crate) fn apply_site_configuration(&self) {
         let (mut source, meta) = (self.config.source.lock(), self.store.meta());
-        let now = (self.model.read(|it| it.configured_text(SETTING)).unwrap_or_default(), meta.membership().grant);
+        let trust = meta.trust();
+        let Some(grant) = trust.grant(&meta.membership().grant) else { return };
+        let now = (self.model.read(|it| it.configured_text(SETTING)).unwrap_or_default(), grant.clone());
         if source.as_ref() == Some(&now) || model::is_dry_run() {
             return;
         }
-        let (trust, mut config) = (meta.trust(), Config::clone(&self.config.own));
-        let Some(grant) = trust.grant(&now.1) else { return };
+        let mut config = Config::clone(&self.config.own);
         for [selector, key, value] in site_configuration_entries(&now.0) {
             if SiteFilter::parse(selector).is_ok_and(|filter| filter.selects(&grant.site, &grant.labels))
                 && let Err(error) = config.set_by_selector(selector, key, value)

@@ -194,7 +194,7 @@ impl Bundles {
         let roster = self.site.records().refreshed();
         let mut receiver = None;
         if let Some((key, asked)) = key.zip(request.site.as_ref()) {
-            let Some(site) = roster.site_name(&key) else {
+            let Some(site) = roster.site_name(&key).filter(|_| !roster.is_expired(&key)) else {
                 return Err(BundleError::Invalid(if trust.lasting(&key).is_some() {
                     format!(
                         "the grant of {asked} has lapsed: an export at an authority renews it, but a dry run does not"

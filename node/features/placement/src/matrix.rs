@@ -241,7 +241,7 @@ impl Placement {
         let column = |site: &&PlacedSite| MatrixSite {
             site: site.name.clone(),
             region: site.region().to_owned(),
-            labels: site.labels.clone(),
+            labels: (*site.labels).clone(),
         };
         Ok(PlacementMatrix {
             sites: sites.iter().map(column).collect(),

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use protocol::identity::NodeSecret;
+use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Entropy;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
@@ -25,6 +25,28 @@ impl Sealer {
     #[must_use]
     pub fn of(secret: &NodeSecret) -> Self {
         Self(blake3::derive_key(CONTEXT, &secret.seed()))
+    }
+
+    /// Seals a secret so that only the holder of another key opens it, by an X25519 exchange with a key that is used once.
+    #[must_use]
+    pub fn seal_for(recipient: &NodeKey, entropy: &dyn Entropy, purpose: &str, secret: &[u8]) -> Option<Vec<u8>> {
+        let mut seed = [0; 32];
+        entropy.fill(&mut seed);
+        let sender = NodeSecret::from_seed(seed);
+        let sealed =
+            Self::between(sender.shared_secret(recipient)?, &sender.key(), recipient).seal(entropy, purpose, secret)?;
+        Some([&sender.key().0[..], &sealed].concat())
+    }
+
+    /// Opens what [`Sealer::seal_for`] made.
+    #[must_use]
+    pub fn open_as(recipient: &NodeSecret, purpose: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (sender, sealed) = sealed.split_first_chunk().map(|(key, rest)| (NodeKey(*key), rest))?;
+        Self::between(recipient.shared_secret(&sender)?, &sender, &recipient.key()).open(purpose, sealed)
+    }
+
+    fn between(shared: [u8; 32], sender: &NodeKey, recipient: &NodeKey) -> Self {
+        Self(blake3::derive_key("portolan secrets sealed for a key 1", [shared, sender.0, recipient.0].as_flattened()))
     }
 
     fn key(&self) -> Option<LessSafeKey> {

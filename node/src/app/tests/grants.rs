@@ -127,11 +127,20 @@ impl Running {
         self.node.handles.store.meta().membership().grant
     }
 
+    /// The record that gives this site its term: its renewal, or else its grant.
+    fn term(&self) -> RecordId {
+        let chain = &self.node.handles.store.meta().membership().chain;
+        chain
+            .iter()
+            .find(|held| protocol::trust::is_renewal(&held.record))
+            .map_or(self.grant(), |held| held.record.id())
+    }
+
     /// Triggers renewal until the site has a new grant; its worker does so as well.
     async fn gets_another_than(&self, before: RecordId) {
         eventually("a new grant", async || {
             let _ = self.node.handles.site.see_to_grant().await;
-            self.grant() != before
+            self.term() != before
         })
         .await;
     }
@@ -194,10 +203,10 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     // By the root key, which is here.
     first.gets_another_than(first.grant()).await;
     second.gets_another_than(born).await;
-    let renewed = second.grant();
+    let renewed = second.term();
     assert_eq!(second.node.handles.site.see_to_grant().await.unwrap(), OwnGrant::Lasts, "once is enough");
     let second = second.restart().await;
-    assert_eq!(second.grant(), renewed, "it is durable");
+    assert_eq!(second.term(), renewed, "it is durable");
     second.sees(&first.node.handles.site.name()).await;
 
     // It was offline for half a year.
@@ -217,7 +226,7 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     second.learns_of("made-meanwhile").await;
     first.sees("shop").await;
     let grants = first.node.handles.store.meta().trust().grants_of(&key).count();
-    assert_eq!(grants, 3, "as many grants as it took, and no more");
+    assert_eq!((grants, second.grant()), (1, born));
     second.stop().await;
     first.stop().await;
 }
@@ -274,6 +283,7 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
         not_after: Timestamp(u64::MAX),
         serial: 9,
         epoch: 0,
+        any_rank: false,
     };
     let meta = hub.node.handles.store.meta();
     let topic = Topic {
@@ -294,9 +304,8 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
     calendar.turn(125);
     shop.gets_another_than(born).await;
     let trust = shop.node.handles.store.meta().trust();
-    let rights = |grant: &RecordId| trust.grant(grant).unwrap().rights.clone();
-    assert!(shop.grant() != born && shop.grant() != poor && rights(&shop.grant()) == rights(&born));
-    assert_eq!(trust.path(&shop.grant()).len(), 3, "by way of the hub");
+    assert_eq!(shop.grant(), born);
+    assert_eq!(trust.handshake(&shop.key(), Timestamp(calendar.now().0 + 179 * DAY), false), Handshake::Full(born));
     shop.stop().await;
     hub.stop().await;
 }

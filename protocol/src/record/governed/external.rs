@@ -104,6 +104,44 @@ pub struct PersonConfirmation {
     pub person: Timestamp,
     /// The last time the source accepted the user's password.
     pub password: Timestamp,
+    /// Under the key `ldap/ID`: the accounts that this directory confirmed at the time `person`.
+    pub users: IdRuns,
+}
+
+/// Ascending ids, as runs: the ids that are skipped, and then the ids that are included.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdRuns(Vec<(u32, u32)>);
+
+impl IdRuns {
+    /// The most runs, which fit into a value.
+    const MAX: usize = 6000;
+
+    /// The runs of these ids. Those beyond the limit are left out.
+    #[must_use]
+    pub fn of(ids: &BTreeSet<u32>) -> Self {
+        let (mut runs, mut next) = (Vec::<(u32, u32)>::new(), 0);
+        for id in ids {
+            match runs.last_mut().filter(|_| *id == next) {
+                Some((_, length)) => *length += 1,
+                None => runs.push((id - next, 1)),
+            }
+            next = id.saturating_add(1);
+        }
+        runs.truncate(Self::MAX);
+        Self(runs)
+    }
+
+    /// Whether an id is included.
+    #[must_use]
+    pub fn contains(&self, mut id: u32) -> bool {
+        for (skipped, length) in &self.0 {
+            match id.checked_sub(*skipped) {
+                Some(offset) if offset >= *length => id = offset - length,
+                offset => return offset.is_some(),
+            }
+        }
+        false
+    }
 }
 
 layout!(PersonConfirmation {
@@ -111,6 +149,7 @@ layout!(PersonConfirmation {
     1 => created, level 2, critical;
     2 => person, level 2, critical;
     3 => password, level 2, critical;
+    4 => users, level 5, critical;
 });
 
 impl KindValue for PersonConfirmation {
@@ -120,7 +159,7 @@ impl KindValue for PersonConfirmation {
     const EDITED: bool = false;
 
     fn stricter(earlier: Self, later: Self) -> Self {
-        if earlier.created != later.created {
+        if earlier.created != later.created || earlier.users != later.users {
             return later;
         }
         Self { person: earlier.person.max(later.person), password: earlier.password.max(later.password), ..later }

@@ -8,7 +8,8 @@ use super::*;
 #[derive(Clone, Debug)]
 enum Deed {
     Admit { by: u8, node: u8, rights: u8 },
-    Retire { by: u8, node: u8 },
+    Retire { by: u8, node: u8, any_rank: bool },
+    Renew { by: u8, node: u8, days: u64 },
     Narrow { by: u8, node: u8 },
     Compromise { by: u8, node: u8, endorse: bool },
     Suspend { by: u8, node: u8 },
@@ -24,7 +25,8 @@ fn deeds() -> impl Strategy<Value = Vec<Deed>> {
     let node = || 0u8..7;
     let deed = prop_oneof![
         (node(), 1u8..7, 0u8..4).prop_map(|(by, node, rights)| Deed::Admit { by, node, rights }),
-        (node(), 1u8..7).prop_map(|(by, node)| Deed::Retire { by, node }),
+        (node(), 1u8..7, any::<bool>()).prop_map(|(by, node, any_rank)| Deed::Retire { by, node, any_rank }),
+        (0u8..4, 2u8..7, 0u64..3).prop_map(|(by, node, days)| Deed::Renew { by, node, days }),
         (node(), 1u8..7).prop_map(|(by, node)| Deed::Narrow { by, node }),
         (node(), 1u8..7, any::<bool>()).prop_map(|(by, node, endorse)| Deed::Compromise { by, node, endorse }),
         (node(), 1u8..7).prop_map(|(by, node)| Deed::Suspend { by, node }),
@@ -49,6 +51,7 @@ fn history(deeds: Vec<Deed>) -> Mesh {
         match deed {
             Deed::Admit { by, .. }
             | Deed::Retire { by, .. }
+            | Deed::Renew { by, .. }
             | Deed::Narrow { by, .. }
             | Deed::Compromise { by, .. }
             | Deed::Suspend { by, .. }
@@ -62,8 +65,11 @@ fn history(deeds: Vec<Deed>) -> Mesh {
                 let rights = if rights == 0 { everything() } else { everything().split_off(usize::from(rights)) };
                 mesh.admit(by, node, rights);
             }
-            Deed::Retire { by, node } => {
-                mesh.revoke(by, node, RETIRED);
+            Deed::Retire { by, node, any_rank } => {
+                mesh.say(by, &Revocation { any_rank, ..Revocation::new(Target::Node(key(node)), RETIRED) });
+            }
+            Deed::Renew { by, node, days } => {
+                mesh.renew(&mesh.trust(), by, node, days, &[("wave", &"x".repeat(by.into()))]);
             }
             Deed::Narrow { by, node } => {
                 let last = if mesh.seqs.contains_key(&node) { vec![mesh.position(node)] } else { Vec::new() };
@@ -128,7 +134,8 @@ proptest! {
         for records in held.chunks(batch) {
             taken += records.len();
             let evaluated = MeshTrust::from_records(key(0), &held[..taken]);
-            if let Some(extended) = trust.extended(records) {
+            let stored = |id: &RecordId| held[..taken].iter().find(|held| held.record.id() == *id).cloned();
+            if let Some(extended) = trust.extended(records, &stored) {
                 prop_assert_eq!(&extended, &evaluated);
             }
             trust = evaluated;
@@ -139,7 +146,7 @@ proptest! {
     fn nobody_has_a_right_his_issuer_lacks(deeds in deeds()) {
         let trust = history(deeds).trust();
         let name = "app".parse().unwrap();
-        for (id, counted) in &trust.grants {
+        for (id, counted) in trust.grants.iter() {
             let Some(issuer) = counted.issuer else { continue };
             for right in everything() {
                 if trust.allows(id, right.action, &scope(7), Some(&name)) {

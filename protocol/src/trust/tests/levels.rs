@@ -30,7 +30,7 @@ impl Mesh {
             prev: Vec::new(),
         };
         let held = StoredRecord { record: draft.sign(&secret(by)).unwrap(), value: Some(Arc::from(value)) };
-        let extended = self.trust().extended(std::slice::from_ref(&held));
+        let extended = self.trust().extended(std::slice::from_ref(&held), &|_| None);
         self.held.push(held);
         assert_eq!(extended, Some(self.trust()));
     }

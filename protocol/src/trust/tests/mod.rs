@@ -5,6 +5,7 @@ mod authorities;
 mod endings;
 mod histories;
 mod levels;
+mod renewals;
 mod rights;
 mod thefts;
 
@@ -27,6 +28,8 @@ struct Mesh {
     held: Vec<StoredRecord>,
     seqs: BTreeMap<u8, u64>,
     grants: BTreeMap<u8, RecordId>,
+    /// The key of the next record.
+    subject: RecordKey,
 }
 
 fn secret(node: u8) -> NodeSecret {
@@ -58,7 +61,8 @@ fn site() -> Vec<GrantRight> {
 impl Mesh {
     /// A root, two authorities (1 and 2), and under the first of them two sites (3 and 4).
     fn new() -> Self {
-        let mut mesh = Self { held: Vec::new(), seqs: BTreeMap::new(), grants: BTreeMap::new() };
+        let mut mesh =
+            Self { held: Vec::new(), seqs: BTreeMap::new(), grants: BTreeMap::new(), subject: RecordKey::single() };
         mesh.grants.insert(0, RecordId::NONE);
         for authority in [1, 2] {
             mesh.admit(0, authority, everything());
@@ -99,7 +103,7 @@ impl Mesh {
             scope,
             time: HybridTime::at(Timestamp(NOW.0 + *seq)),
             kind,
-            key: RecordKey::single(),
+            key: self.subject.clone(),
             value: Some(&value),
             position,
             grant: self.grants[&node],
@@ -173,6 +177,7 @@ fn grant(node: u8, rights: Vec<GrantRight>) -> Grant {
         not_after: Timestamp(NOW.0 + 1000),
         serial: 1,
         epoch: 0,
+        any_rank: false,
     }
 }
 

@@ -193,7 +193,7 @@ fn a_suspension_takes_back_nothing_that_its_author_has_confirmed() {
     let mut mesh = Mesh::new();
     let tags = [mesh.tag(3, scope(7)), mesh.tag(4, scope(7))];
     mesh.revoke(1, 4, RETIRED);
-    let due = |mesh: &Mesh, node| mesh.trust().receipt_due(&key(node), &mesh.grants[&node]);
+    let due = |mesh: &Mesh, node| mesh.trust().receipt_due(&key(node), &mesh.grants[&node], NOW);
     assert_eq!(due(&mesh, 2), None, "older sites would ignore it");
     (1..=3).for_each(|node| mesh.reads(node, 2));
     mesh.say(2, &due(&mesh, 2).unwrap());
@@ -238,5 +238,5 @@ fn records_of_ordinary_sites_and_their_grants_cost_no_evaluation() {
         mesh.admit(1, node, site());
         mesh.reads(node, 2);
     }
-    assert_eq!(trust.extended(&mesh.held[start..]), Some(mesh.trust()));
+    assert_eq!(trust.extended(&mesh.held[start..], &|_| None), Some(mesh.trust()));
 }

@@ -325,6 +325,7 @@ fn a_grant_judged_anew_is_all_its_node_wrote() {
         not_after: zero,
         serial: 1,
         epoch: 0,
+        any_rank: false,
     });
     let topic = Topic { scope: ScopeId::trust(&MESH), kind: RecordKind::GRANT, key: RecordKey::hash(&node(2).key().0) };
     let granted = world.write(0, &topic, Some(&value), &[]);

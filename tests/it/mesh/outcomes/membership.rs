@@ -65,7 +65,7 @@ fn a_site_is_warned_before_its_grant_lapses_and_catches_up_after_400_days() {
 
     start_on(&mut shop, 0);
     let doctor = shop.cli(&["doctor"]).everything();
-    assert!(doctor.contains("the grant should have been renewed"), "{doctor}");
+    assert!(doctor.contains("an expired site serves what it has"), "{doctor}");
     let offline = put(&shop, "library/app:offline", "offline");
     shop.stop();
 

@@ -1,7 +1,7 @@
 //! Periodic refresh of each directory's users by the authorities, so that changed groups, disabled accounts and changed
 //! passwords take effect without a log-in. State: each directory's due time, in the refresh task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{ExternalUser, ModelError, UserEntry};
@@ -132,7 +132,7 @@ impl Authenticator {
         }
         let users =
             self.parts.model.read(|snapshot| snapshot.users_of(SourceId::Ldap(directory.id)).cloned().collect());
-        let outcome = self.refresh_users(directory, users).await;
+        let outcome = self.refresh(directory, users, self.parts.model.confirms_jointly()).await;
         let mut contacts = self.reach()?.contacts.directories();
         let contact = contacts.entry(directory.id).or_default();
         match &outcome {
@@ -150,7 +150,17 @@ impl Authenticator {
         directory: &LdapDirectory,
         users: Vec<UserEntry>,
     ) -> Result<RefreshOutcome, LoginFailure> {
-        let mut outcome = RefreshOutcome::default();
+        self.refresh(directory, users, false).await
+    }
+
+    /// `is_joint`: they are all its users, and one record confirms them.
+    async fn refresh(
+        &self,
+        directory: &LdapDirectory,
+        users: Vec<UserEntry>,
+        is_joint: bool,
+    ) -> Result<RefreshOutcome, LoginFailure> {
+        let (mut outcome, mut accepted, began) = (RefreshOutcome::default(), BTreeSet::new(), self.parts.clock.now());
         if users.is_empty() {
             return Ok(outcome);
         }
@@ -162,8 +172,11 @@ impl Authenticator {
             while let Some((user, standing)) = standings.recv().await {
                 outcome.read += 1;
                 outcome.refused += u64::from(standing.is_err());
-                match self.write_standing(directory, &user, &standing).await {
-                    Ok(is_changed) => outcome.changed += u64::from(is_changed),
+                match self.write_standing(directory, &user, &standing, is_joint).await {
+                    Ok(is_changed) => {
+                        outcome.changed += u64::from(is_changed);
+                        accepted.extend(standing.is_ok().then_some(user.is.id));
+                    }
                     Err(error) => {
                         tracing::warn!(user = %user.name, %error, "news from a directory could not be written");
                         outcome.failed += 1;
@@ -172,6 +185,15 @@ impl Authenticator {
             }
         };
         let (unread, ()) = tokio::join!(Box::pin(reading), Box::pin(writing));
+        let confirm = |draft: &mut model::ModelTransaction<'_>| {
+            if draft.snapshot.ldap_directory(directory.id) == Some(directory) {
+                draft.confirm_jointly(directory.id, &accepted, began);
+            }
+            Ok::<_, ModelError>(())
+        };
+        if is_joint {
+            self.parts.model.change(&self.source_act(SourceId::Ldap(directory.id)), confirm).await?;
+        }
         Ok(RefreshOutcome { failed: outcome.failed + unread?, ..outcome })
     }
 
@@ -181,6 +203,7 @@ impl Authenticator {
         of: &LdapDirectory,
         seen: &UserEntry,
         standing: &AccountStatus,
+        is_joint: bool,
     ) -> Result<bool, ModelError> {
         let (directory, act) = (&self.parts.model, self.source_act(SourceId::Ldap(of.id)));
         let write = directory.change(&act, |draft| {
@@ -189,6 +212,7 @@ impl Authenticator {
                 return Ok(());
             }
             match standing {
+                Ok(user) if is_joint => drop(draft.refresh_user(user)?),
                 Ok(user) => drop(draft.confirm_user(user, None)?),
                 Err(why) => draft.refuse_user(seen, *why),
             }

@@ -1,8 +1,9 @@
-//! Changes of a site's name and labels. Both are part of its grant, so a change issues the next one.
+//! Changes of a site's name and labels. A renewal changes labels one by one; any other change issues the next grant.
 
 use std::time::Duration;
 
-use protocol::record::{GrantAction, RecordKind, ScopeId, ValueLayout as _};
+use protocol::record::{GrantAction, ScopeId};
+use protocol::trust::Renewal;
 use protocol::trust::{Grant, MeshTrust};
 use serde_json::json;
 use storage::meta::{AuditContext, EventDetail, GovernedChange, GovernedKind};
@@ -50,23 +51,28 @@ impl Site {
         let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
         let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
         check_readable(&trust, &last)?;
+        let labels = normalised(edit.labels.clone()).into_iter().map(|(name, value)| (name, (0, value)));
+        let labels = labels.filter(|(name, (_, value))| !value.is_empty() || grant.labels.contains_key(name)).collect();
+        let renewal =
+            (edit.name.is_none() && trust.uses_renewals(&own, &node)).then(|| Renewal { labels, ..Renewal::default() });
         let fresh = self.edited(self.next_grant(&trust, &own, grant, issues)?, edit)?;
-        self.write_edit(grant, &fresh, act).await?;
+        self.write_edit(grant, &fresh, renewal, act).await?;
         Ok(fresh.labels)
     }
 
-    /// Writes a changed grant, and its audit event.
-    pub(super) async fn write_edit(&self, old: &Grant, new: &Grant, act: AuditContext) -> Result<(), MeshError> {
+    /// Writes a changed grant, or the renewal that has the same effect, and its audit event.
+    pub(super) async fn write_edit(
+        &self,
+        old: &Grant,
+        new: &Grant,
+        renewal: Option<Renewal>,
+        act: AuditContext,
+    ) -> Result<(), MeshError> {
         if !model::is_dry_run() {
-            self.check_clock()?;
             // The grant that ends last counts, and the last issuer's clock may have been ahead.
             let new =
                 Grant { not_after: new.not_after.max(old.not_after.plus(Duration::from_millis(1))), ..new.clone() };
-            let (topic, event) = (self.topic(RecordKind::GRANT, &new.node), self.edit_event(old, &new));
-            self.store
-                .meta()
-                .write_trust_record(topic, Some(new.to_bytes()), self.store.due(), act, Some(event))
-                .await?;
+            self.write_terms(&new, renewal, act, self.edit_event(old, &new)).await?;
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
 use super::editing::normalised;
-use super::ids::free_ids;
+
 use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
 use super::{MeshError, Site, taken};
@@ -137,8 +137,7 @@ impl Site {
 
     async fn grant_to(&self, machine: &Machine, reads: FormatLevel, now: Timestamp) -> Result<RecordId, MeshError> {
         self.issues()?;
-        let trust = self.records.trust();
-        let ids = free_ids(&trust, self.shared_ids(&trust), false).ok_or(MeshError::NoIds)?;
+        let ids = self.ids_for(&self.records.trust(), false)?;
         let (site, labels) = (machine.site.clone().unwrap_or_default(), machine.labels.clone());
         let grant = Grant::of_invited(machine.node, site, labels, &self.veiled(&machine.over), false, ids, now);
         self.write_first_grant(grant, machine.may_delete, reads).await

@@ -77,7 +77,7 @@ impl Site {
         if let Some(grant) = trust.lasting(&newcomer) {
             return self.admission(grant);
         }
-        let ids = free_ids(&trust, IdBlock::ALL, true).ok_or(MeshError::NoIds)?;
+        let ids = free_ids(&trust, IdBlock::ALL)?;
         let mut grant = Grant { ids, ..founders.grant(position, newcomer, self.clock.now()) };
         let earlier = self.key_of(&grant.site).and_then(|node| trust.grant(&trust.lasting(&node)?));
         if let Some(earlier) = earlier {

@@ -11,7 +11,7 @@ use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
 use super::editing::normalised;
-use super::ids::{blocks, free_blocks};
+use super::ids::free_ranges;
 use super::uplink::{ALLOWANCE_LABEL, parse_allowance};
 use super::{MeshError, Site, taken};
 use crate::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
@@ -21,6 +21,9 @@ const INVITATIONS: &str = "mesh.invitations";
 
 /// The most stored invitations. Used and expired ones are evicted.
 pub(super) const MAX_INVITATIONS: usize = 1024;
+
+/// The used invitations that outlast a new one. Each join rewrites the whole list.
+const MAX_USED: usize = 32;
 
 /// Most sites invited at once.
 const MAX_AT_ONCE: usize = 256;
@@ -57,7 +60,7 @@ pub struct SiteToInvite {
 struct Adding {
     invitations: Vec<Invitation>,
     names: BTreeSet<String>,
-    /// The id blocks left if all invited sites join.
+    /// The ranges of ids left if all invited authorities join.
     blocks: usize,
 }
 
@@ -120,10 +123,12 @@ impl Site {
         let (trust, now) = (self.records.trust(), self.clock.now());
         let mut invitations = self.invitations()?;
         invitations.retain(|invitation| invitation.used.is_some() || now <= invitation.expires);
+        let surplus = invitations.iter().filter(|it| it.used.is_some()).count().saturating_sub(MAX_USED);
+        invitations.extract_if(.., |it| it.used.is_some()).take(surplus).for_each(drop);
         let open = || invitations.iter().filter(|invitation| invitation.used.is_none());
-        let promised: usize = open().map(|open| blocks(open.authority)).sum();
+        let promised = open().filter(|open| open.authority).count();
         let names = taken(&trust).into_iter().chain(open().map(|open| open.site.clone())).collect();
-        let blocks = free_blocks(&trust, self.shared_ids(&trust)).len().saturating_sub(promised);
+        let blocks = free_ranges(&trust, self.shared_ids(&trust)).count().saturating_sub(promised);
         Ok(Adding { invitations, names, blocks })
     }
 
@@ -134,7 +139,7 @@ impl Site {
         if !adding.names.insert(invite.site.clone()) {
             return Err(MeshError::Taken(invite.site));
         }
-        adding.blocks = adding.blocks.checked_sub(blocks(invite.authority)).ok_or(MeshError::NoIds)?;
+        adding.blocks = adding.blocks.checked_sub(invite.authority.into()).ok_or(MeshError::NoIds)?;
         let invitations = &mut adding.invitations;
         if invitations.len() >= MAX_INVITATIONS {
             let used = invitations.iter().position(|invitation| invitation.used.is_some());

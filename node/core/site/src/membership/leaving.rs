@@ -114,7 +114,7 @@ impl Site {
         self.running()?;
         let (meta, me) = (self.store.meta(), self.store.meta().author());
         let trust = self.records.trust();
-        let is_above = |node: &NodeKey| trust.lasting(node).is_some_and(|grant| trust.is_above(&grant, &me));
+        let is_above = |node: &NodeKey| trust.lasting(node).is_some_and(|grant| trust.outranks(&grant, &me));
         let authorities = self.authorities(&trust, &meta.membership().grant, is_above);
         if authorities.is_empty() {
             return Err(MeshError::Invalid(format!(
@@ -237,7 +237,7 @@ impl Site {
     async fn farewell(&self, peer: NodeKey, held: StoredRecord, farewell: Departure) -> Result<Answer, MeshError> {
         let Ok(own) = self.issues() else { return Ok(Answer::NotHere) };
         let trust = self.records.trust();
-        if !trust.is_above(&own, &peer) {
+        if !trust.outranks(&own, &peer) {
             return Ok(Answer::NotHere);
         }
         // This site's next records would be dated after it, and other sites would not take them.
@@ -261,10 +261,9 @@ impl Site {
         meta.ingest(vec![held], self.store.due()).await?;
         let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
         let verdict = RevocationVerdict::Retired { farewell: Some(id) };
-        let value = Revocation::new(Target::Node(peer), verdict).to_bytes();
+        let removal = Revocation::new(Target::Node(peer), verdict);
         let told = told(Operation::Delete, &site, Some(after));
-        let (topic, act) = (self.topic(RecordKind::REVOCATION, &peer), self.own_context("leave"));
-        meta.write_trust_record(topic, Some(value), self.store.due(), act, Some(told)).await?;
+        self.write_revocations(peer, vec![removal], &self.own_context("leave"), Some(told)).await?;
         tracing::info!(site, "a site has left the mesh");
         Ok(Answer::Out)
     }

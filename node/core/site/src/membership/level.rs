@@ -13,6 +13,9 @@ use super::{MeshError, Site};
 /// The retry delay after a failed write.
 const RETRY: Duration = Duration::from_secs(60);
 
+/// The interval between checks for a receipt that time alone makes due.
+const LOOK: Duration = Duration::from_secs(3600);
+
 impl Site {
     /// Keeps this site's records about the level up to date for as long as it is polled.
     pub(super) async fn keep_level(&self) {
@@ -23,7 +26,7 @@ impl Site {
                 "this site can't record the level it reads; it will try again",
                 self.state_level(&mut has_stated).await,
             ) {
-                Some(()) => self.rights_changed(&trust, grant).await,
+                Some(()) => _ = self.clock.within(LOOK, self.rights_changed(&trust, grant)).await,
                 None => {
                     self.clock.sleep(RETRY).await;
                 }
@@ -36,7 +39,7 @@ impl Site {
         let mut due = meta.trust().levels(meta.author()).due(&meta.membership().grant);
         // Once per run: two machines with one key and different versions would correct each other for ever.
         due.retain(|(kind, _)| *kind != RecordKind::LEVEL || !*has_stated);
-        let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant);
+        let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant, self.clock.now());
         due.extend(receipt.map(|receipt| (RecordKind::RECEIPT, receipt.to_bytes())));
         // A record after the site's departure would be void.
         if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta)? {

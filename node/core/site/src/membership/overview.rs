@@ -114,14 +114,32 @@ pub fn before(now: Timestamp, ago: Duration) -> Timestamp {
 impl Site {
     /// The mesh as this site sees it.
     pub async fn shown(&self) -> MeshOverview {
+        let (trust, roster) = (self.records.trust(), self.records.present());
+        let (mut mesh, holds_all) = (self.states_by(&trust).await, roster.holds_all(&roster.me()));
+        let is_unknown = |it: &RightExtent| matches!(it, RightExtent::Scope(it) if roster.name_of(it).is_none() || roster.is_withdrawn(&roster.me(), it));
+        for site in &mut mesh.sites {
+            let Some(grant) = site.node.parse().ok().and_then(|node| newest(&trust, &node)) else { continue };
+            let rights = trust.current(&grant.node).and_then(|id| trust.grant(&id)).unwrap_or(grant);
+            let carried = rights.carried();
+            site.projects = (holds_all || !carried.iter().any(is_unknown)).then(|| self.project_names(&carried));
+            (site.leaving_projects, site.labels) = (self.project_names(&rights.leaving()), grant.labels.clone());
+        }
+        mesh
+    }
+
+    /// The same without the sites' labels and projects, for work that repeats at every site of a large mesh.
+    pub async fn site_states(&self) -> MeshOverview {
+        self.states_by(&self.records.trust()).await
+    }
+
+    async fn states_by(&self, trust: &MeshTrust) -> MeshOverview {
         let picture = match self.member.get() {
             Some(member) => member.picture().await,
             None => None,
         };
-        let trust = self.records.trust();
         let now = self.clock.now();
-        let seen: BTreeMap<NodeKey, SitePresence> =
-            picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site.clone())).collect();
+        let seen: BTreeMap<NodeKey, &SitePresence> =
+            picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site)).collect();
         let limited = |node: &NodeKey| picture.as_ref()?.limited.get(node).copied();
         let has_links = picture.as_ref().is_some_and(|picture| picture.alone.is_none());
         let roster = self.records.present();
@@ -131,11 +149,11 @@ impl Site {
             let places = roster.place(node).zip(here.as_ref());
             has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(&there, here, &hubs))
         };
-        let mut sites: Vec<SiteOverview> = trust
-            .nodes()
-            .filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node), limited(&node), by_report(&node)))
-            .collect();
-        sites.sort_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
+        let mut sites = Vec::with_capacity(trust.nodes().count());
+        sites.extend(trust.nodes().filter_map(|node| {
+            self.site_shown(trust, node, now, seen.get(&node).copied(), limited(&node), by_report(&node))
+        }));
+        sites.sort_unstable_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         if let Some(member) = self.member.get() {
             // A relayed link carries no records, so only the figures have it, and only while blobs move.
             let figures = member.link_metrics().await;
@@ -149,7 +167,7 @@ impl Site {
         let records = picture.as_ref().map_or(0, |picture| picture.records);
         let fingerprint = format!("{:016x}", picture.as_ref().map_or(0, |picture| picture.fingerprint));
         let agreed = picture.as_ref().and_then(|picture| Some(picture.agreed?.as_secs()));
-        let named = |node: &NodeKey| newest(&trust, node).map(|grant| grant.site.clone());
+        let named = |node: &NodeKey| newest(trust, node).map(|grant| grant.site.clone());
         let levels = trust.levels(self.store.meta().author());
         let mut shown = MeshOverview {
             level: levels.level().0,
@@ -235,19 +253,15 @@ impl Site {
         let link = seen.and_then(|seen| seen.link);
         let roster = self.records.present();
         let place = roster.place(&node);
-        let rights = trust.current(&node).and_then(|id| trust.grant(&id)).unwrap_or(grant);
-        let carried = rights.carried();
-        let is_unknown = |it: &RightExtent| matches!(it, RightExtent::Scope(it) if roster.name_of(it).is_none() || roster.is_withdrawn(&roster.me(), it));
-        let knows_all = roster.holds_all(&roster.me()) || !carried.iter().any(is_unknown);
         let mut shown = SiteOverview {
-            projects: knows_all.then(|| self.project_names(&carried)),
-            leaving_projects: self.project_names(&rights.leaving()),
+            projects: None,
+            leaving_projects: Vec::new(),
             site: grant.site.clone(),
             node: node.to_string(),
             here,
             standing: standing.into(),
             authority: place.as_ref().is_some_and(|place| place.is_authority),
-            labels: grant.labels.clone(),
+            labels: BTreeMap::new(),
             grant_ends: grant.not_after.0,
             last_seen: seen.and_then(|seen| Some(seen.seen?.latest()?.0.as_secs())),
             last_contact: None,

@@ -160,14 +160,14 @@ impl Site {
             )));
         }
         if !new.includes(old) {
-            if !trust.is_above(&own, &old.node) {
+            if !trust.outranks(&own, &old.node) {
                 return Err(self.not_below(trust, &old.node));
             }
-            new.epoch = trust.next_epoch(&old.node);
+            (new.epoch, new.any_rank) = (trust.next_epoch(&old.node), trust.acts_at_any_rank(&own));
             let levels = trust.levels(self.store.meta().author());
             levels.check_write(&own, RecordKind::GRANT, Some(&new.to_bytes())).map_err(MetaError::Level)?;
         }
-        self.write_edit(old, &new, act).await
+        self.write_edit(old, &new, None, act).await
     }
 
     /// Waits until this site has projects to hand over. Returns the grant that says so.

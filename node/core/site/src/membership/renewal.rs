@@ -6,6 +6,7 @@
 //! adopted too.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +17,10 @@ use mesh::link::Link;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, Incarnation, RecordId, RecordKind, ScopeId};
+use protocol::trust::Renewal;
 use protocol::trust::{Grant, Handshake, LevelRefusal, MeshTrust, RENEW_DAYS};
 use storage::meta::{MeshMembership, MetaError};
 
-use super::ids::free_ids;
 use super::{MeshError, Operation, Site};
 use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
@@ -30,6 +31,16 @@ pub(super) const RENEW: PeerProtocol<[u8; 32], Option<Admission>> = PeerProtocol
     request: Message::canonical(32),
     reply: Message::canonical(MAX_ANSWER),
     route: Route::Separate,
+    timeout: ANSWER,
+};
+
+/// The same request, passed on by a hub for a site that may know no living authority.
+pub(super) const RENEW_FOR: PeerProtocol<(NodeKey, [u8; 32]), Option<Admission>> = PeerProtocol {
+    head: "renew-for/1",
+    callers: Callers::Members,
+    request: Message::canonical(64),
+    reply: Message::canonical(MAX_ANSWER),
+    route: Route::Routine,
     timeout: ANSWER,
 };
 
@@ -128,6 +139,8 @@ impl Site {
         }
         if self.is_clock_confirmed().await && self.renew_by_root(&trust, &own, now).await?
             || self.renew_somewhere(&trust, &own).await
+            // A hub may have renewed it meanwhile.
+            || self.records.trust().grant(&own).is_some_and(|current| current.not_after > grant.not_after)
         {
             return Ok(OwnGrant::Renewed);
         }
@@ -140,7 +153,7 @@ impl Site {
 
     async fn renew_somewhere(&self, trust: &MeshTrust, own: &RecordId) -> bool {
         let Some(member) = self.member.get() else { return false };
-        for authority in self.authorities(trust, own, |_| true) {
+        for authority in self.authorities_by_reach(trust, own).await {
             let asked = match member.link_to_renew(authority).await {
                 Ok(link) => self.renew_over(&link).await,
                 Err(why) => Err(MeshError::Unreached(why.to_string())),
@@ -154,27 +167,22 @@ impl Site {
     }
 
     /// Renews the grant after a peer admitted this site for renewal only: over this link, or at another authority.
-    pub(crate) async fn lapsed(&self, link: Link) {
-        let renewed = {
-            let _renewing = self.renewing.lock().await;
-            self.renew_over(&link).await
-        };
-        if let Err(why) = renewed {
-            tracing::debug!(peer = ?link.peer(), %why, "the grant of this site has lapsed, and this peer gives no new one");
-            self.look.notify_one();
-        }
+    pub(crate) async fn lapsed(&self, link: Link) -> Result<(), MeshError> {
+        self.renew_over(&link).await.inspect_err(|_| self.look.notify_one())
     }
 
     /// Requests a grant from the peer of a link, and adopts it.
     async fn renew_over(&self, link: &Link) -> Result<(), MeshError> {
         let (meta, root) = (self.store.meta(), *self.records.trust().root());
-        let chain = match self.call(&RENEW, link, &meta.membership().grant.0).await {
+        let before = meta.membership();
+        let chain = match self.call(&RENEW, link, &before.grant.0).await {
             Ok(Some(admission)) => believe(admission, root, meta.author()).map_err(|why| why.to_string()),
             Ok(None) => Err("the other site refuses to renew this site's grant".into()),
             Err(why) => Err(why.to_string()),
         };
         meta.ingest(chain.map_err(MeshError::Unreached)?, self.store.due()).await?;
-        if self.take_up_best()? {
+        self.take_up_best()?;
+        if !Arc::ptr_eq(&before, &meta.membership()) {
             tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
             Ok(())
         } else {
@@ -183,14 +191,16 @@ impl Site {
     }
 
     /// Adopts, for writes and handshakes, this site's longest-lasting grant that allows all that the current one does.
-    /// Returns whether the grant changed.
+    /// Returns whether the grant or its renewal changed.
     fn take_up_best(&self) -> Result<bool, MeshError> {
+        let _adopting = self.adopting.lock();
         let (meta, trust) = (self.store.meta(), self.records.trust());
-        let present = meta.membership().grant;
-        let Some(best) = best(&trust, &meta.author(), &present).filter(|best| *best != present) else {
+        let present = meta.membership();
+        let is_new = |path: &Vec<RecordId>| present.chain.iter().map(|held| held.record.id()).ne(path.iter().copied());
+        let Some(path) = best(&trust, &meta.author(), &present.grant).map(|best| trust.proof(&best)).filter(is_new)
+        else {
             return Ok(false);
         };
-        let path = trust.path(&best);
         let chain = meta.held_records(path.clone())?;
         if chain.len() != path.len() || chain.iter().any(|held| held.value.is_none()) {
             return Err(MetaError::Damaged("a grant in this site's chain is missing".into()).into());
@@ -243,13 +253,9 @@ impl Site {
         own: &RecordId,
         suits: impl Fn(&NodeKey) -> bool,
     ) -> Vec<NodeKey> {
-        let (me, everywhere) = (self.store.meta().author(), ScopeId::trust(trust.mesh()));
         let issuer = trust.path(own).iter().rev().nth(1).and_then(|id| Some(trust.grant(id)?.node));
-        let issues = |node: &NodeKey| {
-            trust.lasting(node).is_some_and(|grant| trust.allows(&grant, GrantAction::Issue, &everywhere, None))
-        };
-        let others = trust.nodes().filter(|node| *node != me && Some(*node) != issuer);
-        let mut others: Vec<NodeKey> = others.filter(issues).collect();
+        let all = trust.revokers().filter(|node| *node != self.store.meta().author());
+        let (issuer, mut others): (Vec<_>, Vec<_>) = all.partition(|node| Some(*node) == issuer);
         if !others.is_empty() {
             let turn = usize::try_from(self.random() % others.len() as u64).unwrap_or(0);
             others.rotate_left(turn);
@@ -257,12 +263,38 @@ impl Site {
         issuer.into_iter().chain(others).filter(suits).take(ASKED).collect()
     }
 
-    /// Serves a site's request for its next grant.
+    /// The active authorities, with those first that are known to run.
+    pub(super) async fn authorities_by_reach(&self, trust: &MeshTrust, own: &RecordId) -> Vec<NodeKey> {
+        let Some(member) = self.member() else { return Vec::new() };
+        let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
+        let running = BTreeSet::from_iter(sites.filter(|it| it.fresh || it.link.is_some()).map(|it| it.key));
+        [true, false]
+            .map(|runs| {
+                self.authorities(trust, own, |node| running.contains(node) == runs && !trust.is_suspended(node))
+            })
+            .concat()
+    }
+
+    /// Serves a site's request for its next grant, or passes it on.
     pub(super) async fn renew_peer(self: Arc<Self>, peer: NodeKey, present: [u8; 32]) -> io::Result<Option<Admission>> {
-        Ok(self.renewed(peer, &RecordId(present)).await.unwrap_or_else(|error| {
+        let (renewed, trust) = (self.renew_here(peer, present).await, self.records.trust());
+        if renewed.is_some() {
+            return Ok(renewed);
+        }
+        for authority in self.authorities_by_reach(&trust, &self.store.meta().membership().grant).await {
+            let may = !trust.may_admit(&peer) || trust.lasting(&authority).is_some_and(|it| trust.outranks(&it, &peer));
+            if may && let Ok(renewed @ Some(_)) = self.call(&RENEW_FOR, authority, &(peer, present)).await {
+                return Ok(renewed);
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn renew_here(&self, peer: NodeKey, present: [u8; 32]) -> Option<Admission> {
+        self.renewed(peer, &RecordId(present)).await.unwrap_or_else(|error| {
             tracing::warn!(?peer, %error, "a site's grant could not be renewed");
             None
-        }))
+        })
     }
 
     /// Renews the grant of a site that can't ask for it, if it is due and this site may.
@@ -291,9 +323,12 @@ impl Site {
         }
         check_readable(&trust, &last)?;
         let fresh = self.next_grant(&trust, &own, grant, issues)?;
-        let id = self.write_grant(&fresh, Operation::Update).await?;
+        let renewal =
+            trust.uses_renewals(&own, &peer).then(|| Renewal { not_after: fresh.not_after, ..Renewal::default() });
+        let kept = renewal.is_some().then_some(last);
+        let id = self.write_grant(&fresh, renewal, Operation::Update).await?;
         tracing::info!(site = fresh.site, "a site's grant was renewed");
-        self.admission(id).map(Some)
+        self.admission(kept.unwrap_or(id)).map(Some)
     }
 
     /// Builds the successor of a grant. Its issuer may have had a different range of ids.
@@ -304,9 +339,8 @@ impl Site {
         grant: &Grant,
         issues: bool,
     ) -> Result<Grant, MeshError> {
-        let shared = trust.ids(own);
-        let ids = if shared.includes(grant.ids) { Some(grant.ids) } else { free_ids(trust, shared, issues) };
-        Ok(grant.renewed(ids.ok_or(MeshError::NoIds)?, self.clock.now()))
+        let ids = if issues && trust.ids(own).includes(grant.ids) { grant.ids } else { self.ids_for(trust, issues)? };
+        Ok(grant.renewed(ids, self.clock.now()))
     }
 }
 

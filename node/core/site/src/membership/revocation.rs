@@ -52,7 +52,7 @@ impl Site {
     pub fn removable(&self, site: &str) -> Result<NodeKey, MeshError> {
         let (own, trust) = (self.issues()?, self.records.trust());
         let node = self.node_of(&trust, site)?;
-        let may = trust.is_above(&own, &node) || self.founders_with(&node).is_some();
+        let may = trust.outranks(&own, &node) || self.founders_with(&node).is_some();
         if may { Ok(node) } else { Err(self.not_below(&trust, &node)) }
     }
 
@@ -110,14 +110,16 @@ impl Site {
         Ok(())
     }
 
-    async fn write_revocations(
+    pub(super) async fn write_revocations(
         &self,
         node: NodeKey,
         revocations: Vec<Revocation>,
         act: &AuditContext,
         mut told: Option<EventDetail>,
     ) -> Result<(), MeshError> {
+        let any_rank = self.records.trust().acts_at_any_rank(&self.store.meta().membership().grant);
         for revocation in revocations {
+            let revocation = Revocation { any_rank, ..revocation };
             let (topic, value) = (self.topic(RecordKind::REVOCATION, &node), revocation.to_bytes());
             self.store
                 .meta()
@@ -140,7 +142,7 @@ impl Site {
             VerdictSigner::Root => self.is_authority().map(|_| None)?,
         };
         let (node, now) = (self.node_of(trust, site)?, self.clock.now());
-        if grant.is_some_and(|own| !trust.is_above(&own, &node)) {
+        if grant.is_some_and(|own| !trust.outranks(&own, &node)) {
             return Err(self.not_below(trust, &node));
         }
         if let Some(Timestamp(seconds)) = since.filter(|since| LIKELY_SECONDS.contains(&since.0)) {
@@ -176,18 +178,22 @@ impl Site {
         let (now, scope) = (self.clock.now(), ScopeId::trust(trust.mesh()));
         let may = |evaluate: &NodeKey| match trust.handshake(evaluate, now, false) {
             Handshake::Full(grant) => {
-                trust.is_above(&grant, node)
+                trust.outranks(&grant, node)
                     && trust.allows(&grant, GrantAction::Issue, &scope, None)
                     && !trust.is_suspended(evaluate)
             }
             Handshake::RenewOnly | Handshake::Refused => false,
         };
-        let evaluate = trust.nodes().filter(may).find_map(|evaluate| Some(newest(trust, &evaluate)?.site.clone()));
+        let evaluate = trust.revokers().filter(may).find_map(|evaluate| Some(newest(trust, &evaluate)?.site.clone()));
         let advice = match evaluate {
             Some(site) => format!("use {site} (`portolan --site {site} mesh …`) or the root key"),
-            None => "use the root key (`portolan mesh root request`)".into(),
+            None => "use the root key (`portolan mesh root request remove|revoke SITE --root-key FILE`)".into(),
         };
-        MeshError::NotBelow(format!("this site has no authority over that site: {advice}"))
+        let older = trust.levels(self.store.meta().author()).others_below(FormatLevel::RENEWALS);
+        let older =
+            Some(crate::some(older.iter().map(String::as_str))).filter(|it| !it.is_empty() && !trust.may_admit(node));
+        let upgrade = older.map(|sites| format!(", or upgrade {sites}")).unwrap_or_default();
+        MeshError::NotBelow(format!("this site has no authority over that site: {advice}{upgrade}"))
     }
 
     /// Visits each local record, with whether it had arrived by the moment of `seen`; `None` if unknown.
@@ -310,6 +316,9 @@ pub(super) fn same_name(trust: &MeshTrust, node: &NodeKey, site: &str) -> Vec<No
 
 /// The member sites whose grants this node issued, directly or indirectly.
 pub(super) fn under(trust: &MeshTrust, node: &NodeKey) -> Vec<(NodeKey, String)> {
+    if !trust.may_admit(node) {
+        return Vec::new();
+    }
     let is_under = |(other, _): &(NodeKey, String)| {
         let above = trust.lasting(other).map(|grant| trust.path(&grant)).unwrap_or_default();
         other != node && above.iter().filter_map(|id| trust.grant(id)).any(|grant| grant.node == *node)

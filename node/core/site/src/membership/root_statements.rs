@@ -3,6 +3,8 @@
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{Incarnation, MAX_PREV, RecordId, RecordKey, RecordKind, ValueLayout as _};
+use protocol::record::{KindValue, StoredRecord};
+use protocol::trust::SealedCa;
 use protocol::trust::{
     Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension, Target,
     VerdictOrder, VerdictTerms,
@@ -10,10 +12,12 @@ use protocol::trust::{
 use storage::meta::AuditContext;
 
 use super::editing::SiteEdit;
-use super::ids::{AUTHORITY_BLOCKS, free_ids};
+use super::ids::{AUTHORITY_BLOCKS, free_ranges};
 use super::renewal::{Labels, check_readable};
 use super::revocation::VerdictSigner;
 use super::{MeshError, Site};
+use crate::ca::Authority;
+use crate::ca_escrow;
 use crate::root;
 use crate::root::{SignedRootStatements, UnsignedRootStatements};
 
@@ -35,6 +39,11 @@ pub enum RootAct {
     },
     /// Lift the suspensions of an authority.
     Reinstate,
+    /// Replace the mesh's CA for HTTPS. It applies to no one site.
+    NewCa {
+        /// Also if clients of the former CA are refused at once.
+        force: bool,
+    },
 }
 
 impl Site {
@@ -47,9 +56,12 @@ impl Site {
     ) -> Result<UnsignedRootStatements, MeshError> {
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
-        let node = self.node_of(&trust, site)?;
+        let node = if matches!(what, RootAct::NewCa { .. }) { *trust.root() } else { self.node_of(&trust, site)? };
+        let mut escrow = self.ca_escrow()?;
         let (at, root) = (self.clock.now(), *trust.root());
-        let words = match what {
+        let mut renewed =
+            Vec::from_iter(matches!(what, RootAct::Renew | RootAct::Authority | RootAct::Edit(_)).then_some(node));
+        let mut words = match what {
             RootAct::Renew | RootAct::Authority => {
                 let last = trust.lasting(&node).ok_or_else(|| MeshError::NoSite(site.into()))?;
                 let grant = trust.grant(&last).ok_or_else(|| MeshError::NoSite(site.into()))?;
@@ -73,8 +85,33 @@ impl Site {
                 self.verdict(&trust, self.order(&trust, site, since, VerdictSigner::Root)?, &act).await?
             }
             RootAct::Reinstate => vec![lifting(node, self.heads(RecordKind::SUSPENSION, &node)?)],
+            RootAct::NewCa { force } => {
+                renewed.extend(trust.revokers().filter(|node| !trust.is_suspended(node)));
+                vec![self.ca_statement(escrow.insert(self.new_ca(root, at, force)?))?]
+            }
         };
+        for asked in renewed.into_iter().filter_map(|node| Some(ca_escrow::request(escrow.as_ref()?, node, at))) {
+            words.push(self.ca_statement(&asked)?);
+        }
         Ok(UnsignedRootStatements { root, at, words })
+    }
+
+    fn new_ca(&self, root: NodeKey, now: Timestamp, force: bool) -> Result<SealedCa, MeshError> {
+        self.issues()?;
+        self.check_clock()?;
+        let made = Authority::succeeding(self.certificates.authority().as_deref(), now, &*self.entropy);
+        let (ca, former_until) = made.map_err(|why| MeshError::Invalid(why.to_string()))?;
+        if former_until.is_none() && !force {
+            return Err(MeshError::Invalid("this site can't vouch for a new CA under the former one, so clients would be refused until they have the \
+                 new one: use an earlier authority, or plan for that outage and add --force".into()));
+        }
+        let sealed = ca_escrow::seal(&ca, root, &*self.entropy).map(|sealed| SealedCa { former_until, ..sealed });
+        sealed.ok_or_else(|| MeshError::Invalid("the new CA can't be encrypted for the root key".into()))
+    }
+
+    fn ca_statement(&self, ca: &SealedCa) -> Result<RootStatement, MeshError> {
+        let (kind, key) = (RecordKind::SEALED_CA, RecordKey::hash(&ca.recipient.0));
+        Ok(RootStatement { kind, key, value: ca.to_bytes(), prev: self.heads(kind, &ca.recipient)? })
     }
 
     /// The next grant of a site that has its grant from the root, after an edit; and its labels.
@@ -166,10 +203,28 @@ impl Site {
     /// Ingests signed root statements, and describes them, one per line. They replicate to other sites from here.
     pub async fn receive_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
-        let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
-        let lines = root::lines(&said);
+        let mut said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
+        // A signer of an older version returns the requests for certificates as they were.
+        let sealed_ca = |held: &StoredRecord| {
+            let value =
+                held.value.as_deref().filter(|_| held.record.body().is_some_and(|it| it.kind == RecordKind::SEALED_CA));
+            SealedCa::from_bytes(value?).ok()
+        };
+        let escrow = said.iter().filter_map(sealed_ca).find(|it| it.recipient == root).or(self.ca_escrow()?);
+        let is_request =
+            |it: SealedCa| it.recipient != root && escrow.as_ref().is_some_and(|escrow| escrow.sealed == it.sealed);
+        let is_unissued = said.iter().filter_map(sealed_ca).any(is_request);
+        said.retain(|held| !is_unissued || sealed_ca(held).is_none());
+        let unissued =
+            "no HTTPS certificate was issued, because the signing program is too old: upgrade it, and sign again";
+        if said.is_empty() {
+            return Err(MeshError::Invalid(unissued.into()));
+        }
+        let mut lines = root::lines(&said);
+        lines.extend(is_unissued.then(|| unissued.into()));
         self.store.meta().ingest(said, self.store.due()).await?;
         // The statements may concern this site.
+        self.adopt_certificate();
         self.see_to_grant().await?;
         Ok(lines)
     }
@@ -185,9 +240,12 @@ fn lifting(node: NodeKey, prev: Vec<RecordId>) -> RootStatement {
 fn authority(trust: &MeshTrust, grant: &Grant, at: Timestamp) -> Result<Grant, MeshError> {
     let has_many = grant.ids.count >= AUTHORITY_BLOCKS * IdBlock::SIZE;
     // The root allocates from all ids: the site that did so until now may be gone.
-    let ids = if has_many { Some(grant.ids) } else { free_ids(trust, IdBlock::ALL, true) };
+    // The key picks the range, so that requests which are signed together hardly ever name the same.
+    let free = Vec::from_iter(free_ranges(trust, IdBlock::ALL));
+    let picked = free.get(usize::from(grant.node.0[0]) % free.len().max(1)).copied();
+    let ids = if has_many { grant.ids } else { picked.ok_or(MeshError::NoIds)? };
     let (site, labels) = (grant.site.clone(), grant.labels.clone());
-    let ids = ids.ok_or(MeshError::NoIds)?;
+
     let next = Grant::of_invited(grant.node, site, labels, &[RightExtent::Everything], true, ids, at);
     Ok(Grant { epoch: grant.epoch, serial: grant.serial.saturating_add(1), not_before: grant.not_before, ..next })
 }

@@ -144,7 +144,7 @@ impl Site {
         }
         self.write_again().await;
         self.see_to_grant().await?;
-        self.see_to_certified().await;
+        self.see_to_certified(&mut None).await;
         Ok(self.clock.now())
     }
 

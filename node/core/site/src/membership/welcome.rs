@@ -9,11 +9,11 @@ use protocol::Timestamp;
 use protocol::broadcast::EncodedRecord;
 use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, RecordId, RecordKind, ValueLayout as _};
-use protocol::trust::{Grant, LevelStatement};
+use protocol::trust::{Grant, Handshake, LevelStatement};
 use storage::meta::MetaError;
 
 use super::delete_right::limited;
-use super::ids::free_ids;
+
 use super::{MeshError, Operation, Site};
 use crate::attempt_limit::Tries;
 use crate::invitation;
@@ -91,6 +91,10 @@ impl Site {
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
             let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
+                // A member that lost the response may retry after its invitation was evicted. It has proved its key.
+                if let Handshake::Full(grant) = trust.handshake(&newcomer, now, false) {
+                    return self.admission(grant).map_err(not_now);
+                }
                 self.tries().failed(from, now);
             }
             return outcome;
@@ -121,7 +125,7 @@ impl Site {
     ) -> Result<RecordId, MeshError> {
         self.issues()?;
         let trust = self.records.trust();
-        let ids = free_ids(&trust, self.shared_ids(&trust), invitation.authority).ok_or(MeshError::NoIds)?;
+        let ids = self.ids_for(&trust, invitation.authority)?;
         let Invitation { site, labels, over, authority, .. } = invitation.clone();
         let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), authority, ids, now);
         self.write_first_grant(grant, invitation.may_delete, reads).await
@@ -138,7 +142,7 @@ impl Site {
         if !is_old {
             self.write_join_level(&grant.node, reads).await?;
         }
-        self.write_grant(&limited(grant, may_delete, is_old), Operation::Create).await
+        self.write_grant(&limited(grant, may_delete, is_old), None, Operation::Create).await
     }
 
     /// Records the level that a newcomer reads.
@@ -151,7 +155,7 @@ impl Site {
 
     pub(super) fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
         let meta = self.store.meta();
-        let chain = meta.held_records(self.records.trust().path(&grant))?;
+        let chain = meta.held_records(self.records.trust().proof(&grant))?;
         Ok(Admission { root: meta.membership().root, chain: chain.iter().map(EncodedRecord::of).collect() })
     }
 
@@ -165,7 +169,7 @@ impl Site {
         }
         let mut room = join::MAX_ANSWER / 2;
         for (site, at) in member.some_there(join::MAX_OTHERS).await {
-            let path = trust.lasting(&site).map(|grant| trust.path(&grant)).unwrap_or_default();
+            let path = trust.lasting(&site).map(|grant| trust.proof(&grant)).unwrap_or_default();
             let new: Vec<RecordId> = path.into_iter().filter(|grant| !known.contains(grant)).collect();
             let sheets: Vec<EncodedRecord> =
                 self.store.meta().held_records(new.clone())?.iter().map(EncodedRecord::of).collect();

@@ -63,7 +63,7 @@ impl Admin {
         let (view, mut images) = (self.content.placement_view().await, Vec::new());
         for (index, image) in newest.images.iter().enumerate() {
             let why = if !site.here && !site.is_member() {
-                Some((MissingState::NotForSite, "The site was removed from the mesh, or its grant has expired.".into()))
+                Some((MissingState::NotForSite, "The site was removed from the mesh.".into()))
             } else if !is_for_site(&image) {
                 let project = image.repository.project();
                 Some((MissingState::NotForSite, format!("The site was not invited for the project {project}.")))

@@ -40,6 +40,7 @@ use crate::Admin;
 pub(crate) struct FoundProblems {
     pub(crate) problems: Vec<MeshProblem>,
     pub(crate) closed_sites: Vec<ClosedSite>,
+    expiries: Vec<api_types::overview::Expiry>,
     mesh: MeshOverview,
     has_counted_copies: bool,
 }
@@ -48,8 +49,8 @@ impl Admin {
     /// Lists the problems, the most serious first. Queries no other site.
     #[base::boxed]
     pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalError> {
-        let FoundProblems { problems, closed_sites, .. } = self.find_problems().await?;
-        Ok(MeshProblems { closed_sites, ..problem::ranked(problems) })
+        let FoundProblems { problems, closed_sites, expiries, .. } = self.find_problems().await?;
+        Ok(MeshProblems { closed_sites, expiries, ..problem::ranked(problems) })
     }
 
     pub(crate) async fn find_problems(&self) -> Result<FoundProblems, InternalError> {
@@ -69,10 +70,10 @@ impl Admin {
             deleted_unseen: self.lifecycle.deleted_unseen()?,
             ..self.local_status().await?
         };
-        let machines = match self.site.pending() {
-            Ok(pending) => pending.machines,
+        let (machines, keys) = match self.site.pending() {
+            Ok(pending) => (pending.machines, pending.keys),
             Err(MeshError::Meta(error)) => return Err(error.into()),
-            Err(_) => Vec::new(),
+            Err(_) => Default::default(),
         };
         let links = self.site.own_links(&mesh).await;
         let closed = self.model.read(Acknowledgements::read).closed_sites(&mesh, now);
@@ -99,16 +100,28 @@ impl Admin {
                 received.get(&site.node).into_iter().flat_map(|it| in_use::problems(&site.site, it.figures, &[])),
             );
         }
-        if self.model.may_govern() {
-            found.extend(self.model.read(|snapshot| expiry::credentials(snapshot, now)));
-        }
-        if mesh.has_other_sites() && status.out_of_mesh.is_none() {
-            found.extend(expiry::root_key(&self.site.records().trust(), now));
-        }
+        let (trust, escrow, intermediate) =
+            (self.site.records().trust(), self.site.ca_escrow()?, self.site.certificates().authority());
+        let is_member = mesh.sites.iter().any(|site| site.here && site.is_member()) && status.out_of_mesh.is_none();
+        let expiries = self.model.read(|snapshot| {
+            let facts = expiry::ExpiryFacts {
+                mesh: &mesh,
+                trust: (is_member && mesh.has_other_sites()).then_some(&trust),
+                model: self.model.may_govern().then_some(snapshot),
+                // A new site may have its certificate before the record of the escrow.
+                intermediate: intermediate.as_deref().filter(|_| is_member && !status.catching_up),
+                escrow: escrow.as_ref(),
+                enrolment_keys: &keys,
+                now,
+            };
+            facts.list()
+        });
+        found.extend(expiries.iter().filter_map(|entry| entry.problem(now)));
+        let expiries = expiry::most_urgent(expiries, now);
         let counts = self.placement.copy_counts();
         found.extend(counts.iter().flat_map(copies::problems));
         let problems = self.identify_problems(found, &closed);
-        Ok(FoundProblems { problems, closed_sites: closed, mesh, has_counted_copies: counts.is_some() })
+        Ok(FoundProblems { problems, closed_sites: closed, expiries, mesh, has_counted_copies: counts.is_some() })
     }
 
     /// The problems of this site's jobs and services, which its status does not show.

@@ -98,10 +98,14 @@ impl Problem {
     /// Sets a command that ends with a name. Users paste it into a shell, so it is omitted if the name is not a plain
     /// word.
     pub(super) fn command_for(self, start: &str, name: &str) -> Self {
-        let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        if is_plain { self.command(&format!("{start} {name}")) } else { self }
+        if is_plain(name) { self.command(&format!("{start} {name}")) } else { self }
     }
+}
+
+/// Whether a shell takes a name as one word, and a command not as a flag.
+pub(super) fn is_plain(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
 /// A text with a full stop, and with a capital unless it starts with a name such as a host's.
@@ -160,5 +164,11 @@ pub(super) fn ranked(mut problems: Vec<MeshProblem>) -> MeshProblems {
         *count += 1;
         *count <= MAX_OF_KIND
     });
-    MeshProblems { more: (all - problems.len()) as u64, problems, groups, closed_sites: Vec::new() }
+    MeshProblems {
+        more: (all - problems.len()) as u64,
+        problems,
+        groups,
+        closed_sites: Vec::new(),
+        expiries: Vec::new(),
+    }
 }

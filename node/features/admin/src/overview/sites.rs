@@ -78,7 +78,7 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     found.extend(unreported(facts));
     // Without a connection, what is known about the others may be out of date.
     for site in mesh.sites.iter().filter(|site| site.standing != "ended" && (site.here || mesh.alone.is_none())) {
-        let mut of_site = by_records(site, facts);
+        let mut of_site = by_records(site);
         if site.is_online() {
             of_site.extend(reported(site));
             of_site.extend(lagging(site, facts));
@@ -172,19 +172,8 @@ fn offline(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
 }
 
 /// Returns the problems that this site derives from a site's records and behaviour.
-fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
-    let (name, now, mut found) = (&site.site, facts.now, Vec::new());
-    let ends = Timestamp(if site.here { facts.mesh.grant_ends } else { site.grant_ends });
-    found.extend(rules::grant(ends, now).map(|finding| {
-        let summary = if ends < now {
-            format!("The admission of {name} has expired.")
-        } else {
-            format!("The admission of {name} expires in {}.", period(ends.since(now).as_secs()))
-        };
-        let advice = "Restore its connection to an authority, which renews it by itself. If no authority is left, \
-                      or the root key admitted the site, renew it with the root key";
-        Problem::found(Kind::Grant, &finding, summary, advice).since(Some(ends).filter(|ends| *ends < now))
-    }));
+fn by_records(site: &SiteOverview) -> Vec<Problem> {
+    let (name, mut found) = (&site.site, Vec::new());
     found.extend(rules::record_limit(site).zip(site.record_limit.as_ref()).map(|(finding, limit)| {
         Problem::found(Kind::RecordLimit, &finding, format!("{name} {}.", limit.problem), &finding.fix)
     }));

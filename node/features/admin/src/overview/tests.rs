@@ -158,7 +158,6 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
         (reporting(|it| it.disk_used = 92), Kind::Disk, Warning),
         (reporting(|it| it.last_error = "the last scrub failed".into()), Kind::Ailment, Warning),
         (reporting(|it| it.clock_ahead = u64::MAX), Kind::Clock, Error),
-        (SiteOverview { grant_ends: NOW.0 + 86_400_000, ..running("shop") }, Kind::Grant, Warning),
         (SiteOverview { blamed: Some((2, "a forged record".into())), ..running("shop") }, Kind::Blamed, Warning),
     ] {
         let found: Vec<_> =
@@ -168,7 +167,7 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
     let failing = of(reporting(|it| it.last_error = "replication lags: failing".into()));
     assert_eq!(failing[0].summary, "shop can't fetch the images of a policy: its downloads fail.");
     let lapsed = of(SiteOverview { standing: "lapsed".into(), grant_ends: ago(5).0, fresh: false, ..running("shop") });
-    assert_eq!((kinds(&lapsed), lapsed[0].since), (vec![Kind::Grant, Kind::Authorities], Some(ago(5))));
+    assert_eq!(kinds(&lapsed), [Kind::SiteAway, Kind::Authorities]);
 }
 
 #[test]

@@ -197,7 +197,7 @@ impl Placement {
         let is_leaving = node == self.store.meta().author();
         let (mut repositories, mut unable, mut checked) = (RepositoryWalk::new(self), BTreeSet::new(), 0);
         while let Some((project, name)) = repositories.next().await? {
-            // The roster knows nothing of a site whose grant has lapsed.
+            // The roster knows nothing of a removed site.
             let is_excluded = survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &project.scope);
             if is_excluded || (!is_leaving && self.is_fully_stored(&name).await?) {
                 continue;

@@ -173,14 +173,10 @@ impl Placement {
                 rows.push(LAST_KEPT.row(format!("{prefix}{site}"), &LastKept { digests: digests.clone(), gone: None }));
             }
         }
-        let (trust, roster, mut digests) =
-            (self.site.records().trust(), self.site.records().present(), BTreeSet::new());
-        // A site whose grant has lapsed is in no roster, and may yet return.
-        let is_gone =
-            |node: &NodeKey| !sites.contains(node) && (trust.lasting(node).is_none() || roster.place(node).is_some());
+        let mut digests = BTreeSet::new();
         for (node, mut last) in known {
             let Ok(node) = node.parse::<NodeKey>() else { continue };
-            let (key, gone) = (format!("{prefix}{node}"), is_gone(&node).then(|| last.gone.unwrap_or(now)));
+            let (key, gone) = (format!("{prefix}{node}"), (!sites.contains(&node)).then(|| last.gone.unwrap_or(now)));
             if gone.is_some_and(|gone| now.since(gone) > REPLACEMENT) {
                 rows.push(LAST_KEPT.removal(key));
                 continue;
@@ -327,7 +323,7 @@ impl Placement {
 
     /// Those of the other sites that are not known to be offline.
     async fn reachable(&self, mut sites: Vec<NodeKey>) -> Vec<NodeKey> {
-        let shown = if sites.is_empty() { Vec::new() } else { self.site.shown().await.sites };
+        let shown = if sites.is_empty() { Vec::new() } else { self.site.site_states().await.sites };
         let reachable: BTreeSet<String> =
             shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();
         sites.retain(|site| reachable.contains(&site.to_string()));

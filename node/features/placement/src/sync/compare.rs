@@ -20,8 +20,11 @@ use crate::Placement;
 use crate::rollout::sends;
 
 /// A hash that is the same in all versions.
-pub(super) fn fingerprint(value: &serde_json::Value) -> u64 {
-    blake3::hash(value.to_string().as_bytes()).as_bytes().first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
+pub(super) fn fingerprint(value: &impl serde::Serialize) -> u64 {
+    blake3::hash(&serde_json::to_vec(value).unwrap_or_default())
+        .as_bytes()
+        .first_chunk()
+        .map_or(0, |word| u64::from_le_bytes(*word))
 }
 
 /// The rules that cover one repository, with their shares under construction.

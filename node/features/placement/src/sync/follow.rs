@@ -10,7 +10,6 @@ use base::workers::report;
 use content::PlacementView;
 use protocol::identity::NodeKey;
 use protocol::{RepositoryName, Timestamp};
-use serde_json::json;
 use site::roster::SiteRoster;
 use storage::error::InternalError;
 
@@ -25,6 +24,9 @@ use crate::Placement;
 /// The shortest and the longest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
+
+/// The further pause for each site of the mesh after a round that started over, so that a wave of joins takes few.
+const PAUSE_PER_SITE: Duration = Duration::from_micros(200);
 
 /// The time a round spends on a pass before it checks for new records again.
 const SLICE: Duration = Duration::from_millis(300);
@@ -63,6 +65,7 @@ struct Follower {
     /// The time of the last check of the missing images, and its duration.
     missing_pass: (Duration, Duration),
     last_scrub: Option<Timestamp>,
+    extra_pause: Duration,
     /// The reachable sites, each with whether it had a link, and the time of that check.
     reachable: (BTreeSet<(NodeKey, bool)>, Duration),
     published: Published,
@@ -90,7 +93,7 @@ impl Placement {
             let has_policies = follower.inputs.is_some();
             if has_policies {
                 self.start_jobs().await;
-                self.clock.sleep(PAUSE).await;
+                self.clock.sleep(PAUSE + std::mem::take(&mut follower.extra_pause)).await;
             }
             self.publish_metrics(&mut follower.published);
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
@@ -148,22 +151,24 @@ impl Placement {
         let view = self.content.placement_view().await;
         let scrub = self.jobs.last_ended("scrub");
         let is_same = follower.inputs.as_ref().is_some_and(|(before, known)| {
-            before.rules().is_same(view.rules()) && before.sites() == view.sites() && Arc::ptr_eq(known, &roster)
+            before.rules().is_same(view.rules()) && known.has_rights_of(&roster) && before.sites() == view.sites()
         });
         if is_same && !follower.changes.everywhere && scrub == follower.last_scrub {
+            follower.inputs = Some((view.clone(), roster));
             return Ok(view);
         }
         let has_edits = self.take_policies(&view).await?;
         let is_thorough =
             has_edits || scrub != follower.last_scrub || follower.pass.as_ref().is_some_and(|pass| pass.is_thorough);
-        let sites: Vec<_> = view.sites().iter().map(|site| (&site.name, &site.labels)).collect();
+        let sites: Vec<_> = view.sites().iter().map(|site| (&site.name, &*site.labels)).collect();
         let mut work_queue = self.work_queue();
         (work_queue.valid_from, work_queue.is_stale) = (work_queue.serial + 1, true);
-        work_queue.roster_fingerprint = fingerprint(&json!(sites));
+        work_queue.roster_fingerprint = fingerprint(&sites);
         let (first_serial, began) = (Some(work_queue.valid_from), self.clock.monotonic());
         follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough, began, ..Pass::default() });
         (follower.inputs, follower.last_scrub) = (Some((view.clone(), roster)), scrub);
         follower.changes.everywhere = false;
+        follower.extra_pause = PAUSE_PER_SITE * u32::try_from(sites.len()).unwrap_or(0);
         Ok(view)
     }
 

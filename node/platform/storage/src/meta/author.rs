@@ -46,7 +46,7 @@ pub struct MeshMembership {
     pub root: NodeKey,
     /// The grant it writes under; [`RecordId::NONE`] for the root itself.
     pub grant: RecordId,
-    /// The grants that prove it, from the root's downward, its own last.
+    /// The records of its [`MeshTrust::proof`], the grant itself last.
     pub chain: Vec<StoredRecord>,
 }
 

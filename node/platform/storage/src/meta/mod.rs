@@ -417,7 +417,11 @@ pub fn called(topic: &Topic) -> String {
     let tag = key.as_tag().map(|(repository, tag)| format!("{repository}:{tag}"));
     let manifest = || key.as_manifest().map(|(repository, digest)| format!("{repository}@{digest}"));
     let tag = tag.filter(|_| topic.kind == RecordKind::TAG);
+    let is_about_node = matches!(topic.kind, RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::SUSPENSION);
     tag.or_else(|| manifest().filter(|_| topic.kind == RecordKind::MANIFEST))
+        .or_else(|| {
+            Some(protocol::identity::NodeKey(key.as_bytes().try_into().ok().filter(|_| is_about_node)?).to_string())
+        })
         .unwrap_or_else(|| key.as_bytes().escape_ascii().to_string())
 }
 

@@ -36,6 +36,8 @@
       return [t.places.storage, link('/storage', { site })];
     if (site && (kind === 'images_in_use' || kind === 'stale_image_set'))
       return [t.places.inUse, siteLink(site, { tab: 'use' })];
+    // Enrolment keys and exceptions are described in words.
+    if (kind === 'credential_expiry' && /^(enrolment key|the) /.test(subject ?? '')) return undefined;
     // An access key is named USER/KEY.
     if (kind === 'credential_expiry')
       return subject?.includes('/') ? [t.places.users, link('/users')] : [t.places.robots, link('/robots')];

@@ -29,7 +29,7 @@
   // A removed site's name may have passed to another. Removed ones come last, and are told apart by `node`.
   const namesakes = $derived(mesh.data ? judged(mesh.data, problems.data).filter(({ site }) => site === name) : []);
   const site = $derived(namesakes.find(({ node }) => node === address.value('node')) ?? namesakes.at(0));
-  const isReachable = $derived(!!site && isMember(site) && site.state !== 'offline');
+  const isReachable = $derived(!!site && isMember(site) && site.state !== 'offline' && site.state !== 'expired');
 
   let labels = $state<string>();
   let projects = $state<string>();

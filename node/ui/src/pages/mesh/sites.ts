@@ -16,7 +16,7 @@ export const watchLinks = () => resource(() => body(api.GET('/mesh/links')), { t
 export const watchProblems = () =>
   resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
 
-export const isMember = ({ state }: Site) => state !== 'removed' && state !== 'expired';
+export const isMember = ({ state }: Site) => state !== 'removed';
 
 /** Every `NAME=VALUE` that one of the sites has. */
 export const labelsOf = (sites: Site[]) => [...new Set(sites.flatMap(({ labels }) => labelWords(labels)))].sort(byName);

@@ -68,7 +68,7 @@ impl Site {
 
     /// Stores and logs which sites went offline or came back since the last call.
     pub async fn save_contacts(&self) {
-        let (mesh, before) = (self.shown().await, self.saved_contacts());
+        let (mesh, before) = (self.site_states().await, self.saved_contacts());
         let after = before.updated(&mesh);
         if after == before {
             return;

@@ -66,6 +66,7 @@ fn grant_of(n: u8, actions: &[GrantAction]) -> Grant {
         not_after: Timestamp(u64::MAX),
         serial: 1,
         epoch: 0,
+        any_rank: false,
     }
 }
 

@@ -6,7 +6,8 @@ use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Tag, Timestamp}
 use super::failure::Failure;
 use super::tables::{Kind, StoredRepository};
 use super::writing::Writing;
-use super::{AuditContext, MetaError, MetaStore, tables};
+use super::{MetaError, MetaStore, tables};
+use crate::meta::AuditContext;
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
 use crate::meta::{BlobRow, PublishManifest, PublishOutcome, StoredProject};
 

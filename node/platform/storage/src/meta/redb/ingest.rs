@@ -302,7 +302,9 @@ impl Writing<'_> {
                 acts.push(self.tables.library().promised_id(id)?);
             }
         }
-        match earlier.extended(&acts) {
+        let is_unread = std::cell::Cell::new(false);
+        let stored = |id: &RecordId| self.tables.library().get(id).inspect_err(|_| is_unread.set(true)).ok()?;
+        match earlier.extended(&acts, &stored).filter(|_| !is_unread.get()) {
             Some(trust) => self.trust = Arc::new(trust),
             None => self.trust_again()?,
         }

@@ -82,7 +82,7 @@ use self::replica::StartAs;
 use self::shared::Shared;
 use self::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
 use self::writer::Queue;
-use super::{AuditContext, Author, MetaError, MetaFuture};
+use super::{Author, MetaError, MetaFuture};
 use crate::Health;
 use crate::recovery_requests::RecoveryRequests;
 

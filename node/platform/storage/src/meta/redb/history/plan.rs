@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::cut::{Cut, CutPlanner, MIN_NAMES, NameList};
+use protocol::cut::{Cut, CutPlanner, MIN_NAMES, MIN_TRUST_NAMES, NameList};
 use protocol::identity::NodeKey;
 use protocol::record::{
     MAX_PREV, Position, Record, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord, ValueLayout as _,
@@ -143,7 +143,8 @@ impl MetaStore {
             cuts = choose()?;
         }
         let Some(mut cuts) = cuts else { return Ok(None) };
-        if !is_let_go && cuts.iter().map(Cut::len).sum::<usize>() < MIN_NAMES {
+        let least = if scope == ScopeId::trust(basis.trust.mesh()) { MIN_TRUST_NAMES } else { MIN_NAMES };
+        if !is_let_go && cuts.iter().map(Cut::len).sum::<usize>() < least {
             cuts.clear();
         }
         Ok(Some(CutPlan { basis: Arc::new(basis), latest: counting.latest, cuts }))

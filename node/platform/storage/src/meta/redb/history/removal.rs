@@ -1,6 +1,7 @@
 //! Moves one record out of the set, and back. The callers update the view.
 
 use protocol::record::{Record, RecordId, StoredRecord};
+use protocol::trust::is_renewal;
 use protocol::view::VersionState;
 use redb::ReadableTable;
 
@@ -91,6 +92,9 @@ impl Writing<'_> {
         let version = records::version(&place, number);
         let state = self.tables.kept.promised::<VersionRow>(&version)?.standing(id);
         self.tables.kept.remove(&version)?;
+        if is_renewal(record) {
+            self.tables.acts.remove(&id.0)?;
+        }
         self.tables.records.remove(&number.to_be_bytes())?;
         self.tables.moments.remove(&records::moment(&record.scope(), record.time(), &id))?;
         self.tables.places.remove(&records::place(place.author, place.position, number))?;
@@ -134,6 +138,9 @@ impl Writing<'_> {
         // A peer may have sent it again meanwhile.
         if self.tables.library().get(&id)?.is_none_or(|known| known.value.is_none()) {
             self.keep(&row.held.record, row.held.value.as_deref())?;
+        }
+        if is_renewal(&row.held.record) {
+            self.tables.acts.mark(&id.0)?;
         }
         let (number, _) = self.tables.place_of(&id)?;
         let arrival = self.take_arrival(number)?.min(row.arrival);

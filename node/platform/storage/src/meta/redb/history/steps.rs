@@ -215,6 +215,10 @@ impl Writing<'_> {
             self.release_description(&held.record)?;
             removed.push((held.record.clone(), self.set_aside(held, *by)?));
         }
+        // The renewal that stays repeats those that leave, unless the cut is forged.
+        if removed.iter().any(|(record, _)| self.trust.rests_on(record)) {
+            self.trust_again()?;
+        }
         let more = self.view(|view, set, trust| view.remove_all(set, trust, &removed))?;
         changed.topics.extend(more.topics.into_iter().chain(all().filter_map(|held| Topic::of(&held.record))));
         changed.projects.extend(more.projects);
@@ -289,7 +293,8 @@ impl Writing<'_> {
     }
 
     fn end_review(&mut self, due: Timestamp) -> Result<(), Failure> {
-        self.alert_workers();
+        // Renewals may have returned. This also alerts the workers.
+        self.trust_again()?;
         // A deleted project may have got back pushes that its delete had not seen.
         let mut changed = ViewChanges::default();
         for scope in self.tables.facts.page(&[], None, usize::MAX, tables::read_named)?.items {

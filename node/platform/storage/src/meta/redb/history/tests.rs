@@ -177,6 +177,7 @@ async fn mesh<const N: usize>() -> (Ledger, [Node; N]) {
             not_after: at(u64::MAX),
             serial: 1,
             epoch: 0,
+            any_rank: false,
         };
         let grant = root.grant(&grant, "root", at(1)).unwrap();
         let membership = MeshMembership::by(key, vec![root.set().get(&grant).unwrap()]).unwrap();

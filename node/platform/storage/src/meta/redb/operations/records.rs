@@ -144,6 +144,12 @@ impl MetaStore {
         self.shared.author.key()
     }
 
+    /// Its secret key.
+    #[must_use]
+    pub fn secret(&self) -> &protocol::identity::NodeSecret {
+        self.shared.author.secret()
+    }
+
     /// Signs a statement with this node's key. `context` provides domain separation between kinds of statements.
     pub fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
         self.shared.author.secret().sign(&blake3::derive_key(context, statement))
