@@ -28,6 +28,7 @@ mod links;
 mod listings;
 mod load;
 mod machine;
+mod membership;
 mod mesh;
 mod page;
 mod plan;

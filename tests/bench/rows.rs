@@ -37,6 +37,7 @@ pub(crate) enum Row {
     History,
     Surveys,
     Mesh,
+    Membership,
     Newcomer,
     Rest,
     Growth,
@@ -252,6 +253,15 @@ pub(crate) const ROWS: &[Entry] = &[
         measure: mesh::run,
         disk: |_| GIB,
         method: "Eight processes in separate networks, 20 ms apart. Needs root.",
+    },
+    Entry {
+        row: Row::Membership,
+        name: "membership",
+        measure: crate::membership::run,
+        disk: |_| GIB,
+        method: "5,000 sites join over QUIC, and do not run. The first authority is lost, and the second renews all for \
+                 three years, under libfaketime and with a `gc.history` of 10 s. The measured shops are real metered \
+                 nodes; their CPU at rest is subtracted.",
     },
     Entry {
         row: Row::Newcomer,

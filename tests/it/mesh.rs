@@ -12,6 +12,7 @@ mod history;
 mod https;
 mod immutable;
 mod last_copy;
+mod lifetime;
 mod limits;
 mod messages;
 mod migration;

@@ -156,6 +156,31 @@ impl Fleet {
         site
     }
 
+    /// Loses a site's machine with its disk. A new one takes its address, by `mesh replace` at the authority `by`.
+    pub fn replace(&mut self, at: usize, by: usize) {
+        let mut site = self.sites.remove(at);
+        if !site.node.has_ended() {
+            site.node.kill9();
+        }
+        fs::remove_dir_all(site.node.data()).unwrap();
+        let invitation = self.sites[by - usize::from(at < by)].run(&format!("mesh replace {}", site.name));
+        site.node.setup_mut().set("PORTOLAN__MESH__JOIN", invitation["token"].as_str().unwrap());
+        if BEHIND_HUB.contains(&at) {
+            self.network.join();
+        }
+        site.node.restart();
+        site.node.setup_mut().unset("PORTOLAN__MESH__JOIN");
+        if BEHIND_HUB.contains(&at) {
+            for other in &self.sites[BEHIND_HUB.start..] {
+                self.sites[AUTHORITIES]
+                    .iter()
+                    .for_each(|authority| self.network.keep_apart(&other.host, &authority.host));
+            }
+            self.move_behind_hub(&mut site);
+        }
+        self.sites.insert(at, site);
+    }
+
     /// A leaf prefers authorities as its hubs, so only a firewall keeps it at the regional one.
     fn move_behind_hub(&self, shop: &mut Site) {
         let hub = &self.sites[HUB].name;
