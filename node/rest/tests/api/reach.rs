@@ -64,6 +64,8 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::CUT, Reach::Unsaid("has times and hashes alone, in the scope it is about")),
     (RecordKind::RECEIPT, Reach::Unsaid("has keys and places alone")),
     (RecordKind::LEVEL, Reach::Unsaid("has numbers alone")),
+    (RecordKind::RENEWAL, Reach::Unsaid("has a term and the labels of a site")),
+    (RecordKind::SEALED_CA, Reach::Unsaid("has dates, and a key that only its recipient can decrypt")),
     (RecordKind::SITE, Reach::Unsaid("no version writes it")),
     (RecordKind::USER, Reach::Words(&[("zz-user-name", "memberships and log-ins name people, also offline")])),
     (RecordKind::GROUP, Reach::Words(&[("zz-group-name", "memberships name groups")])),
