@@ -438,7 +438,11 @@ impl Actor {
     fn obey(&mut self, command: Command, now: Duration) {
         // The caller may have gone away.
         match command {
-            Command::Picture(reply) => drop(reply.send(self.picture(now))),
+            Command::Picture(reply) => {
+                let all = (0..self.roster.count()).filter_map(|number| self.roster.nth(number)).collect();
+                drop(reply.send(self.picture(all, now)));
+            }
+            Command::Online(reply) => drop(reply.send(self.picture(self.online_sites(now), now))),
             Command::Figures(reply) => drop(reply.send(Arc::clone(&self.figures))),
             Command::Claimed(site, images, reply) => {
                 let state = |(scope, image)| self.site.holdings.images(scope, site)?.get(&image).copied();
@@ -471,12 +475,15 @@ impl Actor {
         }
     }
 
+    fn online_sites(&self, now: Duration) -> BTreeSet<NodeKey> {
+        let fresh = self.site.presence.sites().filter(|site| self.site.presence.is_fresh(site, now));
+        let online = fresh.chain(self.conns.keys()).chain([&self.me]);
+        online.filter(|site| self.roster.place(site).is_some()).copied().collect()
+    }
+
     fn some_there(&mut self, most: usize, now: Duration) -> Vec<(NodeKey, Vec<PeerAddress>)> {
-        let roster = Arc::clone(&self.roster);
-        let is_there = |site: &NodeKey| self.conns.contains_key(site) || self.site.presence.is_fresh(site, now);
-        let all = (0..roster.count()).filter_map(|number| roster.nth(number));
-        let mut there: Vec<NodeKey> = all.filter(|site| *site != self.me && is_there(site)).collect();
-        there.retain(|site| self.site.role(site) != Some(Role::Leaf));
+        let mut there = Vec::from_iter(self.online_sites(now));
+        there.retain(|site| *site != self.me && self.site.role(site) != Some(Role::Leaf));
         let most = most.min(there.len());
         self.draw.shuffle(&mut there, most);
         let located = there.into_iter().take(most).map(|site| {
@@ -487,17 +494,17 @@ impl Actor {
         located.filter(|(_, at)| !at.is_empty()).collect()
     }
 
-    fn picture(&mut self, now: Duration) -> MeshSnapshot {
-        let keys: BTreeSet<NodeKey> = (0..self.roster.count()).filter_map(|number| self.roster.nth(number)).collect();
+    fn picture(&mut self, keys: BTreeSet<NodeKey>, now: Duration) -> MeshSnapshot {
         let alone = self.site.neighbours().next().is_none().then(|| now.saturating_sub(self.linked));
         let is_alone = alone.is_some_and(|time| time >= ALONE);
         let is_there =
             |key: &NodeKey| !is_alone && self.site.presence.is_fresh(key, now) && !self.site.presence.is_lost(key);
         let site = |key: NodeKey| SitePresence {
             seen: self.site.presence.seen(&key, now),
-            status: self.site.presence.status(&key).cloned(),
+            status: self.site.presence.status(&key).cloned().map(Box::new),
             fresh: key == self.me || is_there(&key),
             role: self.site.role(&key),
+            agreed_rights: self.site.agreed_rights(&key),
             agreed: self
                 .site
                 .agreed_with(&key)

@@ -241,6 +241,7 @@ impl From<NearbySite> for Event {
 #[derive(Debug)]
 enum Command {
     Picture(oneshot::Sender<MeshSnapshot>),
+    Online(oneshot::Sender<MeshSnapshot>),
     Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<(NodeKey, CandidateGround)>>),
     Figures(oneshot::Sender<Arc<[LinkFigures]>>),
     Claimed(NodeKey, Vec<(ScopeId, Digest)>, oneshot::Sender<Vec<bool>>),
@@ -265,7 +266,7 @@ pub struct SitePresence {
     /// The time it was last seen, by each kind of evidence; `None` if never, as far as this site knows.
     pub seen: Option<presence::SiteSightings>,
     /// Its last reported status, and whether there is recent proof that it is up.
-    pub status: Option<presence::PresenceStatus>,
+    pub status: Option<Box<presence::PresenceStatus>>,
     /// Whether that status is recent, and nobody has since found the site unreachable.
     pub fresh: bool,
     /// Its role, if it is a neighbour in the overlay.
@@ -273,6 +274,8 @@ pub struct SitePresence {
     /// The time since this site last agreed with it on all records, over their current link. `None` while the
     /// records of that reconciliation are queued for storage.
     pub agreed: Option<Duration>,
+    /// See [`protocol::site::SiteMachine::agreed_rights`].
+    pub agreed_rights: Option<[(u64, usize); 2]>,
     /// The transport and address of the link that carries records to it.
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,
     /// The number of disconnections for protocol violations, and the last reason.
@@ -403,6 +406,11 @@ impl MeshMember {
     /// The mesh as this site sees it; `None` once it has stopped.
     pub async fn picture(&self) -> Option<MeshSnapshot> {
         self.ask(Command::Picture).await
+    }
+
+    /// The same, without the sites that have neither a link nor a recent status. At a leaf, those are nearly all.
+    pub async fn online(&self) -> Option<MeshSnapshot> {
+        self.ask(Command::Online).await
     }
 
     /// The measurements of this site's links, at most a second old: first the neighbours, then other sites with which

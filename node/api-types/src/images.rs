@@ -132,7 +132,7 @@ pub struct IncompleteImage {
 pub struct PullPrediction {
     #[schemars(with = "Option<String>")]
     pub digest: Option<Digest>,
-    /// `absent`, `excluded`, `blocked`, `refused`, `no_platform`, or `not_stored`, which a pull with the uplink may mend.
+    /// `absent`, `excluded`, `catching_up`, `blocked`, `refused`, `no_platform`, or `not_stored`, which a pull with the uplink may mend.
     pub cause: Option<String>,
     /// The cause in words.
     pub reason: Option<String>,

@@ -439,6 +439,14 @@ impl RequestContext {
         Ok(permit)
     }
 
+    /// Waits briefly until this site has caught up on the project of a request, and fails if it has not.
+    pub(super) async fn await_records(&self, is_behind: impl Fn() -> bool + Sync) -> Result<(), Error> {
+        if is_behind() && !Box::pin(self.site().await_catch_up(&is_behind)).await {
+            return Err(Error::unavailable(5, "this site has not caught up on the project yet: try again"));
+        }
+        Ok(())
+    }
+
     /// As [`RequestContext::permit`], for one check among several: no error, no challenge.
     pub fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
         self.authorizer().permit::<R>(&self.principal, name).ok()

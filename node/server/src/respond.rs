@@ -142,7 +142,7 @@ pub(crate) async fn route_here(
     }
     if call.site().is_catching_up()
         && (path.starts_with("/v2/") || path == "/service/token")
-        && !Box::pin(call.site().await_catch_up()).await
+        && !Box::pin(call.site().await_catch_up(&|| call.site().is_catching_up())).await
     {
         let message =
             "this site has joined a mesh or lost its metadata, and has not received its records yet: try again";

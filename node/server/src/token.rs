@@ -82,6 +82,11 @@ async fn issue(
     shown: Option<ClientCredentials>,
     asked: &[TokenScope],
 ) -> Result<Response, Error> {
+    let is_behind = |scope: &TokenScope| match scope {
+        TokenScope::Repository { name, .. } => call.authorizer().awaits_records(principal, name),
+        TokenScope::Catalog => false,
+    };
+    call.await_records(|| !asked.is_empty() && asked.iter().all(is_behind)).await?;
     let mut granted = Vec::new();
     for (at, scope) in asked.chunks(1).enumerate() {
         // Each scope may be compared with thousands of grants.

@@ -105,9 +105,11 @@ impl Node {
             async |(transfers, kept)| transfers.site().after_adoption(Box::pin(transfers.follow(kept))).await,
         );
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
-        node.worker("first reconciliation", &(Arc::clone(site), Arc::clone(model)), async |(site, model)| {
-            site.follow_catch_up(&model).await
-        });
+        node.worker(
+            "first reconciliation",
+            &(Arc::clone(site), Arc::clone(&self.services.registry)),
+            async |(site, registry)| site.follow_catch_up(|projects, is_last| registry.heal(projects, is_last)).await,
+        );
         node.worker("recovery of files", &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
             site.follow_recovery(&scope).await
         });

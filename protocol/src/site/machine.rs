@@ -63,6 +63,8 @@ pub(super) struct LinkedNeighbour {
     rights: [(u64, usize); 2],
     /// The end of the last complete reconciliation on this link.
     pub(super) agreed: Option<Duration>,
+    /// The value of `rights` when that reconciliation began, or else when the link did.
+    pub(super) agreed_rights: [(u64, usize); 2],
 }
 
 /// The state of a site in one run of its process.
@@ -249,6 +251,14 @@ impl SiteMachine {
         self.linked.get(peer)?.agreed
     }
 
+    /// The [`Roster::rights_version`] of this site and of a neighbour, under which they last agreed. `None` while they
+    /// reconcile, or the store fails.
+    #[must_use]
+    pub fn agreed_rights(&self, peer: &NodeKey) -> Option<[(u64, usize); 2]> {
+        let is_settled = self.store_failing_since().is_none() && self.running.keys().all(|(other, _)| other != peer);
+        self.linked.get(peer).filter(|_| is_settled).map(|it| it.agreed_rights)
+    }
+
     /// Holds back ordinary broadcast to a peer whose connection is congested.
     pub fn congested(&mut self, peer: &NodeKey, until: Duration) {
         self.broadcast.hold(peer, until);
@@ -321,7 +331,8 @@ impl SiteMachine {
     fn link(&mut self, peer: NodeKey, step: &Step<'_>) {
         let places = [&self.me, &peer].map(|site| step.roster.place(site));
         let rights = [&self.me, &peer].map(|site| step.roster.rights_version(site));
-        self.linked.insert(peer, LinkedNeighbour { places, rights, agreed: self.agreed_with(&peer) });
+        let agreed_rights = self.linked.get(&peer).map_or(rights, |it| it.agreed_rights);
+        self.linked.insert(peer, LinkedNeighbour { places, rights, agreed_rights, agreed: self.agreed_with(&peer) });
         self.broadcast.up(peer, step.now, step.roster);
         self.presence.up(peer, step.now, step.roster);
         self.holdings.up(peer, step.now, step.roster);

@@ -70,6 +70,8 @@ pub(super) struct Reconciliation {
     pub(super) id: ReconcileId,
     /// The time of the last frame received or records sent.
     pub(super) progressed: Duration,
+    /// The [`Roster::rights_version`] of this site and of the peer at the start.
+    pub(super) rights: [(u64, usize); 2],
     trust_scope: ScopeId,
     checks_rights: bool,
     nonce: Nonce,
@@ -100,6 +102,7 @@ impl Reconciliation {
         let mut new = Self {
             id,
             progressed: step.now,
+            rights: [step.roster.me(), id.peer].map(|site| step.roster.rights_version(&site)),
             trust_scope: plan.trust_scope,
             checks_rights: plan.checks_rights,
             nonce,

@@ -147,6 +147,7 @@ impl SiteMachine {
     ) {
         let Some(running) = self.find(id) else { return };
         running.progressed = step.now;
+        let rights = running.rights;
         for action in call(running, step) {
             match action {
                 Action::Send(frame) => step.effects.push(SiteEffect::SendFrame(id, frame)),
@@ -158,7 +159,7 @@ impl SiteMachine {
                     self.end(id, step);
                     self.broadcast.met(&id.peer);
                     if let Some(neighbour) = self.linked.get_mut(&id.peer).filter(|_| !is_partial) {
-                        neighbour.agreed = Some(step.now);
+                        (neighbour.agreed, neighbour.agreed_rights) = (Some(step.now), rights);
                     }
                     step.effects.extend((!is_partial).then_some(SiteEffect::Agreed));
                 }

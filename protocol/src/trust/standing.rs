@@ -32,7 +32,8 @@ pub(super) struct Counted {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) level: u32,
-    pub(super) grants: BTreeSet<RecordId>,
+    /// Sorted.
+    pub(super) grants: Vec<RecordId>,
     pub(super) endings: BTreeMap<RecordId, Arc<Ending>>,
     pub(super) suspended: BTreeMap<RecordId, UpTo>,
 }
@@ -89,7 +90,7 @@ impl Counted {
 
 impl Standing {
     pub(super) const fn at(level: u32) -> Self {
-        Self { level, grants: BTreeSet::new(), endings: BTreeMap::new(), suspended: BTreeMap::new() }
+        Self { level, grants: Vec::new(), endings: BTreeMap::new(), suspended: BTreeMap::new() }
     }
 }
 
@@ -124,7 +125,9 @@ pub(super) fn reaches(upto: &UpTo, position: Position) -> bool {
 }
 
 impl RightExtent {
-    fn covers(&self, scope: &ScopeId, project: Option<&ProjectName>) -> bool {
+    /// Whether it includes a scope, or the project of this name.
+    #[must_use]
+    pub fn covers(&self, scope: &ScopeId, project: Option<&ProjectName>) -> bool {
         match self {
             Self::Everything => true,
             Self::Scope(own) => own == scope,
@@ -207,7 +210,8 @@ impl MeshTrust {
         // A revocation of one node can let another endorse, which that node's own state does not show.
         let asked = &self.asked(&nodes) ^ &earlier.asked(&nodes);
         nodes.retain(|node| {
-            let own = self.nodes.get(node).map(|own| Standing { grants: &own.grants - gained, ..own.clone() });
+            let grants = self.grants_of(node).filter(|id| !gained.contains(id)).collect();
+            let own = self.nodes.get(node).map(|own| Standing { grants, ..own.clone() });
             own.as_ref() != earlier.nodes.get(node)
         });
         nodes.into_iter().chain(asked.into_iter().map(|(_, by)| by)).collect()

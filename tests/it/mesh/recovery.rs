@@ -71,11 +71,6 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
         damage(&shop.data().join("meta.redb"));
         shop.restart();
         until_administered(&shop);
-        assert_eq!(
-            shop.admin().get("/api/v2.0/mesh/node/image-sets").json()["figures"]["pullable"],
-            images.len(),
-            "{name}"
-        );
         assert_eq!(tags(&shop, APP).len(), images.len(), "{name}");
         images.iter().for_each(|image| pull(&shop, APP, image));
         run(&hub, &rollout);
@@ -83,9 +78,19 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
         run(&shop, "snapshot");
     }
 
+    let pullable = || shop.admin().get("/api/v2.0/mesh/node/image-sets").json()["figures"]["pullable"].clone();
+    wait::until("the images in use", SOON, || (pullable() == images.len()).then_some(()));
+
+    run(&hub, "project create loose --sparse");
+    in_step(&hub, &shop);
     hub.stop();
-    let unsent = push_layers(&shop, "library/app:unsent", &["unsent"], 100_000);
+    let [unsent, moved, _] = ["library/app:unsent", "library/app:moved", "loose/app:1"]
+        .map(|name| push_layers(&shop, name, &[name], 100_000));
+    run(&shop, "audit list");
     shop.kill9();
+    hub.restart();
+    let later = push_layers(&hub, "library/app:moved", &["later"], 100);
+    hub.stop();
     fs::write(shop.data().join("meta.redb"), "").unwrap();
     let web = shop.web();
     // The snapshot may lack a block, so the shop is not ready before the hub is back.
@@ -103,6 +108,49 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
     });
     run(&shop, "scrub");
     assert!(stores(&shop, &unsent.layers[0]) && shop.cli(&["status"]).stdout().contains("lost its metadata"));
+    for (tag, image) in [("unsent", &unsent), ("moved", &later)] {
+        let listed = shop.web().get(&format!("/api/v2.0/projects/library/repositories/app/artifacts/{tag}"));
+        assert_eq!(listed.json()["digest"], image.digest.to_string(), "{tag}");
+    }
+    [unsent, moved].iter().for_each(|image| pull(&shop, APP, image));
+    let lost = || {
+        let problems = shop.cli(&["problem", "list", "--output", "json"]).everything();
+        ["app:unsent@", "app:moved@", "loose/app:1@", "the names of"].map(|it| problems.contains(it))
+    };
+    assert_eq!(lost(), [false, true, true, false]);
+    push_layers(&shop, "loose/app:1", &["again"], 100);
+    assert_eq!(lost(), [false, true, false, false]);
+}
+
+#[test]
+fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
+    let mut hub = TestNode::with(setup(None));
+    run(&hub, "project create charts --public");
+    run(&hub, "project create crew");
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
+    let mut ship = TestNode::with(setup(Some(invite(&hub, "ship", &["--project", "charts", "--project", "crew"]))));
+    run(&hub, "snapshot");
+    ship.stop();
+    let [image, chart] = ["library/app:1", "charts/app:1"].map(|name| push_layers(&hub, name, &[name], 100));
+    hub.stop();
+    fs::write(hub.data().join("meta.redb"), "").unwrap();
+    hub.restart();
+    pull(&hub, APP, &image);
+    drop(shop);
+    hub.kill9();
+    hub.restart();
+    for (path, status) in [
+        ("/v2/library/app/manifests/1", 200),
+        ("/v2/charts/app/manifests/1", 503),
+        ("/service/token?scope=repository:charts/app:pull", 503),
+        ("/api/v2.0/projects/charts/repositories", 401),
+        ("/v2/crew/app/manifests/1", 401),
+    ] {
+        hub.web().get(path).expect(status);
+    }
+    assert!(hub.cli(&["problem", "list"]).everything().contains("has not caught up on the project charts"));
+    ship.restart();
+    pull(&hub, "charts/app", &chart);
 }
 
 #[test]

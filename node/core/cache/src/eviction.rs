@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use auth::policy::rights::matches;
-use model::ProxySettings;
+use model::{ProjectSet, ProxySettings};
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Tag};
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use storage::store::StoreError;
 
-use crate::index::Victim;
+use crate::index::{Lapsing, Victim};
 use crate::{Inner, ProxyCache};
 
 /// The lease on cached content in the store. It is longer than a machine stays switched off.
@@ -54,6 +54,26 @@ impl ProxyCache {
         if self.0.lease_day.swap(day, Ordering::Relaxed) != day && self.0.next_lapsing().is_some() {
             self.0.renew_leases().await;
         }
+    }
+
+    /// Links the files of these caches again, after the metadata has gone back to a snapshot.
+    pub async fn adopt_files(&self, projects: &ProjectSet) -> Result<(), StoreError> {
+        let (inner, store) = (&self.0, &self.0.parts.store);
+        let items = inner.index().lapsing(Timestamp(u64::MAX), usize::MAX);
+        for Lapsing { project, digest, repositories, had_lease } in items {
+            // An item is listed when its download begins, which gives no right to another project's bytes.
+            let is_own =
+                had_lease || store.meta().held(&digest)?.is_none() || store.meta().is_in_project(&digest, &project)?;
+            for name in repositories.iter().filter(|it| is_own && projects.covers(&project, &it.project())) {
+                if let Err(error) = store.adopt_file((name, project), digest, inner.act(), &inner.parts.scope).await {
+                    tracing::warn!(%digest, %error, "cached content can't be adopted");
+                }
+                inner.record(|index, _| index.kept(&project, &digest, Timestamp(0)));
+            }
+            base::workers::yield_now().await;
+        }
+        inner.renew_leases().await;
+        Ok(())
     }
 
     /// Evicts while the disk is `short` of some bytes, regardless of the caches' limits.
@@ -109,7 +129,10 @@ impl Inner {
             }
             if is_here {
                 self.index().kept(&lapsing.project, &lapsing.digest, until);
-            } else if was_arriving || self.is_arriving(&lapsing.digest) {
+            } else if was_arriving
+                || self.is_arriving(&lapsing.digest)
+                || lapsing.repositories.iter().any(|name| self.parts.model.is_behind_on(name))
+            {
                 // The next pass extends its lease, even if nothing else changes.
                 self.changes.fetch_add(1, Ordering::Relaxed);
             } else {
@@ -126,11 +149,11 @@ impl Inner {
         self.with_policy_pins(&project)
     }
 
-    /// Starts an eviction; `None` until the images in use are known.
+    /// Starts an eviction; `None` until the projects and the images in use are known.
     async fn begin_eviction(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let turn = self.evicting.lock().await;
         self.has_new_pins.store(false, Ordering::SeqCst);
-        (!self.awaits_in_use.load(Ordering::SeqCst)).then_some(turn)
+        (!self.awaits_in_use.load(Ordering::SeqCst) && !self.parts.fetch.site().is_catching_up()).then_some(turn)
     }
 
     async fn make_room(&self) {

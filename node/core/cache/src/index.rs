@@ -123,6 +123,8 @@ pub(super) struct Victim {
 /// An item whose lease must be renewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lapsing {
+    /// Whether it is known to have arrived.
+    pub(super) had_lease: bool,
     pub(super) project: ScopeId,
     pub(super) digest: Digest,
     pub(super) repositories: BTreeSet<RepositoryName>,
@@ -438,6 +440,7 @@ impl CacheIndex {
         let all = self.0.iter().flat_map(|(project, rack)| rack.items.iter().map(move |item| (project, item)));
         let lapsing = all.filter(|(_, (_, item))| item.kept < until).take(most);
         let lapsing = lapsing.map(|(project, (digest, item))| Lapsing {
+            had_lease: item.kept > Timestamp(0),
             project: *project,
             digest: *digest,
             repositories: item.repositories.clone(),

@@ -77,7 +77,7 @@ impl ProxyCache {
 
     async fn serve(self, peer: NodeKey, Lookup { scope, repository, query }: Lookup) -> io::Result<Reply> {
         let proxied = self.proxied(&repository).filter(|it| it.scope == scope && it.check_included().is_ok());
-        let proxied = proxied.filter(|_| !self.0.parts.fetch.site().is_catching_up());
+        let proxied = proxied.filter(|_| !self.0.parts.model.is_behind_on(&repository));
         let Some(proxied) = proxied.filter(|_| self.0.parts.fetch.may_serve(&peer, &scope, &repository)) else {
             return Ok(Reply::Unavailable);
         };

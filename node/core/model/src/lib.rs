@@ -30,6 +30,7 @@ mod names;
 pub mod permission;
 mod placement;
 mod presets;
+mod project_set;
 mod projects;
 pub mod proxied;
 pub mod replication_selection;
@@ -81,6 +82,7 @@ pub use linking::AccountLink;
 pub use login_at::SiteSelector;
 pub use placement::PlacementRules;
 pub use presets::{KINDS, PRESETS, PublicRegistry};
+pub use project_set::ProjectSet;
 pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange, WAS_SPARSE};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
@@ -217,6 +219,19 @@ impl Model {
             self.snapshot.update(|snapshot| snapshot.hide(scopes));
             self.changes.send_replace(());
         }
+    }
+
+    /// Sets the projects on which this site has caught up. The members and settings of all others give no rights.
+    pub fn set_caught_up(&self, projects: &ProjectSet) {
+        if *self.snapshot.get().caught_up != *projects {
+            self.snapshot.update(|snapshot| snapshot.caught_up = Arc::new(projects.clone()));
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Whether this site has yet to catch up on a repository's project.
+    pub fn is_behind_on(&self, name: &protocol::RepositoryName) -> bool {
+        self.read(|snapshot| snapshot.project_of_repository(name).is_some_and(|it| snapshot.is_behind(it)))
     }
 
     /// Subscribes to a signal for each applied change.

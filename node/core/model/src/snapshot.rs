@@ -68,6 +68,7 @@ pub struct ModelSnapshot {
     scopes: BTreeMap<ScopeId, ProjectName>,
     /// The projects that were taken from this site, with their last values.
     pub(super) hidden: BTreeMap<ScopeId, Option<Value>>,
+    pub(super) caught_up: Arc<crate::ProjectSet>,
     pub(super) accounts: DetailIndex,
     pub(super) users: IdIndex<Arc<str>, NamedValue<User>>,
     /// User names, indexed by their lower-case form.
@@ -113,6 +114,7 @@ impl ModelSnapshot {
             project_ids: IdIndex::default(),
             scopes: BTreeMap::new(),
             hidden: BTreeMap::new(),
+            caught_up: Arc::new(crate::ProjectSet::all()),
             accounts: DetailIndex::default(),
             users: IdIndex::default(),
             spellings: BTreeMap::new(),
@@ -328,6 +330,12 @@ impl ModelSnapshot {
             RecordKind::ROBOT => self.take_robot(None, Arc::clone(name), value),
             _ => {}
         }
+    }
+
+    /// Whether this site has yet to catch up on a project.
+    #[must_use]
+    pub fn is_behind(&self, project: &ProjectEntry) -> bool {
+        !self.caught_up.covers(&project.scope, &project.name)
     }
 
     /// See [`crate::Model::hide_projects`].

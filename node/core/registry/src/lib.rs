@@ -9,6 +9,7 @@ mod copies;
 mod damage;
 mod delete;
 mod follower;
+pub mod healing;
 mod metrics;
 mod outage;
 mod pull;

@@ -258,6 +258,8 @@ impl Site {
         protocols.add(&time::TIME, self, async |site, _, ()| Ok(site.own_time()));
         protocols.add(&leaving::LEAVE, self, Self::take_leave);
         protocols.add(&projects::HANDED_OVER, self, Self::end_hand_over);
+        protocols
+            .add(&catch_up::CAUGHT_UP, self, async |site, peer, asked| Ok(site.report_caught_up(peer, asked).await));
     }
 
     /// Sets the handlers for peers. Called once, before the node joins the mesh.

@@ -11,16 +11,16 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::workers::report;
 use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
-use model::Model;
+use model::{Model, ProjectSet};
 use protocol::ProjectName;
 use protocol::broadcast::EncodedRecord;
 use protocol::io::Clock;
 use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
-use protocol::trust::MeshTrust;
+use protocol::trust::{MeshTrust, RightExtent};
 use storage::Store;
 use storage::meta::{Ingested, MetaError, MetaFuture};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::roster::SiteRoster;
 
@@ -41,6 +41,10 @@ pub struct SiteRecords {
     updated: Mutex<protocol::Timestamp>,
     /// The names of the projects that were taken from this site. The flag spares pulls the lock while there are none.
     withdrawn: (AtomicBool, Mutex<BTreeSet<String>>),
+    /// The projects on which this site has caught up, and the time at which it last added any.
+    caught_up: Mutex<(ProjectSet, Option<Duration>)>,
+    /// Signals a change of those, or of the roster.
+    pub(crate) projects_changed: Notify,
     /// Also signals changes of the roster, which changes with time alone when a grant lapses.
     changes: watch::Sender<u64>,
 }
@@ -62,6 +66,8 @@ impl SiteRecords {
             clock,
             roster,
             withdrawn: Default::default(),
+            caught_up: Mutex::new((ProjectSet::all(), None)),
+            projects_changed: Notify::new(),
             changes: watch::Sender::new(0),
         };
         this.follow_withdrawals(&this.present());
@@ -70,9 +76,32 @@ impl SiteRecords {
 
     fn follow_withdrawals(&self, roster: &SiteRoster) {
         let (names, gone) = roster.withdrawn_here();
+        let (caught_up, _) = &mut *self.caught_up.lock();
+        if let Some(carried) = roster.carried(&roster.me()) {
+            *caught_up = caught_up.intersection(&carried, &roster.names);
+        }
+        // A project that is leaving still gets its records.
+        let leaving =
+            roster.names.iter().filter(|(scope, name)| names.contains(name.as_str()) && !gone.contains(scope));
+        let leaving = leaving.map(|(scope, _)| RightExtent::Scope(*scope));
+        self.model.set_caught_up(&ProjectSet(leaving.chain(caught_up.0.clone()).collect()));
         self.withdrawn.0.store(!names.is_empty(), Ordering::Relaxed);
         *self.withdrawn.1.lock() = names;
         self.model.hide_projects(&gone);
+        self.projects_changed.notify_one();
+    }
+
+    pub(crate) fn caught_up(&self) -> (ProjectSet, Option<Duration>) {
+        self.caught_up.lock().clone()
+    }
+
+    /// Changes the projects on which this site has caught up. Those that it does not carry are left out.
+    pub(crate) fn change_caught_up(&self, at: Option<Duration>, change: impl FnOnce(&mut ProjectSet)) {
+        let (roster, mut state) = (self.roster.lock(), self.caught_up.lock());
+        change(&mut state.0);
+        state.1 = at;
+        drop(state);
+        self.follow_withdrawals(&roster);
     }
 
     /// Whether a project was taken from this site.
@@ -81,7 +110,7 @@ impl SiteRecords {
         self.withdrawn.0.load(Ordering::Relaxed) && self.withdrawn.1.lock().contains(project)
     }
 
-    pub(crate) fn model(&self) -> &Model {
+    pub(crate) fn model(&self) -> &Arc<Model> {
         &self.model
     }
 

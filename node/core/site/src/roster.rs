@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::ProjectSet;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordId, ScopeId, StoredRecord};
@@ -50,7 +51,7 @@ pub struct SiteRoster {
     class_numbers: Arc<BTreeMap<Vec<Vec<GrantRight>>, usize>>,
     /// A grant of each class that has sites. They all may hold the same scopes.
     classes: Vec<Option<RecordId>>,
-    names: BTreeMap<ScopeId, ProjectName>,
+    pub(crate) names: BTreeMap<ScopeId, ProjectName>,
     /// The classes that may hold each scope: a project's, or that of user details.
     allowed: BTreeMap<ScopeId, Classes>,
     audiences: Vec<Audience>,
@@ -254,6 +255,18 @@ impl SiteRoster {
         }
         let gone = lost.iter().filter(|(scope, name)| !self.trust.allows(&own, GrantAction::Hold, scope, Some(name)));
         (names, gone.map(|(scope, _)| **scope).collect())
+    }
+
+    /// The projects that a site serves; `None` if it has no grant.
+    pub(crate) fn carried(&self, site: &NodeKey) -> Option<ProjectSet> {
+        let grant = self.trust.grant(&self.trust.current(site)?)?;
+        Some(ProjectSet(if grant.epoch > 0 { grant.carried() } else { &grant.carried() | &grant.leaving() }))
+    }
+
+    /// Those of some projects that both this site and another serve.
+    pub(crate) fn shared_with(&self, site: &NodeKey, projects: &ProjectSet) -> ProjectSet {
+        let [own, theirs] = [&self.me, site].map(|site| self.carried(site).unwrap_or_default());
+        projects.intersection(&theirs, &self.names).intersection(&own, &self.names)
     }
 
     /// Whether a site may hold every project.

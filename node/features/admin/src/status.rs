@@ -100,7 +100,7 @@ impl Admin {
             let state = if recovery.is_pending {
                 "it collects no garbage until its records have returned"
             } else {
-                "`portolan rebuild-index` finds pushes that had reached no other site, for 30 days. Repeat any `keep` or `import --cache` that is missing"
+                "`portolan rebuild-index` finds pushes that are not back, for 30 days. Repeat any `keep` or `import --cache` that is missing"
             };
             format!(
                 "this site lost its metadata, and rebuilt it at {:.19}Z: {state}",

@@ -69,6 +69,7 @@ impl Bundles {
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
         let (meta, _ledgers) = (self.store.meta(), self.state.unconfirmed.lock().await);
         let mut ledger = Ledger::load(meta, &statement.exporter.key)?;
+        let is_newest = statement.receiver.is_some() && statement.sequence >= ledger.heard.0;
         if statement.receiver.is_some() {
             if statement.incremental && statement.sequence > ledger.heard.0.saturating_add(1) {
                 notes.push(format!("bundle {} has not been imported here: import it too", statement.sequence - 1));
@@ -79,7 +80,9 @@ impl Bundles {
         // A bundle with skipped items may be imported again.
         if problems.is_empty() {
             ledger.record_imported(mark);
-            self.site.end_catch_up().await?;
+            if is_newest && notes.is_empty() || self.site.is_catching_up() {
+                self.site.catch_up_by_bundle(&statement.exporter.key).await?;
+            }
         }
         ledger.save(meta, &statement.exporter.key).await?;
         problems.extend(incomplete.iter().map(|name| {

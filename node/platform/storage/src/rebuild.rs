@@ -297,7 +297,7 @@ impl Rebuild {
 
 /// Parses a manifest without its `Content-Type`. An OCI manifest need not state its type, which is then inferred from
 /// its fields.
-fn read_manifest(bytes: &[u8]) -> Option<Manifest> {
+pub(crate) fn read_manifest(bytes: &[u8]) -> Option<Manifest> {
     if bytes.iter().find(|byte| !byte.is_ascii_whitespace()) != Some(&b'{') {
         return None;
     }

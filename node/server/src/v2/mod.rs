@@ -80,6 +80,11 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Some(None) => return (label, mirror_routes::nothing(call, &route)),
         None => route,
     };
+    if let Some(name) = route.repository()
+        && let Err(error) = call.await_records(|| call.authorizer().awaits_records(&call.principal, name)).await
+    {
+        return (label, Err(error));
+    }
     let follower = call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads());
     let answer = 'answer: {
         if let Some(follower) = follower

@@ -54,6 +54,7 @@ fn ignores_pulls(snapshot: &ModelSnapshot, account: PrincipalKind) -> bool {
 fn allows(snapshot: &ModelSnapshot, principal: &Principal, action: RepositoryAction, name: &RepositoryName) -> bool {
     let (project, on) = (|| snapshot.project_of_repository(name), AccessTarget::Repository(name));
     principal.key_allows(action, || project().map(|project| project.scope))
+        && project().is_none_or(|project| !snapshot.is_behind(project))
         && (action != RepositoryAction::Push || project().is_none_or(|project| project.proxied.is_none()))
         && rights::because_of_any_name(snapshot, principal.kind(), permission_of(action), on).is_some()
 }
@@ -102,6 +103,15 @@ impl Authorizer {
                 return Ok(Permit { holder: PrincipalKind::Operator, ignores_pulls, ..permit });
             }
             Err(denied(principal))
+        })
+    }
+
+    /// Whether this site has yet to catch up on a repository's project, and the caller may be told so.
+    #[must_use]
+    pub fn awaits_records(&self, principal: &Principal, repository: &RepositoryName) -> bool {
+        self.model.read(|snapshot| {
+            let project = snapshot.project_of_repository(repository).filter(|it| snapshot.is_behind(it));
+            project.is_some_and(|it| it.settings.public || rights::knows_of(snapshot, principal.kind(), it))
         })
     }
 

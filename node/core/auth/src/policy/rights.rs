@@ -86,8 +86,9 @@ pub fn because(
     if is_administrator(snapshot, who) {
         return Some(if who == PrincipalKind::Operator { Because::Operator } else { Because::Administrator });
     }
-    let public = on.project_in(snapshot).filter(|project| is_open_to_all(project, permission)).map(|_| Because::Public);
-    public.or_else(|| own(snapshot, who, permission, on))
+    let public =
+        on.project_in(snapshot).filter(|project| is_open_to_all(project, permission) && !snapshot.is_behind(project));
+    public.map(|_| Because::Public).or_else(|| own(snapshot, who, permission, on))
 }
 
 /// As [`because`]. A cached image of Docker Hub has two names, and a right on either is one on the repository.
@@ -122,6 +123,11 @@ pub fn own(
         PrincipalKind::Operator => Some(Because::Operator),
         PrincipalKind::Anonymous => None,
         PrincipalKind::User(_) if is_administrator(snapshot, who) => Some(Because::Administrator),
+        PrincipalKind::User(_) | PrincipalKind::Robot(_)
+            if on.project_in(snapshot).is_some_and(|it| snapshot.is_behind(it)) =>
+        {
+            None
+        }
         PrincipalKind::User(id) => by_membership(snapshot, id, on.project_in(snapshot)?, permission, on),
         PrincipalKind::Robot(id) => by_robot(snapshot, snapshot.robot_by_id(id)?, permission, on),
     }

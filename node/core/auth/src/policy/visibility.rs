@@ -84,7 +84,7 @@ impl Visibility {
                 Part::Whole
             } else {
                 let patterns = patterns(snapshot, self.holder, permission, name);
-                if patterns.is_empty() {
+                if patterns.is_empty() || snapshot.project(name).is_some_and(|it| snapshot.is_behind(it)) {
                     return;
                 }
                 Part::Matching { patterns, has_two_names: snapshot.is_only_hub(name) }

@@ -16,6 +16,8 @@ pub enum PullObstacle {
     /// By residency, or by the filters of a cache.
     #[error("{0}")]
     Excluded(String),
+    #[error("this site has not caught up on the project")]
+    CatchingUp,
     #[error("the repository has no such image")]
     Unknown,
     #[error("the upstream has deleted the tag")]
@@ -38,7 +40,7 @@ impl PullObstacle {
     /// Whether a download may end it.
     #[must_use]
     pub fn awaits_uplink(&self) -> bool {
-        matches!(self, Self::NotStored | Self::PartlyStored)
+        matches!(self, Self::CatchingUp | Self::NotStored | Self::PartlyStored)
             || matches!(self, Self::Refused(it) if it.kind != RefusalKind::Final)
     }
 
@@ -46,6 +48,7 @@ impl PullObstacle {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Excluded(_) => "excluded",
+            Self::CatchingUp => "catching_up",
             Self::Unknown | Self::DeletedUpstream | Self::NeverPushed => "absent",
             Self::Blocked => "blocked",
             Self::NotStored | Self::PartlyStored => "not_stored",
@@ -81,7 +84,8 @@ impl Availability {
     /// The result with the uplink. For an image that is not stored it is open: a pull fetches it, and then gates judge it.
     pub fn online(&self) -> Result<Digest, PullObstacle> {
         match (&self.offline, self.versions.first()) {
-            (Err(PullObstacle::Excluded(_) | PullObstacle::DeletedUpstream), _) | (_, None) => self.offline.clone(),
+            (Err(PullObstacle::Excluded(_) | PullObstacle::CatchingUp | PullObstacle::DeletedUpstream), _)
+            | (_, None) => self.offline.clone(),
             (_, Some(newest)) => newest.obstacle.clone().map_or(Ok(newest.digest), Err),
         }
     }
@@ -141,6 +145,7 @@ impl Registry {
         let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
         let offline = match (excluded, versions.last()) {
             (Some(why), _) => Err(PullObstacle::Excluded(why.summary())),
+            _ if self.site.is_catching_up() || self.model.is_behind_on(name) => Err(PullObstacle::CatchingUp),
             _ if is_deleted => Err(PullObstacle::DeletedUpstream),
             (None, Some(served)) => served.obstacle.clone().map_or(Ok(served.digest), Err),
             (None, None) => Err(if cache.is_some() { PullObstacle::NotStored } else { PullObstacle::Unknown }),

@@ -79,6 +79,7 @@ mod tests {
             fresh: false,
             role: None,
             agreed: None,
+            agreed_rights: None,
             link: None,
             blamed: None,
             is_lost,

@@ -112,6 +112,30 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
     })
 }
 
+pub(super) fn behind(site: &str, project: &str) -> Problem {
+    let advice = "It serves the project once it has reached a site that carries it. Reconnect or remove offline sites.";
+    Problem::new(Kind::OutOfMesh, Warning, format!("{site} has not caught up on the project {project}."), advice)
+        .about(project)
+        .keyed(format!("project/{project}"))
+        .command("portolan mesh sites")
+}
+
+pub(super) fn lost_pushes(site: &str, healing: registry::healing::Healing) -> Vec<Problem> {
+    let named = healing.lost.into_iter().map(|(image, lost)| {
+        let summary = format!("{site} lost its metadata, and could not put back the push of {image}.");
+        Problem::new(Kind::Damage, Error, summary, "Push it again, or acknowledge this problem.")
+            .about(&image)
+            .because([lost.cause])
+    });
+    let unnamed = (healing.unnamed > 0).then(|| {
+        let summary = format!("{site} lost its metadata, and the names of {} of its manifests.", healing.unnamed);
+        let advice = "They are deleted or cached images, or pushes that the audit log lacks. Repeat the last pushes, \
+                      or stop the node and run `portolan rebuild-index`.";
+        Problem::new(Kind::Damage, Warning, summary, advice).keyed("unnamed")
+    });
+    named.chain(unnamed).collect()
+}
+
 fn storage_problem(found: StorageFinding) -> Problem {
     let advice = format!("{} {}", sentence(&found.effect), sentence(&found.fix));
     Problem::new(found.kind, found.severity, sentence(&found.summary), advice)

@@ -133,13 +133,18 @@ impl Admin {
                 local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
             }
         }
+        local.extend(self.model.read(|snapshot| {
+            let behind = snapshot.projects().filter(|it| !status.catching_up && snapshot.is_behind(it));
+            Vec::from_iter(behind.map(|project| here::behind(site, project.name.as_str())))
+        }));
+        local.extend(here::lost_pushes(site, self.registry.healing()?));
         local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
         local.extend(self.last_backups()?.failed.map(|failure| work::backup(site, failure)));
         local.extend(self.accounts.source_states().iter().filter_map(|it| work::identity_source(site, it)));
         local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(site, made, now)));
         local.extend(self.webhooks.backlogs()?.iter().filter_map(|backlog| work::webhook(backlog, now)));
         if let Some(member) = self.site.member()
-            && let Some(picture) = member.picture().await
+            && let Some(picture) = member.online().await
         {
             let hubs: Vec<_> = picture.full_hubs.iter().map(|hub| self.site.name_of(hub)).collect();
             local.extend(leaves::problems(site, picture.refused_leaves, &hubs));

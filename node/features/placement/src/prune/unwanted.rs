@@ -240,7 +240,9 @@ impl Placement {
     ) -> Result<Option<Digest>, ArtifactError> {
         if self.refusal(name, newest, platforms, EvidenceSource::Local).await?.is_some() {
             for (digest, _) in self.registry.valid_versions(name, tag)?.into_iter().take(MAX_FORERUNNERS) {
-                if self.registry.availability(name, &Reference::Digest(digest), platforms).await?.offline.is_ok() {
+                let pull = self.registry.availability(name, &Reference::Digest(digest), platforms).await?;
+                let is_whole = pull.versions.iter().all(|it| it.obstacle.is_none());
+                if pull.offline.is_ok() || is_whole && matches!(pull.offline, Err(registry::PullObstacle::CatchingUp)) {
                     return Ok(Some(digest));
                 }
             }

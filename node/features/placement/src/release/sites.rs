@@ -102,7 +102,7 @@ impl Placement {
             expected,
             served,
             stored: served.is_some() && pull.offline.ok() == served,
-            fails: obstacle.as_ref().is_some_and(|it| !is_download(it)),
+            fails: obstacle.as_ref().is_some_and(|it| !is_download(it) && !matches!(it, PullObstacle::CatchingUp)),
             obstacle: obstacle
                 .map(|it| format!("{:.1000}", failure.map_or_else(|| it.to_string(), |why| format!("{it}: {why}")))),
             in_use: in_use.map(|all| all.into_iter().take(MAX_IN_USE).collect()),

@@ -137,6 +137,10 @@ impl<'a> Survey<'a> {
             let (parts, refusal) = forms.get(&platforms).cloned().unwrap_or_default();
             let (overview, mut evidence) = (self.overview(site), self.reported(&site.key, project, release, rules));
             (evidence.size, evidence.refusal) = (ledger.size(&parts), refusal);
+            if overview.here && self.placement.model.is_behind_on(name) {
+                evidence.refusal =
+                    Some(Refusal { kind: RefusalKind::Unchecked, reason: PullObstacle::CatchingUp.to_string() });
+            }
             evidence.obstacle = if !allowed.contains(&site.key) {
                 Some("it was not invited for the project, or is outside the allowed regions".into())
             } else if evidence.is_wanted && self.is_too_old(&overview, project) {

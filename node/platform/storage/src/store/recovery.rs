@@ -4,16 +4,19 @@
 use std::time::Duration;
 
 use base::workers::{TaskScope, yield_now};
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use protocol::manifest::{MAX_BYTES, Manifest};
-use protocol::record::RecordKind;
 use protocol::record::value::{BlobClaim, Value};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{SmallBlobRead, Store, StoreError};
+use crate::blobs::BlobStoreError;
 use crate::meta::{AuditContext, LinkBlob, ManifestLocation, MetaError, PublishManifest};
+use crate::verify::Reading;
 
 pub(crate) const SETTING: &str = "store.recovery";
 /// The time for which a recovery is reported, and files without a row stay: they may be pushes that no other site got.
@@ -73,6 +76,35 @@ impl Store {
             }
         }
         Ok(adopted)
+    }
+
+    /// Verifies and links a file that no record names. The caller must know that it belongs to the repository. Returns
+    /// whether the repository has the blob now.
+    pub async fn adopt_file(
+        &self,
+        (name, project): (&RepositoryName, ScopeId),
+        digest: Digest,
+        act: AuditContext,
+        scope: &TaskScope,
+    ) -> Result<bool, StoreError> {
+        if let Some(row) = self.meta().blob(name, &digest)? {
+            return Ok(row.quarantined.is_none());
+        }
+        let Some(blob) = self.load(&digest).await? else { return Ok(false) };
+        let found = Reading::new(blob, &digest).verified(scope).await.map_err(BlobStoreError::from)?;
+        let Some((size, root)) = found.map(|it| (it.size, it.root)) else { return Ok(false) };
+        let (repository, project, lease) = (name.clone(), Some(project), self.lease_end());
+        self.adopt(LinkBlob { repository, project, digest, size, root, lease, act, quota: None }).await
+    }
+
+    /// Reads a manifest from its file, which needs no row.
+    pub async fn manifest_file(
+        &self,
+        digest: &Digest,
+        scope: &TaskScope,
+    ) -> Result<Option<(Manifest, Bytes)>, StoreError> {
+        let bytes = self.read_whole(digest, MAX_BYTES as u64, scope).await?;
+        Ok(bytes.and_then(|bytes| Some((crate::rebuild::read_manifest(&bytes)?, bytes))))
     }
 
     /// A record must state a file's content root, so a digest alone gives no project the bytes of another.

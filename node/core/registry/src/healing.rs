@@ -1,0 +1,364 @@
+//! Puts back the pushes that a site lost with its metadata, and that no other site had. The audit log has their names,
+//! and their files are still there.
+//!
+//! Only what the records lack is written, so a run can be repeated. State: the lost part of the log, and the failures.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::ProjectSet;
+use protocol::cut::Cut;
+use protocol::record::ScopeId;
+use protocol::view::Topic;
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use serde::{Deserialize, Serialize};
+use storage::Store;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::meta::{AuditContext, MetaError, Operation, PublishManifest};
+use storage::store::StoreError;
+
+use crate::Registry;
+
+storage::local_table!(HEALING: Healing = "healing/", JSON, Discard);
+
+/// The most pushes that one run puts back. Further ones count as unnamed.
+const MAX_PUSHES: usize = 50_000;
+/// The most failures that are kept. Further ones count as unnamed.
+const MAX_LOST: usize = 1000;
+const PAGE: usize = 1000;
+/// The request of the audit entries that this module causes.
+const REQUEST: &str = "recovery";
+
+/// The state of the last healing.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Healing {
+    /// The audit log's last position in the snapshot, until all later entries are dealt with.
+    after: Option<u64>,
+    /// The pushes that could not be put back, by their full names.
+    pub lost: BTreeMap<String, LostPush>,
+    /// The number of other manifests that are stored and in no repository.
+    pub unnamed: u64,
+}
+
+/// An acknowledged push that could not be put back.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LostPush {
+    repository: RepositoryName,
+    digest: Digest,
+    tag: Option<Tag>,
+    /// A record from this time on ends the loss.
+    at: Timestamp,
+    /// The reason why it failed.
+    pub cause: String,
+}
+
+/// Records that the metadata has gone back to a snapshot. Call it before the audit log is written again.
+pub async fn begin(store: &Store) -> Result<(), MetaError> {
+    let (meta, is_recent) = (store.meta(), store.recovery()?.is_some());
+    let mut state = HEALING.get(meta, "")?.filter(|_| is_recent).unwrap_or_default();
+    state.after.get_or_insert(storage::audit::handle::anchor(meta).ok().flatten().map_or(0, |head| head.seq));
+    HEALING.put(meta, "", &state).await
+}
+
+/// The pushes to one repository that the records lack, and that the log does not undo later.
+#[derive(Debug, Default)]
+struct Pushes {
+    /// With the position of the first push, so that an index follows its images.
+    manifests: BTreeMap<Digest, (u64, AuditContext)>,
+    tags: BTreeMap<Tag, (Digest, Timestamp)>,
+}
+
+/// A change to a repository.
+#[derive(Debug)]
+enum Change {
+    Push(Digest, Vec<Tag>),
+    /// Without a reference: of the whole repository.
+    Delete(Option<Reference>),
+}
+
+impl Change {
+    fn of(told: &AuditEvent) -> Option<(RepositoryName, Self)> {
+        use AuditResource::{Artifact, Repository};
+        let (name, reference) = told.resource.split_once(':').unwrap_or((&told.resource, ""));
+        let change = match (told.operation, told.kind) {
+            (Operation::Create, Artifact) | (Operation::Update, AuditResource::Tag) => {
+                let after = told.after.as_ref()?;
+                let tags = Vec::deserialize(&after["tags"]).unwrap_or_else(|_| Vec::from_iter(reference.parse().ok()));
+                Self::Push(after["digest"].as_str()?.parse().ok()?, tags)
+            }
+            (Operation::Delete, Artifact | AuditResource::Tag) => Self::Delete(Some(reference.parse().ok()?)),
+            (Operation::Delete, Repository) => Self::Delete(None),
+            _ => return None,
+        };
+        Some((name.parse().ok()?, change))
+    }
+}
+
+impl Pushes {
+    fn apply(&mut self, change: Change, is_lacking: bool, (seq, act): (u64, AuditContext)) {
+        match change {
+            Change::Push(digest, tags) if is_lacking => {
+                self.tags.extend(tags.into_iter().map(|tag| (tag, (digest, act.at))));
+                self.manifests.entry(digest).or_insert((seq, act));
+            }
+            Change::Push(_, tags) => self.tags.retain(|tag, _| !tags.contains(tag)),
+            Change::Delete(Some(Reference::Tag(tag))) => drop(self.tags.remove(&tag)),
+            Change::Delete(Some(Reference::Digest(digest))) => {
+                self.manifests.remove(&digest);
+                self.tags.retain(|_, (target, _)| *target != digest);
+            }
+            Change::Delete(None) => *self = Self::default(),
+        }
+    }
+}
+
+impl Registry {
+    /// The failures of a recent healing, without the images that were pushed again.
+    pub fn healing(&self) -> Result<Healing, MetaError> {
+        let (meta, is_recent) = (self.store.meta(), self.store.recovery()?.is_some());
+        let mut state = HEALING.get(meta, "")?.filter(|_| is_recent).unwrap_or_default();
+        state.lost.retain(|_, LostPush { repository, digest, tag, at, .. }| {
+            let Ok(Some(scope)) = meta.scope_of_repository(repository) else { return true };
+            let of_tag = tag.as_ref().map(|tag| Topic::tag(scope, repository, tag));
+            !self
+                .has_changed(&of_tag.unwrap_or_else(|| Topic::manifest(scope, repository, digest)), *at)
+                .unwrap_or(false)
+        });
+        Ok(state)
+    }
+
+    fn has_changed(&self, topic: &Topic, since: Timestamp) -> Result<bool, MetaError> {
+        Ok(self.store.meta().heads(topic)?.iter().any(|head| head.record.time().moment() >= since))
+    }
+
+    /// Restores the files, pushes and caches of projects whose records have returned. `is_last`: no others will.
+    #[base::boxed]
+    pub async fn heal(&self, projects: ProjectSet, is_last: bool) -> Result<(), StoreError> {
+        if self.store.is_recovering() {
+            self.store.adopt_files(&self.scope).await?;
+        }
+        let mut state = self.healing()?;
+        let Some(after) = state.after else { return Ok(()) };
+        let (lacking, sparse) = self.lacking_pushes(after).await?;
+        for ((scope, name), pushes) in lacking {
+            let is_known = self.model.read(|snapshot| snapshot.project_of(&scope).is_some());
+            if is_last || !is_known || projects.covers(&scope, &name.project()) {
+                self.put_back_all((&name, scope), pushes, sparse.contains(&scope), &mut state).await?;
+            }
+        }
+        self.cache.adopt_files(&projects).await?;
+        if is_last {
+            (state.after, state.unnamed) = (None, self.count_unnamed(&state).await?);
+        }
+        Ok(HEALING.put(self.store.meta(), "", &state).await?)
+    }
+
+    /// Reads the log after a position. Also returns the projects that may have been sparse meanwhile.
+    async fn lacking_pushes(
+        &self,
+        mut after: u64,
+    ) -> Result<(BTreeMap<(ScopeId, RepositoryName), Pushes>, BTreeSet<ScopeId>), MetaError> {
+        let (mut found, mut sparse, mut cuts) = (BTreeMap::<_, Pushes>::new(), BTreeSet::new(), BTreeMap::new());
+        let (log, mut count) = (self.audit.log(), 0);
+        log.flush().await;
+        let last = log.last();
+        // The pushes in a part that can't be read count as unnamed.
+        while after < last
+            && let Some((entries, end)) =
+                base::workers::report("the audit log can't be read", log.changes_after(after).await)
+        {
+            after = end;
+            for entry in entries.into_iter().filter(|it| it.event.is_some()) {
+                let (told, at) = (&entry.told, entry.act.at);
+                let Some(scope) = told.scope else { continue };
+                if told
+                    .after
+                    .as_ref()
+                    .map(ToString::to_string)
+                    .is_some_and(|it| it.replace('"', "").contains("sparse:true"))
+                {
+                    sparse.insert(scope);
+                }
+                let Some((name, change)) = Change::of(told) else { continue };
+                let is_lacking = matches!(&change, Change::Push(digest, tags) if self.lacks((&name, scope), digest, tags, at)?)
+                    && count < MAX_PUSHES
+                    && at
+                        > match cuts.entry(scope) {
+                            Entry::Occupied(known) => *known.get(),
+                            Entry::Vacant(new) => *new.insert(self.cut_through(scope).await?),
+                        };
+                count += usize::from(is_lacking);
+                found.entry((scope, name)).or_default().apply(change, is_lacking, (entry.seq, entry.act));
+            }
+        }
+        Ok((found, sparse))
+    }
+
+    /// Whether the records lack a push.
+    fn lacks(
+        &self,
+        (name, scope): (&RepositoryName, ScopeId),
+        digest: &Digest,
+        tags: &[Tag],
+        at: Timestamp,
+    ) -> Result<bool, MetaError> {
+        let meta = self.store.meta();
+        if tags.is_empty() || meta.scope_of_repository(name)? != Some(scope) {
+            return Ok(!self.has_changed(&Topic::manifest(scope, name, digest), at)?);
+        }
+        for tag in tags {
+            let mut later = meta.tag_history(name, tag, PAGE)?;
+            later.retain(|it| it.at >= at);
+            if later.len() < PAGE && later.iter().all(|it| it.digest != Some(*digest)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The time up to which a project's history is cut. An earlier push may have been deleted without a trace.
+    async fn cut_through(&self, scope: ScopeId) -> Result<Timestamp, MetaError> {
+        let (mut records, mut through) = (self.store.meta().walk_scope(scope), Timestamp(0));
+        while let Some(held) = records.next().await? {
+            through = through.max(Cut::of(&held).and_then(|cut| Some(cut.drop.last()?.time)).unwrap_or(through));
+        }
+        Ok(through)
+    }
+
+    async fn put_back_all(
+        &self,
+        (name, scope): (&RepositoryName, ScopeId),
+        pushes: Pushes,
+        was_sparse: bool,
+        state: &mut Healing,
+    ) -> Result<(), MetaError> {
+        let (mut manifests, mut tags_of) = (Vec::from_iter(pushes.manifests), BTreeMap::<_, Vec<_>>::new());
+        manifests.sort_by_key(|(_, (seq, _))| *seq);
+        pushes.tags.into_iter().for_each(|(tag, (digest, at))| tags_of.entry(digest).or_default().push((tag, at)));
+        let mut failed = BTreeSet::new();
+        for (digest, (_, act)) in manifests {
+            let (mut pushed, mut at) = (act.at, self.clock.now());
+            let (mut tags, mut failures) = (Vec::new(), Vec::new());
+            for (tag, at) in tags_of.remove(&digest).unwrap_or_default() {
+                if self.has_changed(&Topic::tag(scope, name, &tag), at)? {
+                    failures.push((Some(tag), "the tag has changed since, so the image is back without it".into()));
+                } else {
+                    tags.push(tag);
+                    pushed = pushed.max(at);
+                }
+            }
+            if !tags.is_empty() || self.lacks((name, scope), &digest, &[], act.at)? {
+                let act = AuditContext { at: self.clock.now(), request: REQUEST.into(), ..act };
+                if let Err(error) = self.put_back((name, scope), (digest, &tags), act, was_sparse, &failed).await {
+                    tracing::warn!(%name, %digest, %error, "a push can't be put back");
+                    failed.insert(digest);
+                    at = pushed;
+                    failures = vec![(tags.into_iter().next(), error.to_string())];
+                }
+            }
+            for (tag, cause) in failures.into_iter().take(MAX_LOST.saturating_sub(state.lost.len())) {
+                let image = format!("{name}{}@{digest}", tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default());
+                state.lost.insert(image, LostPush { repository: name.clone(), digest, tag, at, cause });
+            }
+        }
+        Ok(())
+    }
+
+    /// The push has passed the quota and the gates before.
+    async fn put_back(
+        &self,
+        (name, scope): (&RepositoryName, ScopeId),
+        (digest, tags): (Digest, &[Tag]),
+        act: AuditContext,
+        was_sparse: bool,
+        failed: &BTreeSet<Digest>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.site.check_carried(name)?;
+        let project = self.model.read(|it| it.project_of(&scope).cloned()).ok_or("its project is gone")?;
+        let (manifest, bytes) =
+            self.store.manifest_file(&digest, &self.scope).await?.ok_or("its manifest is missing or damaged")?;
+        // A push to a sparse project can name the layers of other projects without having them.
+        let is_sparse =
+            was_sparse || project.settings.sparse || project.settings.metadata.contains_key(model::WAS_SPARSE);
+        for blob in Vec::from_iter(manifest.required_blobs().map(|it| it.digest)) {
+            if is_sparse && !self.store.meta().is_in_project(&blob, &scope)? {
+                return Err(format!("its project is or was sparse, so {blob} may not have been pushed").into());
+            } else if !self.store.adopt_file((name, scope), blob, act.clone(), &self.scope).await? {
+                return Err(format!("its blob {blob} is missing or damaged").into());
+            }
+        }
+        let publish = PublishManifest::of(name, digest, &manifest, bytes, self.store.due(), act);
+        let mut publish = PublishManifest { project: Some(scope), sparse: true, ..publish };
+        if let Some(child) = publish.children.iter().find(|it| failed.contains(it)) {
+            return Err(format!("its image {child} is lost").into());
+        }
+        self.content.omit_absent_children(&mut publish, !is_sparse)?;
+        let tagged = self.content.publish_here(PublishManifest { tags: tags.to_vec(), ..publish.clone() }).await;
+        if tagged.is_err() {
+            self.content.publish_here(publish).await?;
+        }
+        Ok(tagged?)
+    }
+
+    /// The log lacks the pushes of its last second, and all if their event type is turned off.
+    async fn count_unnamed(&self, state: &Healing) -> Result<u64, StoreError> {
+        let (named, mut after, mut count) = (BTreeSet::from_iter(state.lost.values().map(|it| it.digest)), None, 0);
+        loop {
+            let (page, has_more) = self.store.list_stored(after, PAGE).await?;
+            for file in page {
+                after = Some(file.digest);
+                if !named.contains(&file.digest) && self.store.meta().held(&file.digest)?.is_none() {
+                    count +=
+                        u64::from(matches!(self.store.manifest_file(&file.digest, &self.scope).await, Ok(Some(_))));
+                }
+            }
+            if !has_more {
+                return Ok(count);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::meta::EventDetail;
+
+    use super::*;
+
+    #[test]
+    fn later_entries_of_the_log_replace_and_undo_pushes() {
+        // Each step is an action and an image. All are about one tag.
+        for (steps, images, tagged) in [
+            ("push a", "a", "a"),
+            ("child a", "a", ""),
+            ("push a, push b", "a b", "b"),
+            ("push a, sent b", "a", ""),
+            ("push a, push b, rollback a", "a b", "a"),
+            ("push a, untag a", "a", ""),
+            ("push a, push b, delete b", "a", ""),
+            ("push a, delete a, push a", "a", "a"),
+            ("push a, wipe a", "", ""),
+        ] {
+            let mut pushes = Pushes::default();
+            for (action, image) in steps.split(", ").filter_map(|it| it.split_once(' ')) {
+                let (repository, tag) = ("app/till".parse().unwrap(), "prod".parse().unwrap());
+                let digest = Digest::sha256(image.as_bytes());
+                let event = match action {
+                    "push" | "sent" => EventDetail::ManifestPushed { repository, digest, tags: vec![tag] },
+                    "child" => EventDetail::ManifestPushed { repository, digest, tags: Vec::new() },
+                    "rollback" => EventDetail::TagDecided { repository, tag, digest },
+                    "untag" => EventDetail::TagDeleted { repository, tag, digest },
+                    "delete" => EventDetail::ManifestDeleted { repository, digest, tags: vec![tag] },
+                    _ => EventDetail::RepositoryDeleted { repository, manifests: 1, tags: 1 },
+                };
+                let act =
+                    AuditContext { actor: "ann".into(), at: Timestamp(1), request: "".into(), via: Default::default() };
+                pushes.apply(Change::of(&AuditEvent::of(&event)).unwrap().1, action != "sent", (0, act));
+            }
+            let digests =
+                |text: &str| BTreeSet::from_iter(text.split_whitespace().map(|it| Digest::sha256(it.as_bytes())));
+            assert_eq!(BTreeSet::from_iter(pushes.manifests.into_keys()), digests(images), "{steps}");
+            assert_eq!(BTreeSet::from_iter(pushes.tags.into_values().map(|it| it.0)), digests(tagged), "{steps}");
+        }
+    }
+}
