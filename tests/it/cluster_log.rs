@@ -145,6 +145,25 @@ fn operator_keeps_the_side_of_a_node() {
 }
 
 #[test]
+fn all_connections_follow_a_switchover_behind_one_address() {
+    let site = Cluster::start(2);
+    let (old, new) = (&site.database, site.database.standby());
+    old.sql("alter system set default_transaction_read_only = on");
+    old.sql("select pg_reload_conf()");
+    await_sql(&site, "current_setting('default_transaction_read_only')::bool");
+    await_sql(&site, "replay_lsn = pg_current_wal_flush_lsn() from pg_stat_replication");
+    new.sql("select pg_promote()");
+    old.proxy.redirect(new.port());
+    let write = format!("/v2/{REPOSITORY}/blobs/uploads/?digest={}", tests::image::digest_of(b"x"));
+    let web = site.nodes[0].admin();
+    wait::until("a write", PATIENCE, || (web.send("POST", &write, &[], b"x").status == 201).then_some(()));
+    push::image(&web, REPOSITORY, "tag-after", "tag-after");
+    for node in &site.nodes {
+        wait::until("the pull", PATIENCE, || has_tag(node, "tag-after").then_some(()));
+    }
+}
+
+#[test]
 fn lost_and_changed_entries_are_noticed() {
     let mut site = Cluster::start(2);
     push_tag(&site, "tag-kept");

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::Builder;
 use std::time::Duration;
@@ -47,6 +47,7 @@ pub enum Fault {
 #[derive(Debug)]
 pub struct FaultProxy {
     port: u16,
+    target: Arc<AtomicU16>,
     fault: watch::Sender<Fault>,
     seen: Arc<Seen>,
 }
@@ -65,16 +66,22 @@ impl FaultProxy {
         let port = listener.local_addr().expect("a socket knows its port").port();
         let (fault, changes) = watch::channel(Fault::None);
         let seen = Arc::<Seen>::default();
-        let relay = Relay { target, fault: changes, seen: Arc::clone(&seen) };
+        let target = Arc::new(AtomicU16::new(target));
+        let relay = Relay { target: Arc::clone(&target), fault: changes, seen: Arc::clone(&seen) };
         let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         // A thread stays in the namespace in which it was started.
         space.inside(|| Builder::new().spawn(move || runtime.block_on(relay.accept(listener)))).expect("a thread");
-        Self { port, fault, seen }
+        Self { port, target, fault, seen }
     }
 
     /// The port for clients.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// Sends new connections to another port. Open ones stay where they are.
+    pub fn redirect(&self, target: u16) {
+        self.target.store(target, SeqCst);
     }
 
     /// Replaces the fault.
@@ -98,7 +105,7 @@ impl FaultProxy {
 
 #[derive(Clone)]
 struct Relay {
-    target: u16,
+    target: Arc<AtomicU16>,
     fault: watch::Receiver<Fault>,
     seen: Arc<Seen>,
 }
@@ -140,7 +147,7 @@ impl Relay {
 
     /// Copies bytes both ways. Returns the status with which the proxy has to refuse the last request, if any.
     async fn carry(&self, client: &mut TcpStream) -> io::Result<Option<u16>> {
-        let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target)).await?;
+        let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target.load(SeqCst))).await?;
         server.set_nodelay(true).and(client.set_nodelay(true))?;
         let ((mut from_client, mut to_client), (mut from_server, mut to_server)) = (client.split(), server.split());
         let (is_answered, drops_response) = (AtomicBool::new(true), AtomicBool::new(false));

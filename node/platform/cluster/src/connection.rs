@@ -2,11 +2,14 @@
 //!
 //! Each statement is a transaction of its own. So a paused node holds no lock on the lease, and a pooler may hand each
 //! statement to another session.
+//!
+//! All connections of a node move together: once one reaches another server, or finds its server read-only, the others
+//! reconnect before their next statement. A connection that only reads would otherwise stay at a former primary.
 
 use std::error::Error as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::os::{RealNetwork, socket_addresses};
@@ -30,6 +33,9 @@ pub(crate) const LONG: Duration = Duration::from_secs(30);
 /// The only statement that is prepared, so a name means the same in every session of a pooler.
 const HEAD: &str = "select log, seq, entry from portolan_site";
 
+/// The server's start in microseconds, which tells the servers behind one address apart.
+const SERVER: &str = "select (extract(epoch from pg_postmaster_start_time()) * 1e6)::int8";
+
 /// The errors of a pooler that does not carry prepared statements from one session to the next.
 const POOLED: [SqlState; 2] = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::DUPLICATE_PSTATEMENT];
 
@@ -43,6 +49,8 @@ pub(crate) struct Database {
     pub(crate) sockets: TaskScope,
     /// The number of hosts that were given up. All connections of a node use the next one.
     pub(crate) turn: AtomicUsize,
+    /// The [`SERVER`] of the newest session; zero after a write was refused as read-only.
+    pub(crate) server: AtomicI64,
 }
 
 #[derive(Debug)]
@@ -57,6 +65,7 @@ pub(crate) struct Connection {
 struct Session {
     client: Client,
     host: usize,
+    server: i64,
     head: Option<Statement>,
     /// Closes the socket when dropped, without waiting for outstanding answers.
     _open: oneshot::Sender<()>,
@@ -108,7 +117,10 @@ impl Database {
                 _ = closed => {}
             }
         });
-        Ok(Session { client, host, head: None, _open })
+        let rows = self.timed(SHORT, Box::pin(client.query_typed(SERVER, &[]))).await?;
+        let server = rows.first().map_or(Ok(0), |row| row.try_get(0))?;
+        self.server.store(server, Ordering::Relaxed);
+        Ok(Session { client, host, server, head: None, _open })
     }
 
     async fn timed<T>(
@@ -116,7 +128,11 @@ impl Database {
         limit: Duration,
         work: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ClusterError> {
-        Ok(self.clock.within(limit, work).await.ok_or_else(|| late(limit))??)
+        let outcome = self.clock.within(limit, work).await.ok_or_else(|| late(limit))?;
+        if outcome.as_ref().is_err_and(|error| error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION)) {
+            self.server.store(0, Ordering::Relaxed);
+        }
+        Ok(outcome?)
     }
 }
 
@@ -140,8 +156,8 @@ fn late(limit: Duration) -> ClusterError {
 
 impl Connection {
     async fn take_session(&mut self) -> Result<Session, ClusterError> {
-        match self.session.take().filter(|session| !session.client.is_closed() && session.host == self.database.host())
-        {
+        let current = (self.database.host(), self.database.server.load(Ordering::Relaxed));
+        match self.session.take().filter(|it| !it.client.is_closed() && (it.host, it.server) == current) {
             Some(session) => Ok(session),
             None => self.database.connect().await,
         }

@@ -160,6 +160,7 @@ impl Cluster {
                 clock: Arc::clone(&clock),
                 sockets: TaskScope::new(),
                 turn: 0.into(),
+                server: 0.into(),
             }),
             files,
             files_turn: Mutex::default(),
