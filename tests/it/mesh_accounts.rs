@@ -420,6 +420,21 @@ fn any_site_is_administered_from_any_other() {
         let shown = second.cli(&[&as_ann[..], &["--site", target, "project", "show", "library"]].concat());
         assert!(shown.succeeded(), "{target}: {shown:?}\n{}", second.log());
     }
+    // A caller needs a right at the site, and only an administrator may use up its allowance.
+    enrol(&admin, "ben");
+    let [ann, ben] = ["ann", "ben"].map(|name| first.web().signed_in(name, PILOT));
+    for (web, allowance, expected) in [
+        (&ben, "", "no rights at plant"),
+        (&ann, "1GB", "\"openapi\""),
+        (&ann, "1MB", "a tenth of its monthly allowance"),
+        (&admin, "1kB", "\"openapi\""),
+    ] {
+        if !allowance.is_empty() {
+            said(&first, &["mesh", "label", "plant", &format!("monthly-bytes={allowance}")]);
+        }
+        let answer = || web.send("GET", "/api/v2.0/mesh/openapi.json", &[("Portolan-Site", "plant")], &[]);
+        wait::until(expected, SOON, || answer().text().contains(expected).then_some(()));
+    }
     let unknown = first.cli(&["--site", "nowhere", "status"]);
     assert!(!unknown.succeeded() && unknown.everything().contains("no site is called"), "{unknown:?}");
     let refused = second.cli(&["--site", "plant", "status"]);

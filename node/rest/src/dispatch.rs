@@ -65,6 +65,7 @@ async fn protect_browsers(current: CurrentRequest, request: Request, next: Next)
 async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     let _slot = forwarding::incoming_slot(call).await?;
+    forwarding::check_allowance(call)?;
     forwarding::check_suspension(call, &matched)?;
     forwarding::check(call, &matched, body).await?;
     crate::residency::check(call, &matched)?;

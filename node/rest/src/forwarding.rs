@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::uplink::AllowanceState;
 use auth::ClientCredentials;
 use auth::policy::Verb;
 use base::workers::slots::WorkSlot;
@@ -48,6 +49,9 @@ const HEARD: Duration = Duration::from_secs(2);
 /// The most header lines that are forwarded with a request.
 const MAX_HEADER_LINES: usize = 16;
 
+/// An estimate of the bytes that a forwarded request moves besides its target, headers and bodies.
+const OVERHEAD: usize = 4096;
+
 /// The fields of requests with a secret that an ordinary site has no use for, and could misuse.
 const SECRETS_OF_AUTHORITIES: [&str; 8] = [
     "password",
@@ -69,6 +73,21 @@ pub(super) fn check_suspension(call: &ApiContext, matched: &Matched) -> Result<(
         return Err(error::denied("the forwarding site is suspended: connect to this site directly"));
     }
     Ok(())
+}
+
+/// From the warning about this site's allowance on, authorities may forward only the requests of administrators.
+pub(super) fn check_allowance(call: &ApiContext) -> Result<(), Error> {
+    if call.through().is_some_and(|through| through.caller.administers)
+        && !call.authorizer().is_administrator(&call.principal)
+        && let Some(problem) = call.site().uplink_usage().and_then(|it| it.state).and_then(AllowanceState::problem)
+    {
+        return Err(only_administrators(&call.site().name(), problem));
+    }
+    Ok(())
+}
+
+fn only_administrators(site: &str, problem: &str) -> Error {
+    error::denied(format!("{site} {problem}, so only administrators reach it through another site"))
 }
 
 /// Forwards a request that names another site; `None`: it is for this one.
@@ -100,11 +119,21 @@ pub(super) async fn by_name(
         return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
     if here.administers() && !here.records().present().administers(&node) {
+        if !call.services().projects.has_rights_at(call.principal.kind(), &node) {
+            return Err(error::denied(format!("you have no rights at {name}: ask for a role in one of its projects")));
+        }
         may_reach(call, matched, &node, &collected)?;
     }
     let _slot = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
-        here.ask_site(node, &asked(call, collected, false)?, NAMED).await
+        // Counted here, because a refusal by that site costs it bytes too, and sites up to 0.5 refuse nothing.
+        let charge = |bytes| call.authorizer().is_administrator(&call.principal) || here.charge_forwarded(node, bytes);
+        let request = asked(call, collected, false)?;
+        let headers: usize = request.headers.iter().map(|(_, value)| value.len()).sum();
+        if !charge(OVERHEAD + request.target.len() + headers + request.body.len()) {
+            return Err(only_administrators(name, "has spent a tenth of its monthly allowance on forwarded requests"));
+        }
+        here.ask_site(node, &request, NAMED).await.inspect(|answer| _ = charge(answer.body.len()))
     } else {
         // A password is sent only to authorities. One of them relays the request and vouches for the caller.
         here.ask_authority(&asked(call, collected, true)?, NAMED).await

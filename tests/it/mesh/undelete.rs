@@ -247,7 +247,7 @@ fn another_authority_can_not_end_the_holds_of_a_site() {
         "job schedule delete-untagged 1m --set older_than=1s --yes",
     ] {
         let refusal = remote(command).expect_failure();
-        assert!(refusal.contains(&format!("run it on {name}'s machine")), "{command}: {refusal}");
+        assert!(refusal.contains("run it on the site's machine"), "{command}: {refusal}");
     }
     for command in [
         "gc",
@@ -260,6 +260,9 @@ fn another_authority_can_not_end_the_holds_of_a_site() {
     ] {
         remote(command).expect_success();
     }
+    let purge = "job run audit-purge --set audit_retention_hour=0 --set include_operations=create,delete --yes --wait";
+    remote(purge).expect_success();
+    assert!(first.cli(&["job", "log", "audit-purge-1"]).stdout().contains(" 0 purged"));
     said(&first, &["undelete", "library/app:1"]);
     assert!(serves(&first, "library/app:1", &image));
 }

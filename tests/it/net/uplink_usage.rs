@@ -1,6 +1,6 @@
 //! A site's count of its bytes, held against the wire, and its monthly allowance.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::net::{Network, Shape, Way};
 use tests::{push, wait};
 
@@ -66,6 +66,15 @@ fn an_allowance_stops_replication_but_not_records_or_pulls() {
         });
     }
     assert_eq!(usage(&hub, &["--site", "ship"])["state"], "used_up");
+    let permissions =
+        json!([{ "kind": "project", "namespace": "*", "access": [{ "resource": "repository", "action": "pull" }] }]);
+    let robot = json!({ "name": "ci", "level": "system", "duration": -1, "permissions": permissions });
+    let robot = hub.node.admin().post_json("/api/v2.0/robots", &robot).expect(201).json();
+    let [name, secret] = ["name", "secret"].map(|field| robot[field].as_str().unwrap());
+    wait::until("the robot", SOON, || ship.node.cli(&["robot", "list"]).stdout().contains(name).then_some(()));
+    let refused =
+        hub.node.web().signed_in(name, secret).send("GET", "/api/v2.0/projects", &[("Portolan-Site", "ship")], &[]);
+    assert!(refused.expect(403).text().contains("ship has used up its monthly allowance"));
 
     run(&hub.node, "policy create all --to ship");
     publish(&hub, "library/pulled");

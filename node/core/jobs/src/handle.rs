@@ -108,10 +108,10 @@ impl JobHandle {
         AuditContext { at: self.0.clock.now(), ..self.read(|job| job.act.clone()) }
     }
 
-    /// Whether it is known that no other site ordered the job.
+    /// Whether it is known that no other site ordered the job, or set its schedule.
     #[must_use]
     pub fn is_direct(&self) -> bool {
-        self.read(|job| job.is_new && job.act.via.forwarded_by.is_none())
+        self.read(|job| job.is_direct)
     }
 
     /// Sets the progress. It is cheap: nothing is written.

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use crate::{JobError, JobHandle, Jobs};
+use crate::{JobError, JobHandle, Jobs, Removes};
 
 /// The largest parameters or reported result of a job, in bytes of JSON.
 pub(super) const MAX_JSON: usize = 16 * 1024;
@@ -103,6 +103,8 @@ pub struct JobRules {
     pub name: &'static str,
     /// One line for users.
     pub summary: &'static str,
+    /// What it removes, which limits orders over the mesh.
+    pub removes: Removes,
     /// The most jobs that run at the same time.
     pub at_once: usize,
     /// The most jobs that may be running or waiting.
@@ -128,11 +130,12 @@ pub struct JobRules {
 impl JobRules {
     /// The usual rules.
     #[must_use]
-    pub const fn new(name: &'static str, summary: &'static str) -> Self {
+    pub const fn new(name: &'static str, summary: &'static str, removes: Removes) -> Self {
         let storage = JobStorage::AtStart;
         Self {
             name,
             summary,
+            removes,
             at_once: 1,
             queue: 64,
             keep: 50,

@@ -12,6 +12,7 @@ mod handle;
 pub mod kind;
 mod metrics;
 mod pause;
+mod removal;
 mod runner;
 mod scheduler;
 mod stored;
@@ -39,6 +40,7 @@ pub use executor::is_executor;
 pub use handle::JobHandle;
 pub use kind::{DefaultSchedule, JobKind, JobKindEntry, JobRules, JobStorage, parameters_of};
 pub use pause::SCHEDULER;
+pub use removal::Removes;
 pub use stored::{JobRows, StoredJob, StoredSchedule, stored_rows};
 pub use timing::{JobTiming, with_seconds};
 
@@ -117,6 +119,8 @@ struct State {
 struct KindState {
     jobs: BTreeMap<u64, JobHandle>,
     timer: scheduler::Timer,
+    /// See [`Jobs::spared_age`].
+    spared_age: Option<Duration>,
     /// The last attempt that ended in this process, idle ones included.
     latest: Option<(Timestamp, Result<Value, String>)>,
 }

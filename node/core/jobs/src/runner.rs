@@ -147,6 +147,8 @@ impl Jobs {
         if of_kind.unfinished().count() >= rules.queue {
             return Err(JobError::Busy(rules.name));
         }
+        let is_direct =
+            act.via.forwarded_by.is_none() && (trigger != JobTrigger::Schedule || of_kind.timer.is_direct());
         let number = of_kind.jobs.last_key_value().map_or(1, |(last, _)| last + 1);
         let (id, kind, started_by) = (rules.id(number), rules.name.to_owned(), act.actor.to_string());
         let created = self.clock.now().0;
@@ -157,7 +159,7 @@ impl Jobs {
             JobStorage::AtEnd => false,
         };
         let job = self.handle(
-            StoredJob { info, act, log: JobLog::default(), failures: 0, crashes: 0, is_new: true },
+            StoredJob { info, act, log: JobLog::default(), failures: 0, crashes: 0, is_direct },
             rules,
             is_durable,
         );

@@ -23,11 +23,18 @@ const CHECK_PERIOD: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub(super) struct Timer {
     default: DefaultSchedule,
+    /// The default interval without the keys that the mesh sets for this site.
+    own_interval: Duration,
     set: Option<StoredSchedule>,
     due: Due,
 }
 
 impl Timer {
+    /// Whether the schedule in force was chosen at this site.
+    pub(super) fn is_direct(&self) -> bool {
+        self.set.as_ref().map_or(self.default.every == self.own_interval, |set| !set.is_forwarded)
+    }
+
     fn timing(&self) -> JobTiming {
         match &self.set {
             Some(set) => set.when.clone(),
@@ -46,7 +53,13 @@ impl Timer {
 }
 
 impl KindState {
-    pub(super) fn open_timer(&mut self, default: DefaultSchedule, set: Option<StoredSchedule>, clock: &dyn Clock) {
+    pub(super) fn open_timer(
+        &mut self,
+        default: DefaultSchedule,
+        own_interval: Duration,
+        set: Option<StoredSchedule>,
+        clock: &dyn Clock,
+    ) {
         // A time in the future was read from a wrong clock.
         let is_past = |at: &Timestamp| *at <= clock.now();
         let scheduled = self.jobs.values().map(JobHandle::info).rfind(|job| job.trigger == JobTrigger::Schedule);
@@ -55,7 +68,7 @@ impl KindState {
         let ended = scheduled.map(|job| Timestamp(job.ended.unwrap_or(job.created)));
         let known = set.as_ref().map_or(default.last_done, |set| Some(set.updated));
         let last = ended.into_iter().chain(known).filter(is_past).max().or(known);
-        self.timer = Timer { default, set, due: Due::Never };
+        self.timer = Timer { default, own_interval, set, due: Due::Never };
         self.timer.due = self.timer.timing().first(last, clock);
     }
 
@@ -162,7 +175,7 @@ impl Jobs {
         let rules = self.kind(kind)?.rules;
         rules.expect_external(false)?;
         let mut state = self.state();
-        let KindState { jobs, timer, latest } = state.of(rules.name);
+        let KindState { jobs, timer, latest, .. } = state.of(rules.name);
         let last_kept = jobs.values().filter_map(|job| job.read(|job| job.info.ended)).max();
         Ok(JobSchedule {
             kind: rules.name.into(),
@@ -192,7 +205,14 @@ impl Jobs {
         let state = self.state();
         let timer = &state.kinds.get(kind)?.timer;
         let (created, updated) = (self.started, self.started);
-        let default = || StoredSchedule { when: timer.timing(), parameters: None, label: None, created, updated };
+        let default = || StoredSchedule {
+            when: timer.timing(),
+            parameters: None,
+            label: None,
+            created,
+            updated,
+            is_forwarded: false,
+        };
         let schedule =
             StoredSchedule { parameters: Some(timer.parameters()), ..timer.set.clone().unwrap_or_else(default) };
         Some((schedule, timer.due.time(&*self.clock)))
@@ -208,15 +228,23 @@ impl Jobs {
         when: JobTiming,
         parameters: Option<JobParameters>,
         label: Option<String>,
+        via: ActorOrigin,
     ) -> Result<(), JobError> {
         let current = self.schedule(kind)?.parameters;
         if when != JobTiming::Off || parameters.is_some() {
-            self.kind(kind)?.work.check(parameters.as_ref().unwrap_or(&current))?;
+            let (kind, parameters) = (self.kind(kind)?, parameters.as_ref().unwrap_or(&current));
+            kind.work.check(parameters)?;
+            if via.forwarded_by.is_some() {
+                kind.rules.removes.check_forwarded_schedule(parameters)?;
+            }
         }
         let (before, updated) = (self.stored_schedule(kind), self.clock.now());
         let created = before.as_ref().filter(|set| set.when != JobTiming::Off).map_or(updated, |set| set.created);
-        let parameters = parameters.or(before.and_then(|set| set.parameters));
-        self.replace_schedule(kind, Some(StoredSchedule { when, parameters, label, created, updated })).await
+        let inherited = before.filter(|set| parameters.is_none() && set.parameters.is_some());
+        let is_forwarded = via.forwarded_by.is_some() || inherited.as_ref().is_some_and(|set| set.is_forwarded);
+        let parameters = parameters.or(inherited.and_then(|set| set.parameters));
+        let set = StoredSchedule { when, parameters, label, created, updated, is_forwarded };
+        self.replace_schedule(kind, Some(set)).await
     }
 
     /// Changes the interval of a kind's default schedule. It counts from the last run.

@@ -40,9 +40,9 @@ pub struct StoredJob {
     pub failures: u32,
     /// The number of attempts that a crash of the node interrupted.
     pub crashes: u32,
-    /// Whether it was not read from the store, which omits the site that forwarded it.
-    #[serde(skip)]
-    pub is_new: bool,
+    /// See [`JobHandle::is_direct`]. Versions up to 0.5 did not store it.
+    #[serde(default)]
+    pub is_direct: bool,
 }
 
 impl StoredJob {
@@ -66,6 +66,9 @@ pub struct StoredSchedule {
     pub created: Timestamp,
     /// The time at which it was last set.
     pub updated: Timestamp,
+    /// Whether another site set it, or its parameters.
+    #[serde(default)]
+    pub is_forwarded: bool,
 }
 
 impl StoredSchedule {
@@ -163,6 +166,7 @@ impl Jobs {
         self: &Arc<Self>,
         mut kinds: Vec<JobKindEntry>,
         config: &Config,
+        own_config: &Config,
         mut inherited: JobRows,
     ) -> Result<(), MetaError> {
         kinds.sort_by_key(|kind| kind.rules.name);
@@ -175,13 +179,15 @@ impl Jobs {
         let mut unfinished = Vec::new();
         for kind in self.entries() {
             let default = kind.work.default_schedule(config).await.unwrap_or_default();
+            let own = kind.work.default_schedule(own_config).await.unwrap_or_default();
             let (mut state, name) = (self.state(), kind.rules.name);
             let (of_kind, runs) = (state.of(name), format!("{name}.run."));
             for job in rows.iter().filter(|(key, _)| key.starts_with(&runs)).filter_map(decode::<StoredJob>) {
                 of_kind.jobs.insert(job.info.number, self.handle(job, kind.rules, true));
             }
             let set = rows.get_key_value(&schedule_key(name)).and_then(decode);
-            of_kind.open_timer(default, set, &*self.clock);
+            of_kind.open_timer(default, own.every, set, &*self.clock);
+            of_kind.spared_age = kind.rules.removes.spared_age(own_config);
             unfinished.extend(of_kind.unfinished().map(|job| (kind, job.clone())));
             state.prune(&kind.rules);
         }

@@ -32,8 +32,12 @@ impl JobKind for Probe {
     type Service = Host;
     type Output = String;
     type Error = String;
-    const RULES: JobRules =
-        JobRules { queue: 2, keep: 3, storage: JobStorage::AtStartIfRequested, ..JobRules::new("probe", "") };
+    const RULES: JobRules = JobRules {
+        queue: 2,
+        keep: 3,
+        storage: JobStorage::AtStartIfRequested,
+        ..JobRules::new("probe", "", Removes::ByCount(|own| own.gc.history.0))
+    };
 
     async fn run(&self, host: &Host, job: &JobHandle) -> Result<String, String> {
         (0..self.lines).for_each(|line| job.log(format!("{line}\n{}", "é".repeat(999))));
@@ -78,7 +82,7 @@ impl Bench {
         let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
         let store = test_disk.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let jobs = Jobs::new(store, clock, TaskScope::new());
-        jobs.open(vec![JobKindEntry::of::<Probe>(&host)], &Config::default(), rows).await.unwrap();
+        jobs.open(vec![JobKindEntry::of::<Probe>(&host)], &Config::default(), &Config::default(), rows).await.unwrap();
         Self { jobs, host, meta, test_disk }
     }
 
@@ -104,7 +108,10 @@ impl Bench {
 
     async fn schedule(&self, when: &str, then: &str) {
         let parameters = parameters_of(&Probe { then: then.into(), ..Probe::default() });
-        self.jobs.set_schedule("probe", when.to_owned().try_into().unwrap(), Some(parameters), None).await.unwrap();
+        self.jobs
+            .set_schedule("probe", when.to_owned().try_into().unwrap(), Some(parameters), None, act().via)
+            .await
+            .unwrap();
     }
 
     async fn tick_after(&self, seconds: u64) {
@@ -319,9 +326,38 @@ async fn the_next_run_counts_from_the_stop_of_an_overrun_job_also_after_a_restar
 
         let default = DefaultSchedule { every: Duration::from_secs(7200), ..DefaultSchedule::default() };
         for (set, wait) in [(bench.jobs.stored_schedule("probe"), wait), (None, 7199)] {
-            bench.jobs.state().of("probe").open_timer(default.clone(), set, &bench.test_disk.clock);
+            bench.jobs.state().of("probe").open_timer(default.clone(), default.every, set, &bench.test_disk.clock);
             let next = Timestamp(bench.jobs.schedule("probe").unwrap().next_run.unwrap());
             assert_eq!(next.since(bench.test_disk.clock.now()).as_secs(), wait, "{when}");
         }
+    }
+}
+
+#[tokio::test]
+async fn an_order_over_the_mesh_spares_what_the_site_keeps() {
+    let site = protocol::delete_hold::ForwardingSite::of(&protocol::identity::NodeKey([1; 32]));
+    let (own, mesh) = (act().via, ActorOrigin { forwarded_by: Some(site), ..act().via });
+    let (minute, age) = (Duration::from_secs(60), Config::default().gc.history.0);
+    for (way, via) in [("run", own), ("run", mesh), ("schedule", own), ("schedule", mesh), ("interval", mesh)] {
+        let mut bench = Bench::new().await;
+        match way {
+            "run" => drop(bench.jobs.run(&*bench.host, Probe::default(), AuditContext { via, ..act() }).await),
+            "schedule" => {
+                bench.jobs.set_schedule("probe", JobTiming::Every(minute), None, None, via).await.unwrap();
+                bench = bench.restarted().await;
+            }
+            _ => bench.jobs.set_default_interval("probe", minute),
+        }
+        bench.tick_after(120).await;
+        bench.reaches(&[Succeeded]).await;
+        bench.jobs.save().await.unwrap();
+        // The site's own runs: one after a restart, and one when the order is old.
+        let bench = bench.restarted().await;
+        bench.start(json!({})).await.unwrap();
+        bench.test_disk.clock.step(age * 2);
+        bench.start(json!({})).await.unwrap();
+        let spared = ["probe-1", "probe-2", "probe-3"].map(|id| bench.jobs.spared_age(&bench.jobs.job(id).unwrap()));
+        let expected = (via == mesh).then_some(age);
+        assert_eq!(spared, [expected, expected, None], "{way} {via:?}");
     }
 }

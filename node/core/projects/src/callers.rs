@@ -49,6 +49,28 @@ impl Projects {
         })
     }
 
+    /// Whether a caller has any right of its own at a site: over the system, in one of its projects, or to log in.
+    pub fn has_rights_at(&self, caller: PrincipalKind, site: &NodeKey) -> bool {
+        let roster = self.site.records().present();
+        self.model.read(|snapshot| {
+            let mut projects = snapshot.projects().filter(|project| roster.may_hold(site, &project.scope));
+            match caller {
+                PrincipalKind::Anonymous => false,
+                PrincipalKind::Operator => true,
+                _ if roster.administers(site) || rights::is_administrator(snapshot, caller) => true,
+                PrincipalKind::User(id) => {
+                    let named = snapshot.user_by_id(id).and_then(|user| snapshot.login_at(user));
+                    named.is_some_and(|sites| roster.is_one_of(site, sites))
+                        || projects.any(|it| snapshot.memberships(&it.scope, id).any(|(_, of)| !of.roles.is_empty()))
+                }
+                PrincipalKind::Robot(id) => snapshot.robot_by_id(id).is_some_and(|robot| {
+                    robot.scope.is_none() && robot.is.is.permissions.iter().any(|it| it.starts_with(rights::SYSTEM))
+                        || projects.any(|project| rights::is_given_in(snapshot, robot, &project.name))
+                }),
+            }
+        })
+    }
+
     /// Whether a site's grant covers a project, or would once the project exists.
     pub fn site_covers_project(&self, site: &NodeKey, key: &ProjectKey) -> bool {
         let roster = self.site.records().present();

@@ -1,12 +1,13 @@
 //! The job `backup`, and the outcome of the last back-ups, also those that the command line reports. State: one local value.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::policy::AdminPermit;
-use base::config::Config;
+use base::config::{Config, Period};
 use base::workers::LostTask;
 use bucket::BucketIo;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::identity::NodeSecret;
 use protocol::io::Entropy;
 use protocol::{Digest, Timestamp};
@@ -28,6 +29,26 @@ local_table!(LAST: LastBackups = "last-backups", JSON, Assume(LastBackups {
 
 /// Most characters of an error.
 const MAX_ERROR: usize = 500;
+
+/// The most back-ups that orders over the mesh add to `backup.keep`. A week of hourly ones fits.
+const MAX_EXTRA: usize = 200;
+
+/// The time for which a site's own configuration keeps a back-up.
+fn kept_for(own: &Config) -> Duration {
+    if own.backup.every.0.is_zero() { own.gc.history.0 } else { own.backup.every.0.saturating_mul(own.backup.keep) }
+}
+
+/// The number of back-ups to keep after one more, so that none below `age` goes. When there are too many, one more is
+/// taken only at the site's own interval.
+fn keep_sparing(times: &[Option<Timestamp>], now: Timestamp, keep: u32, age: Duration) -> Result<usize, BackupFailure> {
+    // A time far in the future was read from a wrong clock, and must not keep all later back-ups for ever.
+    let is_within = |time: &Option<Timestamp>, age| time.is_some_and(|time| now.since(time).max(time.since(now)) < age);
+    let young = times.iter().skip_while(|time| !is_within(time, age)).count();
+    if young >= keep as usize + MAX_EXTRA && times.last().is_some_and(|last| is_within(last, age / keep.max(1))) {
+        return Err(BackupFailure::TooMany(young));
+    }
+    Ok((young + 1).max(keep as usize))
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LastBackups {
@@ -74,6 +95,11 @@ impl Admin {
         let proxy = config.proxy.outbound().unwrap_or_default();
         let bucket_io = BucketIo { clock: Arc::clone(&self.clock), proxy, scope: self.scope.clone() };
         let backups = BackupStore::new(Location::open(&to, io.clone(), bucket_io)?, secret);
+        let mut keep = config.backup.keep as usize;
+        if let Some(age) = self.jobs.spared_age(job) {
+            job.log(format!("after an order over the mesh, all back-ups of the last {} stay", Period(age)));
+            keep = keep_sparing(&backups.times()?, self.clock.now(), config.backup.keep, age)?;
+        }
 
         let bucket = self.store.bucket().map(|bucket| Location::bucket(bucket.clone(), io));
         let snapshot = || runtime.block_on(self.snapshots.take(self.clock.now())).map_err(|error| error.to_string());
@@ -88,9 +114,7 @@ impl Admin {
         if let Some(first) = contents.damaged.first() {
             return Err(BackupFailure::Incomplete(number, contents.damaged.len(), *first));
         }
-        backups
-            .prune(config.backup.keep as usize, &*self.clock)
-            .map_err(|error| BackupFailure::NotPruned(number, error))?;
+        backups.prune(keep, &*self.clock).map_err(|error| BackupFailure::NotPruned(number, error))?;
         Ok(BackupResult { number, blobs: contents.blobs, new_blobs: taken.new_blobs, new_bytes: taken.new_bytes })
     }
 }
@@ -120,6 +144,10 @@ pub(crate) struct BackupResult {
 pub(crate) enum BackupFailure {
     #[error("set backup.to in the node's configuration to a folder or a bucket")]
     NoLocation,
+    #[error(
+        "{0} back-ups are too young to be removed: back up less often, or run `portolan backup` with --keep at the site"
+    )]
+    TooMany(usize),
     #[error(transparent)]
     NotTaken(#[from] BackupError),
     #[error("back-up {0} lacks {1} of the node's blobs, such as {2}: run `portolan scrub`")]
@@ -139,7 +167,7 @@ impl JobKind for BackupJob {
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtEnd,
         while_read_only: true,
-        ..JobRules::new("backup", "Take an incremental back-up, and remove old ones")
+        ..JobRules::new("backup", "Take an incremental back-up, and remove old ones", Removes::ByCount(kept_for))
     };
 
     async fn run(&self, admin: &Admin, job: &JobHandle) -> Result<BackupResult, BackupFailure> {
@@ -168,5 +196,29 @@ impl JobKind for BackupJob {
         config.backup.location().ok()??;
         let last_done = admin.last_backups().ok().and_then(|last| last.succeeded);
         Some(DefaultSchedule { every: config.backup.every.0, last_done, ..DefaultSchedule::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_remove_no_young_back_up_and_add_a_bounded_number() {
+        let at = |hours_ago: i64| Timestamp((1000 - hours_ago).cast_unsigned() * 3_600_000);
+        for (older, (count, hours_ago), expected) in [
+            (vec![], (0, 0), Some(7)),
+            (vec![], (9, 200), Some(7)),
+            (vec![Some(168), Some(167)], (7, 0), Some(9)),
+            (vec![None, Some(100), None], (7, 0), Some(10)),
+            (vec![Some(-900), Some(-1)], (7, 0), Some(9)),
+            (vec![], (206, 0), Some(207)),
+            (vec![], (207, 23), None),
+            (vec![], (207, 24), Some(208)),
+        ] {
+            let times: Vec<_> = older.iter().chain(&vec![Some(hours_ago); count]).map(|ago| ago.map(at)).collect();
+            let keep = keep_sparing(&times, at(0), 7, kept_for(&Config::default()));
+            assert_eq!(keep.ok(), expected, "{older:?}, then {count} of {hours_ago} h");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The job `confirm-clock`: an operator's word that the machine's clock is right.
 
-use jobs::{JobHandle, JobKind, JobRules, JobStorage};
+use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use site::MeshError;
@@ -20,7 +20,7 @@ impl JobKind for ConfirmClockJob {
     const RULES: JobRules = JobRules {
         attempts: 1,
         storage: JobStorage::AtEnd,
-        ..JobRules::new("confirm-clock", "Take the clock of the machine as right")
+        ..JobRules::new("confirm-clock", "Take the clock of the machine as right", Removes::Nothing)
     };
 
     async fn run(&self, admin: &Admin, job: &JobHandle) -> Result<Timestamp, MeshError> {

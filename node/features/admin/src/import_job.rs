@@ -1,6 +1,6 @@
 //! The job `import`. `portolan import` does the work, so the operator's files and credentials never reach the node.
 
-use jobs::{JobHandle, JobKind, JobRules};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ impl JobKind for ImportJob {
         attempts: 1,
         cancel_safe: true,
         external: true,
-        ..JobRules::new("import", "Copy content from another registry or an image layout")
+        ..JobRules::new("import", "Copy content from another registry or an image layout", Removes::Nothing)
     };
 
     async fn run(&self, _admin: &Admin, job: &JobHandle) -> Result<Value, String> {

@@ -81,9 +81,8 @@ fn old_purges(meta: &MetaStore) -> Result<JobRows, MetaError> {
         // The type `None` has an empty cron text.
         let when = JobTiming::cron(&cron).unwrap_or(JobTiming::Off);
         let parameters = (when != JobTiming::Off).then(|| parameters_of(&parameters));
-        rows.extend([
-            StoredSchedule { when, parameters, label: Some(kind), created, updated }.row(AuditPurgeJob::RULES.name)
-        ]);
+        let schedule = StoredSchedule { when, parameters, label: Some(kind), created, updated, is_forwarded: false };
+        rows.extend([schedule.row(AuditPurgeJob::RULES.name)]);
     }
     Ok(rows)
 }
@@ -126,7 +125,7 @@ impl OldPurge {
         ];
         let act =
             AuditContext { actor: self.by.into(), at: self.begun, request: "".into(), via: ActorOrigin::default() };
-        StoredJob { info, act, log: JobLog { dropped: 0, lines }, failures: 0, crashes: 0, is_new: false }
+        StoredJob { info, act, log: JobLog { dropped: 0, lines }, failures: 0, crashes: 0, is_direct: true }
     }
 }
 
@@ -162,8 +161,10 @@ mod tests {
         for (id, _, state) in states {
             assert_eq!(row(&format!("run.{id}"))["info"]["state"], state);
         }
-        let expected =
-            json!({ "when": "0 0 0 * * *", "label": "Daily", "parameters": parameters, "created": 1, "updated": 2 });
+        let expected = json!({
+            "when": "0 0 0 * * *", "label": "Daily", "parameters": parameters, "created": 1, "updated": 2,
+            "is_forwarded": false,
+        });
         assert_eq!(row("schedule"), expected);
         assert_eq!(rows(&joined, Some(&old)).unwrap(), taken);
 

@@ -7,7 +7,6 @@ use auth::Actor;
 use auth::policy::AdminPermit;
 use base::config::Config;
 use jobs::{JobError, JobKindEntry, JobTiming, Jobs};
-use lifecycle::MaintenanceOrder;
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::{MetaError, Operation};
@@ -19,7 +18,7 @@ impl Admin {
     pub async fn open_jobs(&self, kinds: Vec<JobKindEntry>, config: &Config) -> Result<(), MetaError> {
         let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
         let inherited = inherited_jobs::rows(self.store.meta(), earlier)?;
-        self.jobs.open(kinds, config, inherited).await
+        self.jobs.open(kinds, config, &self.config.own, inherited).await
     }
 
     /// The jobs of this site. Their parameters and logs name private things, so they are for administrators only.
@@ -87,10 +86,9 @@ impl Admin {
                 }
                 if when != JobTiming::Off || wanted.parameters.is_some() {
                     let parameters = wanted.parameters.as_ref().unwrap_or(&before.parameters);
-                    MaintenanceOrder::Schedule(kind, parameters).check(permit.actor(), &self.site.name())?;
                     jobs.check_names(kind, parameters)?;
                 }
-                jobs.set_schedule(kind, when, wanted.parameters, None).await?;
+                jobs.set_schedule(kind, when, wanted.parameters, None, permit.actor().via).await?;
             }
             None => jobs.reset_schedule(kind).await?,
         }

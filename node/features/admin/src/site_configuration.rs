@@ -21,7 +21,7 @@ pub(crate) const SETTING: &str = "site_configuration";
 /// The configuration of a running node.
 #[derive(Debug)]
 pub(crate) struct RunningConfig {
-    own: Arc<Config>,
+    pub(crate) own: Arc<Config>,
     in_effect: Mutex<Arc<Config>>,
     /// The setting and the grant from which `in_effect` follows.
     source: Mutex<Option<(String, Grant)>>,

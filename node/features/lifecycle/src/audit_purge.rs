@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use api_types::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
 use auth::policy::SystemPermit;
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule, parameters_of};
+use base::config::Period;
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, Removes, StoredSchedule, parameters_of};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -39,12 +40,16 @@ impl JobKind for AuditPurgeJob {
         keep: 100,
         while_read_only: true,
         deletes: true,
-        ..JobRules::new(KIND, "Remove old entries of the audit log")
+        ..JobRules::new(KIND, "Remove old entries of the audit log", Removes::ByAge(|own| own.gc.history.0))
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<PurgeReport, AuditError> {
         job.log(self.describe());
         let (mut rules, handle) = (self.0.rules(job.created()), job.clone());
+        if let Some(age) = lifecycle.jobs.spared_age(job) {
+            rules.before = rules.before.min(Timestamp(job.created().0.saturating_sub(age.as_millis() as u64)));
+            job.log(format!("ordered through another site: entries of the last {} (gc.history) stay", Period(age)));
+        }
         // The size of this site's log is no reason to remove the copies, which have quotas of their own.
         rules.includes_copies = job.info().trigger != JobTrigger::Condition;
         let audit = lifecycle.audit.log();
@@ -195,7 +200,7 @@ impl Lifecycle {
             Some(json!({ "type": kind, "cron": cron }))
         };
         let (before, parameters) = (shown(), parameters.map(|parameters| parameters_of(&AuditPurgeJob(parameters))));
-        jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
+        jobs.set_schedule(KIND, when, parameters, Some(label), permit.actor().via).await?;
         let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, "audit_log_purge_schedule");
         self.audit.record(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
         Ok(())

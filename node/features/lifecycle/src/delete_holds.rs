@@ -9,7 +9,7 @@ use api_types::history::HistoryEntry;
 use artifacts::history_entry;
 use auth::policy::AdminPermit;
 use base::workers::yield_now;
-use jobs::JobWaitError;
+use jobs::{JobError, JobWaitError};
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, ProjectName, RepositoryName, manifest};
@@ -22,7 +22,6 @@ use storage::meta::{MetaError, Operation, Page, Pager};
 use storage::store::{GcMode, GcReport};
 
 use crate::Lifecycle;
-use crate::direct_orders::MaintenanceOrder;
 
 /// The newest tags of a deleted project, among which the pushes of other sites are looked for.
 const NEWEST_TAGS: usize = 10_000;
@@ -195,7 +194,10 @@ impl Lifecycle {
         project: Option<&ProjectName>,
         request: &Arc<str>,
     ) -> Result<GcReport, JobWaitError<InternalError>> {
-        MaintenanceOrder::Release.check(permit.actor(), &self.site.name())?;
+        if permit.actor().via.forwarded_by.is_some() {
+            let why = "the recycle bin can't be emptied through another site: run it on the site's machine";
+            return Err(JobError::Denied(why.into()).into());
+        }
         let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
         let name = format!("deleted images of {}", project.map_or("all projects", ProjectName::as_str));
         let event = AuditEvent::done(Operation::Purge, AuditResource::Artifact, name);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::config::Period;
-use jobs::{JobHandle, JobKind, JobRules, JobStorage, is_executor};
+use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes, is_executor};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -28,7 +28,7 @@ impl JobKind for DeleteUntaggedJob {
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtStartIfRequested,
         deletes: true,
-        ..JobRules::new("delete-untagged", "Delete old manifests that have no tag")
+        ..JobRules::new("delete-untagged", "Delete old manifests that have no tag", Removes::Images(|_| true))
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<u64, InternalError> {

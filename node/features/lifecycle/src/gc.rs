@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api_types::deleted::HoldTotals;
+use api_types::jobs::JobParameters;
 use api_types::node::LeasedGarbage;
 use auth::policy::AdminPermit;
 use base::config::{Config, Period};
-use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
+use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes, parameters_of};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -54,6 +55,12 @@ pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option
     [leased, on_hold].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"))
 }
 
+/// Whether a run deletes manifests, or frees deleted ones early.
+fn deletes_images(parameters: &JobParameters) -> bool {
+    let job = serde_json::from_value(parameters.clone().into()).ok();
+    job.is_none_or(|job: GcJob| job.now || job.untagged_after.is_some())
+}
+
 impl JobKind for GcJob {
     type Service = Lifecycle;
     type Output = GcReport;
@@ -66,7 +73,7 @@ impl JobKind for GcJob {
         runs_unstored: true,
         while_read_only: true,
         deletes: true,
-        ..JobRules::new("gc", "Free the blobs that nothing needs")
+        ..JobRules::new("gc", "Free the blobs that nothing needs", Removes::Images(deletes_images))
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<GcReport, InternalError> {
@@ -142,7 +149,8 @@ impl JobKind for GcJob {
         }
         let coming = lifecycle.store.coming().await.ok()?;
         let on_hold = lifecycle.store.meta().hold_totals(0).ok()?.manifests;
-        (coming.waiting.blobs + coming.trash.blobs + on_hold > 0).then(Self::default)
+        let uploads = lifecycle.store.uploads().pushes(None).len() as u64;
+        (coming.waiting.blobs + coming.trash.blobs + on_hold + uploads > 0).then(Self::default)
     }
 }
 

@@ -13,7 +13,6 @@ use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 
 use crate::Lifecycle;
-use crate::direct_orders::MaintenanceOrder;
 use crate::gc::GcJob;
 
 const KIND: &str = GcJob::RULES.name;
@@ -98,12 +97,9 @@ impl Lifecycle {
         }
         let jobs = &self.jobs;
         let parameters = (when != JobTiming::Off).then(|| self.gc_parameters(options));
-        if let Some(parameters) = &parameters {
-            MaintenanceOrder::Schedule(KIND, parameters).check(permit.actor(), &self.site.name())?;
-        }
         let shown = || jobs.schedule(KIND).ok().map(|it| json!({ "when": it.when, "parameters": it.parameters }));
         let before = shown();
-        jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
+        jobs.set_schedule(KIND, when, parameters, Some(label), permit.actor().via).await?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job_schedule/{KIND}"));
         self.audit.record(permit.actor(), request, AuditEvent { before, after: shown(), ..event });
         Ok(())

@@ -7,7 +7,6 @@ mod audit_purge;
 mod default_retention_kind;
 mod delete_holds;
 mod delete_untagged;
-mod direct_orders;
 mod gc;
 mod gc_view;
 mod late_records;
@@ -45,7 +44,6 @@ use wiring::{Handles, Registrations};
 
 pub use audit_purge::{AuditPurgeJob, describe_report};
 pub use default_retention_kind::DefaultRetentionKind;
-pub use direct_orders::MaintenanceOrder;
 pub use gc::GcJob;
 pub use gc_view::GcOptions;
 pub use retention::evaluation::PreviewQuery;

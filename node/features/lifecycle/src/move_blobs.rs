@@ -1,7 +1,7 @@
 //! The jobs `move-to-bucket` and `move-to-disk`.
 
 use api_types::jobs::JobTrigger;
-use jobs::{JobHandle, JobKind, JobRules};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use serde::{Deserialize, Serialize};
 use storage::store::{BlobLocation, MoveReport, StoreError};
 
@@ -24,9 +24,9 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
     type Error = StoreError;
 
     const RULES: JobRules = if TO_BUCKET {
-        JobRules::new("move-to-bucket", "Move the blobs into the bucket")
+        JobRules::new("move-to-bucket", "Move the blobs into the bucket", Removes::Copies)
     } else {
-        JobRules::new("move-to-disk", "Move the blobs from the bucket back to the disk")
+        JobRules::new("move-to-disk", "Move the blobs from the bucket back to the disk", Removes::Copies)
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<MoveReport, StoreError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use auth::policy::AdminPermit;
 use base::config::Config;
 use base::workers::TaskScope;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -32,7 +32,7 @@ impl JobKind for ScrubJob {
     const RULES: JobRules = JobRules {
         runs_unstored: true,
         while_read_only: true,
-        ..JobRules::new("scrub", "Check every blob against its digest")
+        ..JobRules::new("scrub", "Check every blob against its digest", Removes::Nothing)
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<ScrubReport, InternalError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_types::jobs::JobTrigger;
 use auth::policy::AdminPermit;
 use base::config::Config;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -29,7 +29,7 @@ impl JobKind for SnapshotJob {
         storage: JobStorage::AtEnd,
         cancel_safe: true,
         while_read_only: true,
-        ..JobRules::new("snapshot", "Copy the metadata")
+        ..JobRules::new("snapshot", "Copy the metadata", Removes::Copies)
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<Timestamp, InternalError> {

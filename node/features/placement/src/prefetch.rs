@@ -8,7 +8,7 @@ use auth::policy::{ProjectPermit, rights};
 use base::workers::slots::{Tenant, WorkLimits};
 use cache::ProxiedRepository;
 use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, PartRole, Purpose};
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError, Removes};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 use transfer::FetchError;
@@ -56,7 +56,7 @@ impl JobKind for PrefetchJob {
         queue: 512,
         cancel_safe: true,
         while_read_only: true,
-        ..JobRules::new("prefetch", "Fetch an image from an upstream or another site")
+        ..JobRules::new("prefetch", "Fetch an image from an upstream or another site", Removes::Nothing)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Prefetched, PrefetchError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_types::membership::SiteRebuildReport;
 use content::{ArtifactError, FetchObstacle, ImageFetch, ManifestError, Purpose};
-use jobs::{JobHandle, JobKind, JobRules};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacementRule;
@@ -46,7 +46,7 @@ impl JobKind for RebuildJob {
         queue: 4,
         keep: 5,
         cancel_safe: true,
-        ..JobRules::new("rebuild", "Fetch the images of the lost site that this one replaces")
+        ..JobRules::new("rebuild", "Fetch the images of the lost site that this one replaces", Removes::Nothing)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<SiteRebuildReport, ArtifactError> {

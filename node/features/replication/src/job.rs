@@ -1,7 +1,7 @@
 //! The job `replication`: one execution of a rule.
 
 use api_types::jobs::JobInfo;
-use jobs::{JobHandle, JobKind, JobRules};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use protocol::record::governed::RuleTrigger;
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +46,7 @@ impl JobKind for ReplicationJob {
         keep: 500,
         attempts: 1,
         cancel_safe: true,
-        ..JobRules::new("replication", "Copy images to or from an outside registry, by a rule")
+        ..JobRules::new("replication", "Copy images to or from an outside registry, by a rule", Removes::ImagesByRule)
     };
 
     async fn run(&self, replication: &Replication, job: &JobHandle) -> Result<Replicated, TransferError> {

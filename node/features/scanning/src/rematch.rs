@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::config::Config;
 use base::workers::yield_now;
 use gates::{SiteVerdict, epoch_topic};
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::identity::NodeKey;
 use protocol::{Digest, Reference};
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase, TrivyResult};
@@ -49,7 +49,7 @@ impl JobKind for RematchJob {
         attempts: 1,
         cancel_safe: true,
         storage: JobStorage::AtStartIfRequested,
-        ..JobRules::new("rematch", "Fetch a newer vulnerability database and match the SBOMs again")
+        ..JobRules::new("rematch", "Fetch a newer vulnerability database and match the SBOMs again", Removes::Copies)
     };
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<RematchReport, ScanFailure> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
 use api_types::scanning::{ScanAllMetrics, ScanPhase};
 use auth::policy::SystemPermit;
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, Removes, StoredSchedule};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -46,7 +46,8 @@ impl JobKind for ScanAllJob {
     type Output = ScanTally;
     type Error = ScanFailure;
 
-    const RULES: JobRules = JobRules { queue: 8, attempts: 1, ..JobRules::new(KIND, "Scan all images again") };
+    const RULES: JobRules =
+        JobRules { queue: 8, attempts: 1, ..JobRules::new(KIND, "Scan all images again", Removes::Copies) };
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
         let (mut work, mut tally) = (Vec::new(), ScanTally::default());
@@ -282,7 +283,7 @@ impl Scanning {
             .jobs
             .stored_schedule(KIND)
             .map(|old| json!({ "type": old.as_harbor().0, "when": String::from(old.when) }));
-        self.jobs.set_schedule(KIND, when, None, Some(label)).await?;
+        self.jobs.set_schedule(KIND, when, None, Some(label), permit.actor().via).await?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "scan_all");
         self.audit.record(permit.actor(), request, AuditEvent { before, after: Some(details), ..event });
         Ok(())

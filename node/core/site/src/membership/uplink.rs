@@ -30,6 +30,9 @@ const MIN_STEP: u64 = 1_000_000;
 /// The shortest and the longest time for which bytes stay unwritten.
 const SAVE_AFTER: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
 
+/// Within this time, the requests that this site forwards for non-administrators may use a tenth of an allowance.
+const FORWARDED_PERIOD: Duration = Duration::from_secs(31 * 24 * 3600);
+
 /// The ledger, and the addresses of peers.
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
@@ -37,6 +40,8 @@ pub(super) struct Uplink {
     open: Mutex<Option<OpenLedger>>,
     /// The address of the last link with each site of the roster.
     peers: Mutex<BTreeMap<(NodeKey, Lane), IpAddr>>,
+    /// For sites with an allowance: the monotonic end of the [`FORWARDED_PERIOD`], and its bytes.
+    forwarded: Mutex<BTreeMap<NodeKey, (Duration, u64)>>,
 }
 
 #[derive(Debug)]
@@ -75,13 +80,28 @@ impl Site {
 
     /// The month's bytes up to now; `None` at a follower.
     pub fn uplink_usage(&self) -> Option<UplinkUsage> {
-        let (trust, now) = (self.records.trust(), self.clock.now());
-        let grant = trust.lasting(&self.store.meta().author()).and_then(|id| trust.grant(&id));
-        let label = grant.and_then(|grant| grant.labels.get(ALLOWANCE_LABEL));
+        let (label, now) = (self.allowance_label(&self.store.meta().author()), self.clock.now());
         let mut open = self.uplink.open.lock();
         let (open, counts) = (open.as_mut()?, metering::take());
         open.unsaved += metering::on_uplink(&counts);
-        Some(open.ledger.add(&counts, now).usage(label.map(String::as_str), now))
+        Some(open.ledger.add(&counts, now).usage(label.as_deref(), now))
+    }
+
+    fn allowance_label(&self, site: &NodeKey) -> Option<String> {
+        let trust = self.records.trust();
+        trust.grant(&trust.lasting(site)?)?.labels.get(ALLOWANCE_LABEL).cloned()
+    }
+
+    /// Counts bytes that are forwarded to or from a site for a non-administrator. Returns false, and counts nothing,
+    /// once such requests have used their share of its allowance.
+    pub fn charge_forwarded(&self, site: NodeKey, bytes: usize) -> bool {
+        let Some(allowance) = self.allowance_label(&site).as_deref().and_then(parse_allowance) else { return true };
+        let (mut forwarded, now) = (self.uplink.forwarded.lock(), self.clock.monotonic());
+        forwarded.retain(|_, (end, _)| now < *end);
+        let (_, used) = forwarded.entry(site).or_insert((now + FORWARDED_PERIOD, 0));
+        let has_room = *used < allowance / 10;
+        *used += if has_room { bytes as u64 } else { 0 };
+        has_room
     }
 
     /// The end of the month, while its allowance is used up. Only transfers that somebody waits for go on.
@@ -102,7 +122,7 @@ impl Site {
     /// Whether this site is metered and has no link. Routine requests then wait, because failed dials are costly.
     pub async fn waits_for_link(&self) -> bool {
         let Some(member) = self.member().filter(|_| self.is_metered_here()) else { return false };
-        member.picture().await.is_none_or(|picture| picture.alone.is_some())
+        member.online().await.is_none_or(|picture| picture.alone.is_some())
     }
 
     /// Writes the ledger if that is due, or if the node `is_stopping`.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use api_types::retention::{RetentionTotals, RetentionVerdict};
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
-use jobs::{JobError, JobHandle, JobKind, JobRules};
+use jobs::{JobError, JobHandle, JobKind, JobRules, Removes};
 use model::{ModelError, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -81,7 +81,11 @@ impl JobKind for RetentionJob {
         keep: 1000,
         at_once: 2,
         deletes: true,
-        ..JobRules::new("retention", "Delete the images of a project that no retention rule keeps")
+        ..JobRules::new(
+            "retention",
+            "Delete the images of a project that no retention rule keeps",
+            Removes::ImagesByRule,
+        )
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api_types::copies::HandOverReport;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -52,7 +52,7 @@ impl JobKind for HandOverJob {
         keep: 10,
         attempts: 1,
         cancel_safe: true,
-        ..JobRules::new("hand-over", "Copy the images that only one site has to other sites")
+        ..JobRules::new("hand-over", "Copy the images that only one site has to other sites", Removes::Nothing)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<HandOverReport, MeshError> {

@@ -12,7 +12,7 @@ use api_types::placement::{PolicyPlan, PolicyPlanReq, PolicyReq};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules, parameters_of};
+use jobs::{JobHandle, JobKind, JobRules, Removes, parameters_of};
 use model::{ModelError, StoredItem};
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::{RecordKind, ScopeId};
@@ -50,7 +50,7 @@ impl JobKind for PlanJob {
         attempts: 1,
         cancel_safe: true,
         runs_unstored: true,
-        ..JobRules::new("plan", "Work out the images, sites and bytes of replication policies")
+        ..JobRules::new("plan", "Work out the images, sites and bytes of replication policies", Removes::Nothing)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Value, ArtifactError> {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use base::config::{Config, Period};
 use base::cost::Mutex;
 use content::ArtifactError;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use model::PlacementRules;
 use protocol::Digest;
 use serde::{Deserialize, Serialize};
@@ -89,7 +89,7 @@ impl JobKind for PruneJob {
         storage: JobStorage::AtStartIfRequested,
         runs_unstored: true,
         deletes: true,
-        ..JobRules::new("prune", "Drop the layers that no replication policy wants here")
+        ..JobRules::new("prune", "Drop the layers that no replication policy wants here", Removes::Copies)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<PruneTally, ArtifactError> {

@@ -9,7 +9,7 @@ use api_types::jobs::JobTrigger;
 use api_types::replication_status::ReplicationState as State;
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
-use jobs::{JobHandle, JobKind, JobRules, JobStorage};
+use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -77,7 +77,7 @@ impl JobKind for ReplicateJob {
         storage: JobStorage::AtEnd,
         runs_unstored: true,
         while_read_only: true,
-        ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
+        ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site", Removes::Nothing)
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Replicated, String> {
@@ -268,7 +268,7 @@ async fn attempt(
     let (scope, own) = (placement.scope.clone(), Arc::clone(&pace));
     let work = async move {
         tokio::select! {
-            outcome = Box::pin(placement.fetch_image(&claim, &own)) => outcome,
+            outcome = Box::pin(placement.fetch_image(&claim, &own, true)) => outcome,
             () = placement.scope.stopping() => Outcome::Paused,
         }
     };

@@ -14,9 +14,9 @@ mod restore;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use protocol::Digest;
 use protocol::identity::NodeSecret;
 use protocol::io::Clock;
+use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use self::prune::Marker;
@@ -148,6 +148,15 @@ impl BackupStore {
     /// Lists the back-ups, oldest first.
     pub fn list(&self) -> Result<Vec<NumberedBackup>, BackupError> {
         self.numbers()?.into_iter().map(|number| Ok(self.open(number)?.0)).collect()
+    }
+
+    /// The times of the back-ups, oldest first; `None` for a damaged one.
+    pub fn times(&self) -> Result<Vec<Option<Timestamp>>, BackupError> {
+        let time = |number| match self.open(number) {
+            Err(BackupError::Damaged(_)) => Ok(None),
+            opened => Ok(Some(opened?.0.report.header.taken)),
+        };
+        if self.is_labelled()? { self.sealed.numbers()?.into_iter().map(time).collect() } else { Ok(Vec::new()) }
     }
 
     fn numbers(&self) -> Result<Vec<u32>, BackupError> {
