@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_types::replication_status::ReplicationState;
 use base::cost::Mutex;
@@ -19,6 +20,9 @@ const CONCURRENCY: usize = 8;
 
 /// An attempt ends after this many failed downloads. Until then a missing part does not hold back the others.
 const MAX_FAILURES: usize = 8;
+
+/// The time in which a source has to confirm that it has the blobs of an image that does not fit.
+const CONFIRMATION: Duration = Duration::from_secs(10);
 
 /// An image, and the way to fetch it.
 pub struct ImageFetch<'a> {
@@ -38,6 +42,8 @@ pub struct ImageFetch<'a> {
     pub pace: Option<Arc<dyn DownloadPace>>,
     /// Whether it stops when the site's monthly allowance is used up, also without a pace.
     pub is_background: bool,
+    /// Whether an administrator ordered it, by a policy, an override or `keep`. No other takes room from the recycle bin.
+    pub is_ordered: bool,
     /// Called for each part that has arrived.
     pub progress: &'a (dyn Fn(&ImagePart) + Sync),
 }
@@ -55,6 +61,7 @@ impl<'a> ImageFetch<'a> {
             cache: None,
             pace: None,
             is_background: false,
+            is_ordered: false,
             progress: &|_| {},
         }
     }
@@ -155,8 +162,11 @@ impl Content {
             let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
             if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
                 attempt.fail(FetchObstacle::DiskFull);
-                // Anybody who may pull through a cache chooses its images, except those of policies.
-                if image.cache.is_none() || image.pace.is_some() {
+                let confirmed = || self.clock.within(CONFIRMATION, Box::pin(self.source_has(&image, &missing)));
+                if image.is_ordered
+                    && self.store.reclaimable().await.is_ok_and(|bytes| bytes > 0)
+                    && confirmed().await == Some(true)
+                {
                     self.store.await_room(bytes);
                 }
             }
@@ -200,6 +210,22 @@ impl Content {
             }
         }
         found
+    }
+
+    /// Whether a source has these blobs now, with the sizes that their manifests claim.
+    async fn source_has(&self, image: &ImageFetch<'_>, parts: &VecDeque<ImagePart>) -> bool {
+        let mut blobs = Vec::new();
+        for part in parts.iter().filter(|part| !part.is_manifest) {
+            let size = match image.cache {
+                Some(cache) => self.cache.size_there(cache, &part.digest).await.ok().flatten(),
+                None => self.store.meta().recorded_blob(image.name, &part.digest).ok().and_then(|blob| blob?.size),
+            };
+            if size != Some(part.size) {
+                return false;
+            }
+            blobs.push(part.digest);
+        }
+        image.cache.is_some() || self.transfers.are_available(image.name, blobs).await
     }
 
     async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {

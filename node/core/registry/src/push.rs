@@ -81,7 +81,8 @@ impl Registry {
             }
             self.cache.save().await?;
             let told =
-                AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{}@{digest}", cache.repository));
+                AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{}@{digest}", cache.repository))
+                    .within(permit.repository().project(), permit.project());
             self.audit.record(
                 permit.actor(),
                 request,
@@ -112,8 +113,16 @@ impl Registry {
             ..publish
         };
         let (subject, quota) = (publish.subject, publish.quota);
-        let outcome = self.gates.publish_or_hold(publish).await;
+        let mut outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
+            // A push that exceeds the quota evicts its own first layers. Its client needs to hear the cause.
+            if let Err(ManifestError::Missing { .. }) = outcome {
+                let (meta, sizes) = (self.store.meta(), parsed.blobs().map(|blob| (blob.digest, blob.size)).collect());
+                let (used, adds) = (meta.quota_usage(&project.name)?, meta.added_bytes(&project.name, &sizes)?);
+                if adds > limit.saturating_sub(used) {
+                    outcome = Err(ManifestError::OverQuota { used, adds, limit });
+                }
+            }
             let push = (tags.as_slice(), &*permit.actor().name);
             self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err());
         }

@@ -4,12 +4,14 @@
 
 use std::sync::Arc;
 
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
 use auth::Principal;
 use auth::policy::{Authorizer, Permit, PullRight, PushRight};
 use protocol::{Algorithm, Digest, RepositoryName};
 use site::residency::ResidencyRefusal;
 use storage::error::InternalError;
-use storage::meta::MountBlob;
+use storage::meta::{MetaError, MountBlob};
 use storage::store::StoreError;
 use storage::uploads as staging;
 use storage::uploads::{NewUpload, SessionInfo, UploadId, Writer};
@@ -158,6 +160,24 @@ impl Registry {
             Some(rest) => self.store.upload_early(writer, digest, rest).await,
             None => Ok(()),
         }
+    }
+
+    /// The quota that uploads to a repository are charged to. A proxy cache has a limit of its own.
+    pub fn upload_quota(&self, repository: &RepositoryName) -> Option<u64> {
+        self.projects.quota_of(&repository.project()).filter(|_| self.cache.proxied(repository).is_none())
+    }
+
+    /// Charges the next bytes of an upload: see [`storage::Store::charge_upload`].
+    pub async fn charge_upload(&self, upload: &SessionInfo, bytes: u64, quota: Option<u64>) -> Result<(), StoreError> {
+        let Some(limit) = quota else { return Ok(()) };
+        let charged = self.store.charge_upload(upload, bytes, limit).await;
+        if let Err(error @ StoreError::Meta(MetaError::OverQuota { .. })) = &charged {
+            let details = serde_json::json!({ "message": format!("{}: {error}", upload.repository) });
+            let (kind, project) = (RegistryEventType::QuotaExceed, upload.repository.project());
+            let event = SiteEvent { kind, project, image: None, tags: Vec::new(), details };
+            self.audit.log_event(event, Some(&upload.principal));
+        }
+        charged
     }
 
     /// Commits a session: the blob is part of the repository and durable when this returns. The work continues if the

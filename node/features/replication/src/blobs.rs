@@ -240,7 +240,7 @@ impl Attempt<'_> {
             if stream.size() != *size {
                 return Err(TransferError::Lasting(format!("{digest} has {} bytes, not {size}", stream.size())));
             }
-            let mut position = stream.offset();
+            let (mut position, quota) = (stream.offset(), replication.registry.upload_quota(&of.here));
             while let Some(mut bytes) = stream.next().await? {
                 let length = bytes.len() as u64;
                 of.task.lock().bytes += length;
@@ -248,7 +248,14 @@ impl Attempt<'_> {
                 let known = usize::try_from(at.saturating_sub(position).min(length)).unwrap_or_default();
                 position += length;
                 at = at.max(position);
-                match writer.append(bytes.split_off(known)).await {
+                let bytes = bytes.split_off(known);
+                match replication.registry.charge_upload(writer.info(), bytes.len() as u64, quota).await {
+                    Err(storage::store::StoreError::Uploads(busy)) => {
+                        return Err(TransferError::Passing(busy.to_string()));
+                    }
+                    charged => charged.map_err(UploadError::from)?,
+                }
+                match writer.append(bytes).await {
                     Err(StagingError::Unknown) => {
                         return Err(TransferError::Passing("a partial download was lost".into()));
                     }

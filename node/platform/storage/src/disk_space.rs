@@ -199,6 +199,17 @@ impl DiskSpace {
         })
     }
 
+    /// The fewest bytes whose release would help, if `coming` bytes were free already: uploads would be accepted again,
+    /// they would have their margin, or a waiting download would fit. `None` if none of these lacks space.
+    pub(crate) fn least_relief(&self, coming: u64) -> Option<u64> {
+        let space = self.look(true).ok()?;
+        let (mark, margin) = self.mark(space);
+        self.has_unmet_demand(space);
+        let demand = self.state().demand.map_or(0, |(goal, _)| goal.saturating_sub(margin / 4));
+        let goals = [mark, mark.saturating_add(margin / 4), demand].into_iter();
+        goals.map(|goal| goal.saturating_sub(space.available).saturating_sub(coming)).filter(|short| *short > 0).min()
+    }
+
     /// Notes a download that does not start until it fits. Ignored if it needs over half of the disk to be free: a record
     /// that only claims a huge image must not empty the recycle bin.
     pub(crate) fn await_room(&self, bytes: u64) {

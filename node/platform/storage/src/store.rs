@@ -107,6 +107,8 @@ pub struct Store {
     clock: Arc<dyn Clock>,
     told: Told,
     hold_watch: Mutex<holds::HoldWatch>,
+    /// The bytes uploaded since a project's pending content was last counted.
+    received: Mutex<pending::ProjectBytes>,
     /// See [`Store::spare`].
     spared: Mutex<SparedBlobs>,
     damaged: Arc<damaged::DamagedBlobs>,
@@ -153,6 +155,7 @@ impl Store {
             clock,
             told,
             hold_watch,
+            received: Mutex::default(),
             spared: Mutex::new(SparedBlobs::Nothing),
             damaged: Default::default(),
             objects: None,
@@ -413,7 +416,11 @@ impl Store {
         self.place(staged).await?;
         let link = LinkBlob { repository: repository.clone(), project, digest, size, root, lease, quota, act };
         let linked = self.link(link).await;
-        if nothing_written(&linked, |linked| *linked) {
+        // In the trash, refused bytes would count for no quota.
+        let is_refused = matches!(linked, Err(MetaError::OverQuota { .. }));
+        if is_refused && self.meta().held(&digest)?.is_none() {
+            self.discard(&digest).await?;
+        } else if nothing_written(&linked, |linked| *linked) {
             self.leave_none(&digest).await;
         }
         Ok(linked?)
@@ -535,6 +542,7 @@ mod collection_tests;
 mod damaged;
 mod holds;
 mod objects;
+mod pending;
 pub mod recovery;
 mod reported_blobs;
 mod second_chance;

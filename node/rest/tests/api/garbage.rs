@@ -121,3 +121,13 @@ async fn a_signature_tag_goes_once_its_image_is_deleted_and_stays_if_the_image_w
     }
     assert_eq!(edge.admin("GET", "/v2/shop/app/tags/list", "", b"").await.json()["tags"], json!([tags[1]]));
 }
+
+#[tokio::test]
+async fn gc_now_frees_the_unnamed_blobs_of_a_deleted_project() {
+    let edge = Edge::start().await;
+    edge._test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
+    edge.push_blob("shop/app", b"unnamed").await;
+    assert_eq!(edge.gc("now=true").await.json()["freed"], 0);
+    assert!(edge.admin("DELETE", "/api/v2.0/mesh/projects/shop", "", b"").await.status < 300);
+    assert_eq!(edge.gc("now=true").await.json()["freed"], 1);
+}

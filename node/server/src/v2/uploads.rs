@@ -20,6 +20,9 @@ use crate::error::Error;
 use crate::query::Query;
 use crate::{Response, list_queries};
 
+/// The most bytes that are read and dropped after a quota has refused an upload.
+const MAX_DISCARDED: u64 = 1 << 30;
+
 const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 
 /// Starts a session, mounts a blob, or accepts a monolithic upload.
@@ -112,7 +115,7 @@ async fn whole(
     let begun = call.registry().begin_upload_once(permit, digest.algorithm(), &call.id).await;
     let mut writer = begun.map_err(|error| Error::upload(error, name))?;
     call.registry().expect_blob(&mut writer, digest, call.content_length()).await?;
-    append(&mut writer, body, None).await?;
+    let writer = append(call, writer, body, None).await?;
     finish(call, permit.repository(), writer, digest).await
 }
 
@@ -139,7 +142,7 @@ pub(super) async fn patch(
         writer = writer.without_checkpoints();
     }
     in_order(&writer, chunk, name)?;
-    append(&mut writer, body, chunk).await?;
+    let writer = append(call, writer, body, chunk).await?;
     let session = writer.checkpoint().await?;
     Ok(progress(StatusCode::ACCEPTED, &session))
 }
@@ -159,7 +162,7 @@ pub(super) async fn put(
     let mut writer = opened.map_err(|error| Error::upload(error, name))?.without_checkpoints();
     in_order(&writer, chunk, name)?;
     call.registry().expect_blob(&mut writer, digest, call.content_length()).await?;
-    append(&mut writer, body, chunk).await?;
+    let writer = append(call, writer, body, chunk).await?;
     finish(call, name, writer, digest).await
 }
 
@@ -204,17 +207,30 @@ fn in_order(writer: &Writer, chunk: Option<ByteRange>, name: &RepositoryName) ->
 
 /// Appends the body. If the body fails or differs from its declared length, the writer is dropped and the session stays
 /// at its last checkpoint.
-async fn append(writer: &mut Writer, body: &mut Receiving, chunk: Option<ByteRange>) -> Result<(), Error> {
+async fn append(
+    call: &RequestContext,
+    mut writer: Writer,
+    body: &mut Receiving,
+    chunk: Option<ByteRange>,
+) -> Result<Writer, Error> {
     let claimed = chunk.map(ByteRange::len);
+    let quota = call.registry().upload_quota(&writer.info().repository);
     while let Some(bytes) = body.next().await? {
         if let Some(claimed) = claimed.filter(|claimed| body.taken() > *claimed) {
-            return Err(wrong_length(claimed, body.taken(), writer));
+            return Err(wrong_length(claimed, body.taken(), &writer));
+        }
+        if let Err(refusal) = call.registry().charge_upload(writer.info(), bytes.len() as u64, quota).await {
+            drop(writer);
+            // A client that is still sending would report a broken connection, and not the refusal.
+            let end = body.taken() + MAX_DISCARDED;
+            while body.taken() < end && matches!(body.next().await, Ok(Some(_))) {}
+            return Err(refusal.into());
         }
         writer.append(bytes).await?;
     }
     match claimed {
-        Some(claimed) if body.taken() != claimed => Err(wrong_length(claimed, body.taken(), writer)),
-        Some(_) | None => Ok(()),
+        Some(claimed) if body.taken() != claimed => Err(wrong_length(claimed, body.taken(), &writer)),
+        Some(_) | None => Ok(writer),
     }
 }
 

@@ -85,7 +85,8 @@ impl Placement {
             }
 
             if parts.missing().next().is_some() && is_paced {
-                self.fetch_within_limits((&request.repository, request.image), &BTreeSet::new(), &received).await?;
+                self.fetch_within_limits((&request.repository, request.image), &BTreeSet::new(), &received, false)
+                    .await?;
                 parts = self.requested_parts(&request).await?;
             } else if !parts.parts.is_empty() {
                 let (pace, all) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());

@@ -85,7 +85,7 @@ impl Placement {
             match &cache {
                 _ if self.gates.is_denied(&digest) => continue,
                 Some(cache) => self.fetch_into_cache(cache, digest, target).await?,
-                None => self.fetch_pulled_image(name, digest, platforms).await?,
+                None => self.fetch_pulled_image(name, digest, platforms, true).await?,
             }
             for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
                 if part.is_manifest && part.is_judged() {
@@ -102,6 +102,7 @@ impl Placement {
         let fetch = || ImageFetch {
             cache: Some(cache),
             is_background: true,
+            is_ordered: true,
             ..ImageFetch::of(&target.repository, image, &target.platforms)
         };
         // Signatures come before the layers, so that a whole image has them.

@@ -138,7 +138,7 @@ fn failed(error: &FetchError) -> Outcome {
 
 impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
-    pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
+    pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>, is_ordered: bool) -> Outcome {
         let (policy, name) = (pace.meter.policy(), &claim.repository);
         let cache = self.cache.proxied(name).filter(|_| claim.pulled_for.is_none()).map(ProxiedRepository::prefetching);
         let progress = |part: &ImagePart| _ = self.sync.partial.lock().remove(&part.digest);
@@ -147,6 +147,7 @@ impl Placement {
             cache: cache.as_ref(),
             pace: Some(Arc::<ImagePace>::clone(pace)),
             progress: &progress,
+            is_ordered,
             ..ImageFetch::of(name, digest, platforms)
         };
         pace.is_for_image.store(true, Ordering::Relaxed);

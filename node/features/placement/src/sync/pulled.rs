@@ -28,7 +28,7 @@ impl Placement {
         let registry = Arc::clone(&self.registry);
         let fetch = move |name, digest, platforms| -> BoxFuture<'static, _> {
             let this = Arc::clone(&self);
-            Box::pin(async move { this.fetch_pulled_image(&name, digest, &platforms).await })
+            Box::pin(async move { this.fetch_pulled_image(&name, digest, &platforms, false).await })
         };
         registry.keep_images_whole(Arc::new(fetch)).await;
     }
@@ -39,8 +39,9 @@ impl Placement {
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
+        is_ordered: bool,
     ) -> Result<(), String> {
-        self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0)).await
+        self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0), is_ordered).await
     }
 
     /// The same, with the bytes so far in `received`.
@@ -49,12 +50,13 @@ impl Placement {
         (name, digest): (&RepositoryName, Digest),
         platforms: &BTreeSet<String>,
         received: &AtomicU64,
+        is_ordered: bool,
     ) -> Result<(), String> {
         let (key, meter) = self.meter_for(name).await.map_err(State::words)?;
         let pace = ImagePace::new(self.clone(), Arc::clone(&meter));
         let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
         let barrier = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
-        let mut attempt = Box::pin(self.fetch_image(&claim, &pace));
+        let mut attempt = Box::pin(self.fetch_image(&claim, &pace, is_ordered));
         let outcome = loop {
             if let Some(outcome) = self.clock.within(TICK, &mut attempt).await {
                 break outcome;

@@ -63,19 +63,27 @@ impl Store {
         digest: &Digest,
     ) -> Result<u64, StoreError> {
         let link = Some(LinkOf { repository: repository.clone(), project });
-        let candidate = Candidate { due: Timestamp(0), digest: *digest, link };
-        let _lock = self.locks.lock(digest).await;
+        self.discard_link(&Candidate { due: Timestamp(0), digest: *digest, link }).await
+    }
+
+    pub(super) async fn discard_link(&self, candidate: &Candidate) -> Result<u64, StoreError> {
+        let _lock = self.locks.lock(&candidate.digest).await;
         // Evaluate at the maximum time, when every lease has expired.
-        let verdict = self.meta().collect(&candidate, Timestamp(u64::MAX)).await?;
+        let verdict = self.meta().collect(candidate, Timestamp(u64::MAX)).await?;
         let GcDecision::Free { size } = verdict else { return Ok(0) };
+        Ok(if self.discard(&candidate.digest).await? { size } else { 0 })
+    }
+
+    /// Deletes bytes that have no row; `false` if they are spared. The caller holds the digest's lock.
+    pub(super) async fn discard(&self, digest: &Digest) -> Result<bool, StoreError> {
         if self.is_spared(digest) {
-            return Ok(0);
+            return Ok(false);
         }
         match self.object(digest)? {
             Some((objects, _)) => objects.trash(digest).await?,
             None => self.engines.blobs.discard(digest).await?,
         };
-        Ok(size)
+        Ok(true)
     }
 }
 

@@ -33,6 +33,11 @@ impl Store {
     ) -> Result<GcReport, StoreError> {
         let (mut report, dry_run) = (GcReport::default(), haste == GcMode::Dry);
         let is_ordered = matches!(haste, GcMode::Now | GcMode::NowExceptHolds);
+        if (haste == GcMode::Now || !dry_run && self.is_tight())
+            && let Err(error) = Box::pin(self.evict_abandoned(haste, &mut report)).await
+        {
+            tracing::warn!(%error, "abandoned uploads could not be removed");
+        }
         let in_haste = is_ordered || (!dry_run && self.is_tight());
         if !dry_run {
             // Empty the trash first, since on a full disk that may let the run commit. An error counts only at the end.

@@ -233,3 +233,59 @@ async fn waiting_download_makes_the_disk_tight_until_it_fits_or_gives_up() {
         assert_eq!(store.is_tight(), is_tight, "{case}");
     }
 }
+
+#[tokio::test]
+async fn pending_content_keeps_to_the_quota() {
+    const UNIT: usize = 300 << 10;
+    // The quota is four units. Each step has a size in units, and ends as kept, evicted, refused or told to wait.
+    for (case, steps, expected) in [
+        ("a push that fits", &[("blob", 2), ("blob", 1), ("blob", 1)][..], "kkk"),
+        ("the oldest is evicted", &[("blob", 3), ("blob", 3), ("blob", 1)], "ekk"),
+        ("images count", &[("image", 2), ("blob", 2), ("blob", 1), ("blob", 1)], "kekk"),
+        ("a reused blob is recent", &[("reused", 2), ("blob", 2), ("blob", 1), ("blob", 1)], "kekk"),
+        ("abandoned uploads", &[("paused", 3), ("paused", 3), ("blob", 1)], "ekk"),
+        ("a running upload may be a known layer", &[("image", 3), ("blob", 1), ("open", 3), ("open", 1)], "kkkk"),
+        ("too large: refused", &[("blob", 1), ("blob", 5)], "kr"),
+        ("too much at once: wait", &[("open", 3), ("open", 3), ("blob", 1)], "kkw"),
+    ] {
+        let test_disk = TestDisk::new();
+        let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+        let (uploads, mut open, mut reused, mut sent) = (store.uploads(), Vec::new(), None, Vec::new());
+        for (number, (kind, units)) in (0..).zip(steps) {
+            test_disk.clock.step(Duration::from_secs(1));
+            if let Some(digest) = &reused {
+                store.hold(&repository(), digest).await.unwrap();
+            }
+            let bytes = Bytes::from(vec![number; units * UNIT]);
+            let digest = Digest::sha256(&bytes);
+            let info = uploads.begin(crate::uploads::testing::begin(digest.algorithm())).await.unwrap();
+            let refusal = store.charge_upload(&info, bytes.len() as u64, 4 * UNIT as u64).await.err();
+            let mut writer = uploads.open(&info.id).await.unwrap();
+            writer.append(bytes.clone()).await.unwrap();
+            match *kind {
+                "open" => open.push(writer),
+                "paused" => drop(writer.checkpoint().await.unwrap()),
+                _ => {
+                    let staged = writer.finish(&digest).await.unwrap();
+                    store.commit_blob(staged, (&repository(), None), act()).await.unwrap();
+                }
+            }
+            if *kind == "image" {
+                image(&test_disk, &store, &bytes).await;
+            }
+            reused = reused.or((*kind == "reused").then_some(digest));
+            sent.push((info.id, digest, refusal));
+        }
+        let mut left = String::new();
+        for (id, digest, refusal) in sent {
+            left.push(match refusal {
+                Some(StoreError::Meta(MetaError::OverQuota { .. })) => 'r',
+                Some(StoreError::Uploads(StagingError::TooMany { .. })) => 'w',
+                Some(error) => panic!("{case}: {error}"),
+                None if uploads.info(&id).await.is_ok() || store.open(&digest).unwrap().is_some() => 'k',
+                None => 'e',
+            });
+        }
+        assert_eq!((left.as_str(), store.coming().await.unwrap().trash.blobs), (expected, 0), "{case}");
+    }
+}

@@ -9,8 +9,9 @@ use std::time::Duration;
 use api_types::deleted::{HoldTotals, HoldsEndedEarly};
 use protocol::delete_hold::HoldClock;
 use protocol::io::Clock;
-use protocol::{ProjectName, Timestamp};
+use protocol::{Digest, ProjectName, Timestamp};
 
+use super::pending::ProjectBytes;
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::holds::ManifestHold;
 use crate::meta::local_table::Unreadable;
@@ -26,6 +27,14 @@ const FULL_FOR: Duration = Duration::from_secs(60);
 const ENDED_EARLY: &str = "holds.ended_early";
 
 type Stop<'a> = &'a (dyn Fn() -> bool + Send + Sync);
+
+/// The reason to end a hold before its time.
+enum EarlyEnd<'a> {
+    /// An operator's command.
+    Order(&'static str),
+    /// The disk is nearly full. All holds together would free `reclaimable` bytes.
+    FullDisk { reclaimable: u64, pending: &'a ProjectBytes },
+}
 
 /// The clock and disk state observed by earlier garbage collection runs.
 #[derive(Debug)]
@@ -74,12 +83,10 @@ impl Store {
     /// [`StoreError::Meta`]; what was released so far stays released.
     pub async fn release_holds(&self, project: Option<&ProjectName>) -> Result<u64, StoreError> {
         let (mut holds, mut released) = (self.meta().walk_holds(), 0);
-        while let Some(page) = holds.next_page().await? {
-            self.make_room();
-            for (hold, _) in page {
-                if project.is_none_or(|project| hold.repository.project_str() == project.as_str()) {
-                    released += u64::from(!self.meta().release_hold(hold).await?.is_empty());
-                }
+        while let Some((hold, _)) = holds.next().await? {
+            if project.is_none_or(|project| hold.repository.project_str() == project.as_str()) {
+                let kept = self.end_hold_early(hold, EarlyEnd::Order("recycle-bin empty")).await?;
+                released += u64::from(!kept.is_empty());
             }
         }
         Ok(released)
@@ -100,14 +107,17 @@ impl Store {
             let mut holds = self.meta().walk_holds();
             while let Some((hold, is_part)) = holds.next().await? {
                 let is_over = Some(hold.start) <= expired;
-                let frees_own = mode == GcMode::Now || (doubt.is_some() && self.is_tight());
-                if !(is_over || frees_own) || stop() {
+                if !(is_over || mode == GcMode::Now) || stop() {
                     break;
                 }
                 if mode == GcMode::Dry {
                     report.released += 1;
-                } else if !is_part && (is_over || hold.is_own) {
-                    self.end_hold(hold, doubt, report).await?;
+                } else if !is_part && is_over {
+                    self.make_room();
+                    self.collect_released(self.meta().release_hold(hold, None).await?, doubt, report).await?;
+                } else if !is_part && hold.is_own {
+                    let kept = self.end_hold_early(hold, EarlyEnd::Order("gc --now")).await?;
+                    self.collect_released(kept, doubt, report).await?;
                 }
             }
         }
@@ -116,30 +126,62 @@ impl Store {
         }
         let (is_full, now) = (doubt.is_some() && self.is_tight(), self.clock.monotonic());
         let full_since = watch().full_since.unwrap_or(now);
-        if is_full && now.saturating_sub(full_since) >= FULL_FOR {
-            self.end_holds_early(doubt, report, stop).await?;
+        if is_full {
+            self.relieve_disk(now.saturating_sub(full_since) >= FULL_FOR, doubt, report, stop).await?;
         }
         watch().full_since = self.is_tight().then_some(full_since);
         Ok(())
     }
 
-    /// Ends the oldest holds until the disk has space again.
-    async fn end_holds_early(
+    /// The only way to end a hold before its time. Returns the digests that it kept, or none if it stays.
+    async fn end_hold_early(&self, hold: ManifestHold, why: EarlyEnd<'_>) -> Result<Vec<Digest>, StoreError> {
+        let cause = match why {
+            EarlyEnd::Order(command) => command,
+            EarlyEnd::FullDisk { reclaimable, pending } => {
+                // The running pushes of other projects will either get their manifests, or be evicted.
+                let others = pending.iter().filter(|(project, _)| project.as_str() != hold.repository.project_str());
+                let needed = self.engines.room.least_relief(others.map(|(_, bytes)| bytes).sum());
+                if needed.is_none_or(|needed| needed > reclaimable) || !self.meta().hold_takes_space(&hold)? {
+                    return Ok(Vec::new());
+                }
+                tracing::warn!(repository = %hold.repository, digest = %hold.digest,
+                    "the disk is nearly full: a deleted image is removed before its hold ends");
+                "the disk is nearly full"
+            }
+        };
+        self.make_room();
+        Ok(self.meta().release_hold(hold, Some((cause, self.now()))).await?)
+    }
+
+    /// Ends the oldest holds until the disk has space again: those of this site's deletes, and then, if `takes_all`, any.
+    async fn relieve_disk(
         &self,
+        takes_all: bool,
         doubt: Option<Duration>,
         report: &mut GcReport,
         stop: Stop<'_>,
     ) -> Result<(), StoreError> {
-        let (before, leased) = (report.released, report.leased);
-        // Bytes under a lease come back later. Going on would end more holds than the space needs.
-        while !stop() && self.is_tight() && report.leased == leased {
-            let Some((hold, _)) = self.meta().holds(None, 1)?.pop() else { break };
-            if self.is_spared_by_restart(&hold, doubt.unwrap_or_default())? {
-                break;
+        let (totals, pending) = (self.meta().hold_totals(COUNTED)?, &self.pending_bytes().await?);
+        let reach = if totals.more { u64::MAX } else { report.freed_bytes + totals.bytes };
+        let (mut before, leased) = (report.released, report.leased);
+        // The second round takes the parts of the indexes that the first has ended.
+        for own_only in [true, true].into_iter().chain(takes_all.then_some(false)) {
+            let mut holds = self.meta().walk_holds();
+            while let Some((hold, is_part)) = holds.next().await? {
+                if own_only && (is_part || !hold.is_own) {
+                    continue;
+                }
+                // Bytes under a lease come back later. Going on would end more holds than the space needs.
+                let waits = report.leased > leased || self.is_spared_by_restart(&hold, doubt.unwrap_or_default())?;
+                if waits || stop() || !self.is_tight() {
+                    break;
+                }
+                let why = EarlyEnd::FullDisk { reclaimable: reach.saturating_sub(report.freed_bytes), pending };
+                self.collect_released(self.end_hold_early(hold, why).await?, doubt, report).await?;
             }
-            tracing::warn!(repository = %hold.repository, digest = %hold.digest,
-                "the disk is nearly full: a deleted image is removed before its hold ends");
-            self.end_hold(hold, doubt, report).await?;
+            if own_only {
+                before = report.released;
+            }
         }
         if report.released > before {
             let earlier = self.ended_early()?.map_or(0, |noted| noted.manifests);
@@ -166,16 +208,17 @@ impl Store {
         Ok(false)
     }
 
-    /// Ends a hold and collects what only it kept.
-    async fn end_hold(
+    /// Collects what only an ended hold kept.
+    async fn collect_released(
         &self,
-        hold: ManifestHold,
+        kept: Vec<Digest>,
         doubt: Option<Duration>,
         report: &mut GcReport,
     ) -> Result<(), StoreError> {
-        self.make_room();
-        let kept = self.meta().release_hold(hold).await?;
-        report.released += u64::from(!kept.is_empty());
+        if kept.is_empty() {
+            return Ok(());
+        }
+        report.released += 1;
         for digest in kept {
             let candidate = Candidate { due: Timestamp(0), digest, link: None };
             match self.collect_one(&candidate, self.now(), doubt).await? {

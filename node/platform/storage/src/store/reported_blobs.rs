@@ -46,6 +46,11 @@ impl Told {
         *known = until.max(*known);
     }
 
+    /// The time until which a pusher to this repository relies on the blob.
+    pub(super) fn until(&self, repository: &RepositoryName, digest: &Digest) -> Option<Timestamp> {
+        self.0.lock().until.get(&key(repository, digest)).copied()
+    }
+
     /// Records that no pusher to this repository relies on the blob any more.
     pub(super) fn forget(&self, repository: &RepositoryName, digest: &Digest) {
         self.0.lock().until.remove(&key(repository, digest));

@@ -217,6 +217,12 @@ impl Uploads {
         self.0.count()
     }
 
+    /// The sessions of clients, in one project or in all, each with its idle time unless it has a writer.
+    #[must_use]
+    pub fn pushes(&self, of: Option<&protocol::ProjectName>) -> Vec<(SessionInfo, Option<Duration>)> {
+        self.0.pushes(of)
+    }
+
     /// Checks that there is space to continue. Called again before bytes leave their session.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::workers::TaskScope;
 use protocol::io::{Access, Clock, Entropy, EntryKind, File, FileSystem};
-use protocol::{Algorithm, ContentRoot, Digest, Timestamp};
+use protocol::{Algorithm, ContentRoot, Digest, ProjectName, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
 use super::record::Record;
@@ -76,6 +76,8 @@ struct InUse {
     turn: u64,
     /// Its writer was dropped, and its disk work is finishing.
     draining: bool,
+    /// The offset that its writer has reached, which may be past the last checkpoint.
+    written: u64,
 }
 
 /// A new session, claimed.
@@ -158,7 +160,7 @@ impl Table {
 
     fn turn(&mut self) -> InUse {
         self.turns += 1;
-        InUse { turn: self.turns, draining: false }
+        InUse { turn: self.turns, draining: false, written: 0 }
     }
 }
 
@@ -360,6 +362,25 @@ impl Home {
         let now = self.clock.now();
         let table = self.table();
         table.sessions.iter().filter(|(_, entry)| entry.expired(now)).map(|(id, _)| id.clone()).collect()
+    }
+
+    pub(super) fn record_progress(&self, info: &SessionInfo) {
+        if let Some(in_use) = self.table().sessions.get_mut(&info.id).and_then(|entry| entry.in_use.as_mut()) {
+            in_use.written = info.offset;
+        }
+    }
+
+    pub(super) fn pushes(&self, of: Option<&ProjectName>) -> Vec<(SessionInfo, Option<Duration>)> {
+        let (now, mut found) = (self.clock.monotonic(), Vec::new());
+        for Entry { record, in_use, rests_since, .. } in self.table().sessions.values() {
+            let info = &record.info;
+            if !is_download(&info.principal) && of.is_none_or(|of| of.as_str() == info.repository.project_str()) {
+                let offset = info.offset.max(in_use.as_ref().map_or(0, |it| it.written));
+                let idle = in_use.is_none().then(|| now.saturating_sub(*rests_since));
+                found.push((SessionInfo { offset, ..info.clone() }, idle));
+            }
+        }
+        found
     }
 
     pub(super) fn count(&self) -> u64 {

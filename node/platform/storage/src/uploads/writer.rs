@@ -246,6 +246,7 @@ impl Writer {
 
     /// Starts writing the batch, once the one before is written.
     async fn hand_over(&mut self) -> Result<(), StagingError> {
+        self.home.record_progress(&self.info);
         self.settle().await?;
         let state = std::mem::replace(&mut self.state, WriterState::Gone);
         let mut batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));

@@ -2,6 +2,7 @@
 
 use super::canary::canary;
 use super::projects::changing_projects;
+use super::tenant::careless_tenant;
 use super::*;
 use crate::mesh::prune::prune;
 use crate::mesh::recovery::DAMAGES;
@@ -31,6 +32,7 @@ actions!(
     cached_pull,
     failing_upstream,
     full_disk,
+    careless_tenant,
     silent_leaf,
     crash,
     partition,

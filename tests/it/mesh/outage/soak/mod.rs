@@ -10,6 +10,7 @@ mod engines;
 mod known_faults;
 mod oracle;
 mod projects;
+mod tenant;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

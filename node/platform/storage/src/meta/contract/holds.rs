@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::other_sites::{Others, meet};
 use super::{Site, act, all, at, blob, checks, repository, tag};
 use crate::Store;
+use crate::audit::AuditEvent;
 use crate::blobs::memory::MemoryBlobs;
 use crate::meta::{
     ActorOrigin, AmendOutcome, Amendment, AuditContext, Credential, PublishManifest, PublishOutcome, Write,
@@ -24,10 +25,13 @@ checks! {
     a_hold_ends_by_who_deleted_and_why
     a_full_disk_ends_the_oldest_holds_last_and_says_so
     hold_outlasts_a_full_disk_while_a_restart_spares_its_layers
+    a_full_disk_ends_a_hold_only_where_that_helps
     an_operator_releases_the_holds_of_one_project
     retention_spares_the_signature_of_an_image_that_may_return
 }
 
+/// The free space below which a disk of 1 TiB is nearly full.
+const TIGHT_BELOW: u64 = 2 << 30;
 const DAY: u64 = 86_400;
 const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 
@@ -207,7 +211,7 @@ async fn a_full_disk_ends_the_oldest_holds_last_and_says_so(site: Site) {
         world.gc_after(DAY, GcMode::None).await;
     }
     let leave = |available| world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available }));
-    leave(32 << 20);
+    leave(TIGHT_BELOW - 1);
     assert_eq!(world.gc_after(1, GcMode::None).await.held.ended_early, None);
     assert_eq!(layers.map(|layer| world.stores(layer)), [true, true, false]);
     world.test_disk.clock.step(Duration::from_secs(60));
@@ -229,12 +233,41 @@ async fn hold_outlasts_a_full_disk_while_a_restart_spares_its_layers(site: Site)
     // The layer's time of commit precedes the start of the store.
     let digest = world.push(image("layer"), "layer", true).await;
     world.delete_elsewhere(digest, "ann").await;
-    world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 32 << 20 }));
+    world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available: TIGHT_BELOW - 1 }));
     for seconds in [1, 60] {
         assert_eq!(world.gc_after(seconds, GcMode::None).await.held.manifests, 1);
     }
     assert_eq!(world.gc_after(1, GcMode::NowExceptHolds).await.held.manifests, 0);
     assert!(!world.stores("layer"));
+}
+
+async fn a_full_disk_ends_a_hold_only_where_that_helps(site: Site) {
+    let mut world = World::new(site).await;
+    let mut twin = image("live");
+    twin["annotations"] = json!({ "frees": "no layer" });
+    world.push(image("live"), "live", true).await;
+    let deleted = [world.push(twin, "live", false).await, world.push(image("layer"), "layer", true).await];
+    for digest in deleted {
+        world.delete_here(digest, Credential::Socket).await;
+    }
+    world.gc_after(DAY, GcMode::None).await;
+    world.site.project("careless").await;
+    let staged = world.test_disk.uploads.stage("unnamed".into(), &blob("unnamed")).await.unwrap();
+    assert!(world.store.commit_blob(staged, (&repository("careless/app"), None), act(30)).await.unwrap());
+    for (case, short, seconds, has_unnamed, holds) in [
+        ("all holds are too small", 1 << 20, 1, true, 2),
+        ("another project's running push takes the space", 7, 60, true, 2),
+        ("that push is abandoned", 1 << 20, 600, false, 2),
+        ("one hold helps", 7, 1, false, 1),
+    ] {
+        world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available: TIGHT_BELOW - short }));
+        let held = world.gc_after(seconds, GcMode::None).await.held;
+        assert_eq!((world.stores("unnamed"), held.manifests), (has_unnamed, holds), "{case}");
+    }
+    world.gc_after(1, GcMode::Now).await;
+    let entries = world.site.events().into_iter().map(|event| AuditEvent::of(&event.what));
+    let purged = Vec::from_iter(entries.filter(|it| it.operation.name() == "purge").map(|it| it.resource));
+    assert_eq!(purged, [1, 0].map(|at| format!("p/b:{}", deleted[at])));
 }
 
 async fn an_operator_releases_the_holds_of_one_project(site: Site) {

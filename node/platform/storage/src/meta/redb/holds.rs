@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::deleted::HoldTotals;
 use protocol::delete_hold::{HoldCause, holds_deletes};
-use protocol::record::ScopeId;
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::{ProjectFacts, Topic};
 use protocol::{Digest, RepositoryName, Timestamp};
 use redb::ReadableTable;
@@ -16,7 +16,9 @@ use super::{MetaStore, tables};
 use crate::meta::closed::ClosedProject;
 use crate::meta::holds::{HoldParts, ManifestHold, by_retention, hold_key};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
-use crate::meta::{AuditContext, EventDetail, LinkOf, MetaError, MetaFuture, rows};
+use crate::meta::{
+    AuditContext, EventDetail, GovernedChange, GovernedKind, LinkOf, MetaError, MetaFuture, Operation, rows,
+};
 
 impl Writing<'_> {
     /// Records that a stored manifest lost a tag. If a retention rule deletes it, its hold counts from this time.
@@ -237,8 +239,40 @@ impl MetaStore {
 
     /// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
     /// that no repository holds become candidates due at time 0.
-    pub fn release_hold(&self, hold: ManifestHold) -> MetaFuture<'_, Vec<Digest>> {
-        self.write(move |writing| writing.end_hold(&hold))
+    /// An `early` end has a cause and a time, which go to the audit log in the same transaction.
+    pub(crate) fn release_hold(
+        &self,
+        hold: ManifestHold,
+        early: Option<(&'static str, Timestamp)>,
+    ) -> MetaFuture<'_, Vec<Digest>> {
+        self.write(move |writing| {
+            let kept = writing.end_hold(&hold)?;
+            if let Some((cause, at)) = early.filter(|_| !kept.is_empty()) {
+                let act =
+                    AuditContext { actor: "portolan".into(), at, request: "hold".into(), via: Default::default() };
+                let change = GovernedChange {
+                    kind: GovernedKind::Item(RecordKind::MANIFEST),
+                    operation: Operation::Purge,
+                    name: format!("{}:{}", hold.repository, hold.digest),
+                    project: Some(hold.repository.project()),
+                    before: None,
+                    after: Some(serde_json::json!({ "cause": cause }).to_string()),
+                };
+                writing.emit_in(Some(hold.project), &act, EventDetail::Governed(Box::new(change)))?;
+            }
+            Ok(kept)
+        })
+    }
+
+    /// Whether a hold keeps a blob that no live manifest needs, or a child that is on hold.
+    pub(crate) fn hold_takes_space(&self, hold: &ManifestHold) -> Result<bool, MetaError> {
+        self.read(|view| {
+            let tables = view.all()?;
+            let Some(parts) = tables.delete_hold_parts.get::<HoldParts>(&hold.key())? else { return Ok(false) };
+            let blobs = parts.blobs.iter().map(|blob| tables.is_needed(blob).map(|is_needed| !is_needed));
+            let children = hold.children(&parts).into_iter().map(|child| tables.delete_holds.has(&child));
+            blobs.chain(children).find(|found| !matches!(found, Ok(false))).unwrap_or(Ok(false))
+        })
     }
 
     /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.

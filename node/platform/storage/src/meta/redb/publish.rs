@@ -253,8 +253,7 @@ impl Writing<'_> {
         limit: u64,
     ) -> Result<Option<(u64, u64)>, Failure> {
         let adds = self.tables.added_bytes(project, sizes)?;
-        let usage: UsageRow = self.tables.usage.get(&project.key())?.unwrap_or_default();
-        let used = usage.bytes.saturating_add(self.tables.claims.remote_bytes(project)?);
+        let used = self.tables.quota_usage(project)?;
         Ok((adds > 0 && used.saturating_add(adds) > limit).then_some((used, adds)))
     }
 
@@ -474,8 +473,13 @@ impl Writing<'_> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    pub(super) fn quota_usage(&self, project: ProjectNumber) -> Result<u64, Failure> {
+        let usage: UsageRow = self.usage.get(&project.key())?.unwrap_or_default();
+        Ok(usage.bytes.saturating_add(self.claims.remote_bytes(project)?))
+    }
+
     /// Returns the bytes that content of these sizes adds to a project's usage.
-    fn added_bytes(&self, project: ProjectNumber, sizes: &BTreeMap<Digest, u64>) -> Result<u64, Failure> {
+    pub(super) fn added_bytes(&self, project: ProjectNumber, sizes: &BTreeMap<Digest, u64>) -> Result<u64, Failure> {
         let mut adds = 0_u64;
         for (digest, size) in sizes {
             if !self.counted.has(&tables::counted(project, digest))? {

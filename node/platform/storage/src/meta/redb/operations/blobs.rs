@@ -3,12 +3,13 @@
 use std::future::ready;
 
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
 use crate::meta::redb::reads::Hold;
+use crate::meta::rows::HeldRow;
 use crate::meta::{
     AuditContext, BlobRow, Candidate, GcDecision, LinkBlob, Listing, MetaError, MetaFuture, MetaStore, MountBlob,
-    UnlinkedBlob, Waiting,
+    UnlinkedBlob, Waiting, is_cache_lease,
 };
 
 impl MetaStore {
@@ -118,6 +119,38 @@ impl MetaStore {
         limit: usize,
     ) -> Result<Vec<Candidate>, MetaError> {
         self.read(|view| view.due(now, after.as_ref(), limit))
+    }
+
+    /// The bytes that a project's manifests count against its quota.
+    pub fn quota_usage(&self, name: &ProjectName) -> Result<u64, MetaError> {
+        self.read(|view| view.project_named(name)?.map_or(Ok(0), |project| view.all()?.quota_usage(project)))
+    }
+
+    /// Selects the links that wait for their project's first manifest to name them, with their sizes: those of one
+    /// project, or else those that no project needs. The blobs of deleted images are not among them.
+    pub(crate) fn unnamed_blobs(
+        &self,
+        mut candidates: Vec<Candidate>,
+        of: Option<&ProjectName>,
+        now: Timestamp,
+    ) -> Result<Vec<(Candidate, u64)>, MetaError> {
+        candidates.retain(|it| it.link.iter().any(|at| of.is_none_or(|of| of.as_str() == at.repository.project_str())));
+        self.read(|view| {
+            let (tables, mut found) = (view.all()?, Vec::new());
+            for candidate @ Candidate { due, digest, .. } in &candidates {
+                if let Some(at) = tables.candidate(candidate)?.and_then(|it| it.link)
+                    && let Some((link, blob)) = tables.linked(&at, digest)?
+                    && link.lease == *due
+                    && !is_cache_lease(*due, now)
+                    && tables.held.promised::<HeldRow>(&digest.to_key())?.keep == Timestamp(0)
+                    && tables.added_bytes(at.project, &[(*digest, blob.size)].into())? > 0
+                    && (of.is_some() || !tables.is_needed(digest)?)
+                {
+                    found.push((candidate.clone(), blob.size));
+                }
+            }
+            Ok(found)
+        })
     }
 
     /// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
