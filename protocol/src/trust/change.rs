@@ -1,5 +1,5 @@
 //! Incremental updates of trust: detects records that change nothing, and applies others one by one. A full evaluation
-//! is needed only for verdicts, their lists, suspensions, pins, and acts that these or an authority's rights depend on.
+//! is needed only for verdicts, their lists, suspensions, and acts that these or an authority's rights depend on.
 
 use super::RevocationVerdict::Retired;
 use super::standing::{Extent, upto};
@@ -87,7 +87,7 @@ impl MeshTrust {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "a full evaluation is right for any kind")]
-    fn apply(
+    pub(super) fn apply(
         &mut self,
         record: &Record,
         value: &[u8],
@@ -105,6 +105,7 @@ impl MeshTrust {
             Value::Receipt(receipt) if !receipt.seen.keys().any(|node| self.is_suspended(node)) => {
                 self.record_receipt(record, &receipt)
             }
+            Value::Rules(rules) => self.count_pin(record, &rules),
             Value::SealedCa(_) => self.count_sealed_ca(record),
             Value::Grant(grant) if !grant.admits() && !self.named_records.contains_key(&record.id()) => {
                 let level = self.level_of_plain_act(record, &grant.node)?;

@@ -15,7 +15,7 @@ use super::{
     VoidReason,
 };
 use crate::identity::NodeKey;
-use crate::record::value::Value;
+use crate::record::value::{Rules, Value};
 use crate::record::{
     FormatLevel, GrantAction, Incarnation, KindValue as _, MeshId, Position, Record, RecordId, RecordKind, ScopeId,
     StoredRecord,
@@ -145,7 +145,11 @@ impl MeshTrust {
             trust.apply_renewals(&node);
             trust.count_levels(&node, 1);
         }
-        trust.pinned = acts.pins.iter().filter_map(|act| trust.pinned_by(act)).fold(pinned, Ord::max);
+        for act in &acts.pins {
+            if let Value::Rules(rules) = &act.value {
+                trust.count_pin(&act.record, rules);
+            }
+        }
         // The root signs offline and writes no pin, so its revocation with terms counts as one.
         let has_terms = |act: &Act| matches!(&act.value, Value::Revocation(revocation) if revocation.terms.is_some());
         if acts.revocations.iter().any(|act| act.record.author() == root && has_terms(act)) {
@@ -165,7 +169,10 @@ impl MeshTrust {
             Counted { grant: Arc::new(reading), issued: None, is_unreadable, written, level: level + 1, issuer };
         let standing = self.nodes.get_or_insert(grant.node, Standing::at(level + 1));
         standing.level = standing.level.min(level + 1);
-        standing.grants.insert(record.id());
+        if let Err(at) = standing.grants.binary_search(&record.id()) {
+            standing.grants.reserve_exact(1);
+            standing.grants.insert(at, record.id());
+        }
         self.grants.insert(record.id(), counted);
         self.record_act(record);
     }
@@ -210,16 +217,17 @@ impl MeshTrust {
         endings.filter(|ending| ending.terms.is_some() && self.ends(ending, &act.grant)).filter_map(Ending::compromise)
     }
 
-    /// The level of the mesh that an act pins, if its author is an authority over everything. Unlike other acts, a
+    /// Pins the level of the mesh, if the author is an authority over everything. Unlike other acts, a
     /// pin falls with a suspended or compromised author even if it was received before.
-    fn pinned_by(&self, act: &Act) -> Option<FormatLevel> {
-        let Value::Rules(rules) = &act.value else { return None };
-        let author = act.record.author();
-        let counts = !self.is_suspended(&author)
+    pub(super) fn count_pin(&mut self, record: &Record, rules: &Rules) {
+        let author = record.author();
+        if !self.is_suspended(&author)
             && !self.is_compromised(&author)
-            && self.weigh(&act.record, Some(GrantAction::Issue), None).is_ok()
-            && self.issues_everywhere(&act.grant);
-        counts.then_some(FormatLevel(rules.version))
+            && self.weigh(record, Some(GrantAction::Issue), None).is_ok()
+            && record.body().is_some_and(|body| self.issues_everywhere(&body.grant))
+        {
+            self.pinned = self.pinned.max(FormatLevel(rules.version));
+        }
     }
 }
 

@@ -175,6 +175,9 @@ impl LevelSurvey<'_> {
     /// The names of the other sites that do not read a level, sorted.
     #[must_use]
     pub fn others_below(&self, level: FormatLevel) -> Vec<String> {
+        if self.levels_of_others().all(|reads| reads >= level) {
+            return Vec::new();
+        }
         let mut sites: Vec<_> =
             self.others().filter(|(_, reads)| *reads < level).map(|(site, _)| site.to_owned()).collect();
         sites.sort_unstable();

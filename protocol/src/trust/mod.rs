@@ -11,6 +11,7 @@ mod genesis;
 mod level;
 mod projects;
 mod receipt;
+mod reload;
 mod renewal;
 mod revocation;
 mod rulings;

@@ -138,6 +138,8 @@ proptest! {
             if let Some(extended) = trust.extended(records, &stored) {
                 prop_assert_eq!(&extended, &evaluated);
             }
+            let ids = Vec::from_iter(held[..taken].iter().rev().map(|held| held.record.id()));
+            prop_assert_eq!(&trust.reloaded(&ids, 0, |id| stored(id).ok_or(())).unwrap(), &evaluated);
             trust = evaluated;
         }
     }

@@ -321,10 +321,10 @@ impl Writing<'_> {
 
     /// Re-evaluates trust from all its records.
     pub(super) fn trust_again(&mut self) -> Result<(), Failure> {
+        const BATCH: usize = 512;
         let acts = self.tables.acts.page(&[], None, usize::MAX, |id, _| read_id(id).map(Some))?;
         let library = self.tables.library();
-        let acts: Vec<StoredRecord> = acts.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
-        self.trust = Arc::new(MeshTrust::from_records(*self.trust.root(), &acts));
+        self.trust = Arc::new(self.trust.reloaded(&acts.items, BATCH, |id| library.promised_id(id))?);
         Ok(())
     }
 
