@@ -168,15 +168,22 @@ fn measure(network: &Network, ground: &Ground, plan: &Plan, report: &mut Report)
     first.run("replication policy create all --project library --to tier!=test");
     let mut second = start("second", Some(first.run("mesh invite second --authority")), 0);
     let (list, mut members, mut joins) = (ground.dir.join("sites.csv"), Vec::new(), Vec::new());
+    let mut first_token = None;
     while members.len() < sites {
         let rows = (members.len()..).take(BATCH).map(|number| format!("store-{number},store,region-{}\n", number % 8));
         fs::write(&list, format!("site,tier,region\n{}", String::from_iter(rows)))?;
         let (before, invited) =
             (cpu_ms(&first), first.run(&format!("mesh invite --from {}", list.display())).to_string());
         for token in invited.split('"').filter(|word| word.starts_with("portolan-join")) {
+            first_token.get_or_insert_with(|| token.to_owned());
             members.push(runtime.block_on(Member::join(token))?);
         }
         joins.push((cpu_ms(&first) - before) / BATCH as f64);
+    }
+    // A site that lost the response retries, long after its invitation was evicted.
+    let grant = |member: &Member| member.chain.last().map(|held| held.record.id());
+    if grant(&runtime.block_on(Member::join(&first_token.unwrap_or_default()))?) != grant(&members[0]) {
+        return Err("a repeated join got another grant".into());
     }
     let (early, late) = (joins[0], joins[joins.len() - 1]);
     bar(

@@ -37,7 +37,7 @@ pub struct Expiry {
     /// In milliseconds since 1970.
     #[schemars(with = "u64")]
     pub ends: Timestamp,
-    /// What stops then.
+    /// The effect of the expiry.
     pub effect: String,
     /// Whether it is normally renewed without a person.
     pub renews_itself: bool,

@@ -22,7 +22,7 @@ pub async fn is_executor(
 ) -> bool {
     let mut present = BTreeSet::from([me]);
     if let Some(member) = site.member()
-        && let Some(picture) = member.picture().await
+        && let Some(picture) = member.online().await
     {
         present.extend(picture.sites.iter().filter(|seen| seen.fresh || seen.link.is_some()).map(|seen| seen.key));
     }

@@ -269,7 +269,7 @@ impl Copying<'_> {
         let Registry { site, projects, .. } = self.registry;
         let roster = site.records().present();
         let (Some(member), Some(here)) = (site.member(), roster.place(&roster.me())) else { return Vec::new() };
-        let seen = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
+        let seen = member.online().await.map(|picture| picture.sites).unwrap_or_default();
         let online: BTreeSet<_> = seen.iter().filter(|it| it.link.is_some() || it.fresh).map(|it| it.key).collect();
         let ranked = roster.keys().iter().filter_map(|key| {
             let (place, is_beside) = (roster.place(key)?, roster.shares_uplink(key));

@@ -16,7 +16,7 @@ impl MetricSource for Site {
         } else {
             totals(&mesh, out);
             each_site(&mesh, out);
-            let picture = if let Some(member) = self.member() { member.picture().await } else { None };
+            let picture = if let Some(member) = self.member() { member.online().await } else { None };
             let (leaves, refused) = picture.map_or((0, 0), |it| (it.leaves as u64, it.refused_leaves as u64));
             out.gauge("portolan_mesh_leaves", "Sites that have this site as their hub", leaves);
             out.gauge("portolan_mesh_leaves_refused", "Sites refused lately because this hub is full", refused);

@@ -57,7 +57,7 @@ impl Peers {
         if roster.place(&roster.me()).is_none_or(|place| place.uplink.is_none()) {
             return Vec::new();
         }
-        let sites = self.member.picture().await.map(|picture| picture.sites).unwrap_or_default();
+        let sites = self.member.online().await.map(|picture| picture.sites).unwrap_or_default();
         let online = sites.iter().filter(|site| site.fresh || site.link.is_some()).map(|site| site.key);
         let mut group: Vec<NodeKey> = online
             .filter(|site| self.fetch.link_to(site) == TrafficLink::Lan && self.may_ask(site, search.wanted))

@@ -81,7 +81,7 @@ impl Transfers {
     /// Whether `work` ran to its end.
     async fn wait_if_connected(&self, longest: Duration, work: impl Future<Output = ()>) -> bool {
         let Some(member) = self.0.parts.site.member() else { return false };
-        if !member.picture().await.is_some_and(|picture| picture.sites.iter().any(|site| site.link.is_some())) {
+        if !member.online().await.is_some_and(|picture| picture.sites.iter().any(|site| site.link.is_some())) {
             return false;
         }
         let bounded = async { self.0.parts.clock.within(longest, work).await.is_some() };

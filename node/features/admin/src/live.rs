@@ -44,7 +44,7 @@ impl Admin {
             // Without an endpoint it has reached nobody since it started.
             return Some(self.local_status().await.ok()?.uptime_seconds);
         };
-        member.picture().await?.alone?;
+        member.online().await?.alone?;
         // Only the whole overview knows whether this site has left the others.
         self.site.site_states().await.alone
     }

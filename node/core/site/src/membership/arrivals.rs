@@ -97,7 +97,7 @@ impl Site {
     /// Adds a mark if anything has arrived; otherwise updates `quiet`.
     pub async fn mark_arrival(&self, quiet: &mut Option<Timestamp>) -> Result<(), MetaError> {
         let Some(picture) = (match self.member.get() {
-            Some(member) => member.picture().await,
+            Some(member) => member.online().await,
             None => None,
         }) else {
             return Ok(());

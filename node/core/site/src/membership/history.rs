@@ -206,7 +206,7 @@ impl HistoryWorker<'_> {
 
     async fn note_contacts(&self, trust: &MeshTrust) {
         let Some(member) = self.site.member() else { return };
-        let picture = member.picture().await.filter(|mesh| mesh.agreed.is_some_and(|ago| ago < 2 * EVERY));
+        let picture = member.online().await.filter(|mesh| mesh.agreed.is_some_and(|ago| ago < 2 * EVERY));
         let (me, now) = (self.site.store.meta().author(), self.site.clock.now());
         let authorities: BTreeSet<NodeKey> = trust.revokers().filter(|node| *node != me).collect();
         for site in picture.into_iter().flat_map(|mesh| mesh.sites) {

@@ -107,7 +107,7 @@ impl Site {
     /// A revoked authority is not notified; it only notices that the others refuse it.
     async fn check_not_refused(&self) -> Result<(), MeshError> {
         let Some(member) = self.member() else { return Ok(()) };
-        let refusing = member.picture().await.map(|picture| picture.refused_by).unwrap_or_default();
+        let refusing = member.online().await.map(|picture| picture.refused_by).unwrap_or_default();
         let trust = self.records.trust();
         let mut authorities = refusing.iter().filter(|node| trust.may_admit(node) && !trust.is_suspended(node));
         let Some(grant) = authorities.find_map(|node| trust.grant(&trust.lasting(node)?)) else { return Ok(()) };

@@ -206,7 +206,7 @@ impl Site {
         loop {
             self.clock.sleep(LOOK).await;
             let Some(member) = self.member() else { continue };
-            let Some(picture) = member.picture().await else { continue };
+            let Some(picture) = member.online().await else { continue };
             let (mut names, roster) = (self.current_names(&picture), self.records.present());
             self.save_names().await;
             let is_cut_off = picture.sites.iter().all(|site| site.link.is_none() || roster.shares_uplink(&site.key));

@@ -115,7 +115,7 @@ impl Site {
     /// The mesh as this site sees it.
     pub async fn shown(&self) -> MeshOverview {
         let (trust, roster) = (self.records.trust(), self.records.present());
-        let (mut mesh, holds_all) = (self.states_by(&trust).await, roster.holds_all(&roster.me()));
+        let (mut mesh, holds_all) = (self.states_by(&trust, |_| true).await, roster.holds_all(&roster.me()));
         let is_unknown = |it: &RightExtent| matches!(it, RightExtent::Scope(it) if roster.name_of(it).is_none() || roster.is_withdrawn(&roster.me(), it));
         for site in &mut mesh.sites {
             let Some(grant) = site.node.parse().ok().and_then(|node| newest(&trust, &node)) else { continue };
@@ -127,31 +127,41 @@ impl Site {
         mesh
     }
 
-    /// The same without the sites' labels and projects, for work that repeats at every site of a large mesh.
+    /// The same without the sites' labels and projects.
     pub async fn site_states(&self) -> MeshOverview {
-        self.states_by(&self.records.trust()).await
+        self.states_by(&self.records.trust(), |_| true).await
     }
 
-    async fn states_by(&self, trust: &MeshTrust) -> MeshOverview {
+    /// The same without the distant sites that neither are nor were offline, for periodic work. At a leaf, those are nearly all.
+    pub async fn watched_states(&self) -> MeshOverview {
+        let saved = self.saved_contacts();
+        let is_distant = |site: &SiteOverview| match site.state() {
+            SiteState::Unknown => true,
+            SiteState::Online => site.hearsay.is_some(),
+            SiteState::Offline | SiteState::Expired | SiteState::Removed => false,
+        };
+        self.states_by(&self.records.trust(), |site| !is_distant(site) || saved.offline.contains_key(&site.node)).await
+    }
+
+    async fn states_by(&self, trust: &MeshTrust, is_listed: impl Fn(&SiteOverview) -> bool) -> MeshOverview {
         let picture = match self.member.get() {
             Some(member) => member.picture().await,
             None => None,
         };
         let now = self.clock.now();
-        let seen: BTreeMap<NodeKey, &SitePresence> =
-            picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site)).collect();
+        let all = picture.as_ref().map_or(&[][..], |picture| &picture.sites);
+        let seen = |node: &NodeKey| all.get(all.binary_search_by_key(node, |site| site.key).ok()?);
         let limited = |node: &NodeKey| picture.as_ref()?.limited.get(node).copied();
         let has_links = picture.as_ref().is_some_and(|picture| picture.alone.is_none());
         let roster = self.records.present();
-        let hubs = seen.values().filter(|site| site.role == Some(Role::Hub));
+        let hubs = all.iter().filter(|site| site.role == Some(Role::Hub));
         let (hubs, here) = (Vec::from_iter(hubs.filter_map(|hub| roster.place(&hub.key))), roster.place(&roster.me()));
         let by_report = |node: &NodeKey| {
             let places = roster.place(node).zip(here.as_ref());
             has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(&there, here, &hubs))
         };
-        let mut sites = Vec::with_capacity(trust.nodes().count());
-        sites.extend(trust.nodes().filter_map(|node| {
-            self.site_shown(trust, node, now, seen.get(&node).copied(), limited(&node), by_report(&node))
+        let mut sites = Vec::from_iter(trust.nodes().filter_map(|node| {
+            self.site_shown(trust, node, now, seen(&node), limited(&node), by_report(&node)).filter(&is_listed)
         }));
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         if let Some(member) = self.member.get() {

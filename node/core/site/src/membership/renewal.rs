@@ -266,7 +266,7 @@ impl Site {
     /// The active authorities, with those first that are known to run.
     pub(super) async fn authorities_by_reach(&self, trust: &MeshTrust, own: &RecordId) -> Vec<NodeKey> {
         let Some(member) = self.member() else { return Vec::new() };
-        let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
+        let sites = member.online().await.into_iter().flat_map(|picture| picture.sites);
         let running = BTreeSet::from_iter(sites.filter(|it| it.fresh || it.link.is_some()).map(|it| it.key));
         [true, false]
             .map(|runs| {

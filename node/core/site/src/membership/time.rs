@@ -217,7 +217,7 @@ impl Site {
         let member = self.member.get()?;
         let roster = self.records.present();
         let is_authority = |key: &NodeKey| roster.place(key).is_some_and(|place| place.is_authority);
-        let picture = member.picture().await;
+        let picture = member.online().await;
         let linked = picture.iter().flat_map(|picture| &picture.sites).filter(|site| site.link.is_some());
         let mut sites: Vec<(bool, NodeKey)> = linked.map(|site| (is_authority(&site.key), site.key)).collect();
         if sites.is_empty() {

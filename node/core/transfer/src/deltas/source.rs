@@ -160,7 +160,7 @@ impl Peers {
         if is_authority(&trust, &meta.author()) || speed.is_some() {
             return Vec::new();
         }
-        let sites = self.member.picture().await.map(|picture| picture.sites).unwrap_or_default();
+        let sites = self.member.online().await.map(|picture| picture.sites).unwrap_or_default();
         let online = sites.iter().filter(|site| site.fresh || site.link.is_some()).map(|site| site.key);
         let mut hubs: Vec<NodeKey> = online.filter(|site| is_authority(&trust, site)).collect();
         hubs.retain(|it| fetch.link_to(it) != TrafficLink::Lan && !fetch.is_metered(it) && self.may_ask(it, wanted));

@@ -107,7 +107,7 @@ impl Admin {
     pub async fn sample_series(&self, metrics: &Metrics) {
         let step = self.clock.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
         let Ok(status) = self.local_status().await else { return };
-        let sites = self.site.site_states().await.sites;
+        let sites = self.site.watched_states().await.sites;
         let lags = sites.iter().filter_map(|site| site.lag);
         let (clients, caches) = (metrics.client_totals(), self.cache.totals());
         let traffic = self.transfers.site_traffic();

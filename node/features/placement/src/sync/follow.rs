@@ -265,7 +265,7 @@ impl Placement {
     async fn notice_links(&self, follower: &mut Follower) {
         let now = self.clock.monotonic();
         let Some(member) = self.site.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };
-        let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
+        let sites = member.online().await.into_iter().flat_map(|picture| picture.sites);
         let there =
             sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
         let there: BTreeSet<_> = there.flatten().collect();

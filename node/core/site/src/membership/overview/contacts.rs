@@ -20,7 +20,7 @@ const TOLERANCE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contacts {
     /// By node.
-    offline: BTreeMap<String, Timestamp>,
+    pub(super) offline: BTreeMap<String, Timestamp>,
     cut_off_since: Option<Timestamp>,
     /// Whether the others refuse this site. Its revocation does not reach it.
     #[serde(default)]
@@ -68,7 +68,7 @@ impl Site {
 
     /// Stores and logs which sites went offline or came back since the last call.
     pub async fn save_contacts(&self) {
-        let (mesh, before) = (self.site_states().await, self.saved_contacts());
+        let (mesh, before) = (self.watched_states().await, self.saved_contacts());
         let after = before.updated(&mesh);
         if after == before {
             return;
