@@ -103,7 +103,7 @@ pub struct JobRules {
     pub name: &'static str,
     /// One line for users.
     pub summary: &'static str,
-    /// What it removes, which limits orders over the mesh.
+    /// The data that it removes, which limits orders over the mesh.
     pub removes: Removes,
     /// The most jobs that run at the same time.
     pub at_once: usize,

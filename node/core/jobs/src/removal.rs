@@ -1,4 +1,4 @@
-//! What each kind of job removes, and what an order over the mesh has to spare.
+//! The data that each kind of job removes, and the limits for orders over the mesh.
 //!
 //! An authority acts as the operator of every site, and may be stolen. So its orders remove nothing that is younger
 //! than the site's own configuration keeps. Orders are jobs, schedules and intervals that come from another site.
@@ -10,7 +10,7 @@ use base::config::Config;
 
 use crate::{JobError, JobHandle, Jobs};
 
-/// What a kind of job removes.
+/// The data that a kind of job removes.
 #[derive(Clone, Copy, Debug)]
 pub enum Removes {
     /// Nothing.
