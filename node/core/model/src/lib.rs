@@ -53,13 +53,14 @@ mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::workers::TaskScope;
 use protocol::ProjectName;
 use protocol::io::Entropy;
 use protocol::record::governed::Metadata;
 use protocol::record::{GrantAction, MeshId, RecordId, ScopeId};
-use protocol::trust::IdBlock;
+use protocol::trust::{IdBlock, RightExtent};
 use storage::Store;
 use storage::meta::{ActorOrigin, AmendOutcome, Amendment, AuditContext, MetaError, MetaStore};
 
@@ -148,6 +149,7 @@ pub enum ModelError {
 pub struct Model {
     store: Arc<Store>,
     snapshot: CurrentSnapshot,
+    may_be_behind: AtomicBool,
     /// Serializes changes, which would otherwise force each other to retry.
     turn: tokio::sync::Mutex<()>,
     id_shares: id_shares::IdShares,
@@ -172,8 +174,9 @@ impl Model {
                 snapshot.given_out(of, last);
             }
         }
-        let (turn, id_shares, changes) = Default::default();
-        let this = Arc::new(Self { store, snapshot: CurrentSnapshot::new(snapshot), turn, id_shares, changes, scope });
+        let (may_be_behind, turn, id_shares, changes) = Default::default();
+        let snapshot = CurrentSnapshot::new(snapshot);
+        let this = Arc::new(Self { store, snapshot, may_be_behind, turn, id_shares, changes, scope });
         this.refresh()?;
         Ok(this)
     }
@@ -225,8 +228,14 @@ impl Model {
     pub fn set_caught_up(&self, projects: &ProjectSet) {
         if *self.snapshot.get().caught_up != *projects {
             self.snapshot.update(|snapshot| snapshot.caught_up = Arc::new(projects.clone()));
+            self.may_be_behind.store(!projects.0.contains(&RightExtent::Everything), Ordering::Relaxed);
             self.changes.send_replace(());
         }
+    }
+
+    /// False if this site has caught up on all projects of the mesh. It takes no lock.
+    pub fn may_be_behind(&self) -> bool {
+        self.may_be_behind.load(Ordering::Relaxed)
     }
 
     /// Whether this site has yet to catch up on a repository's project.

@@ -324,7 +324,7 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
     let tries = std::sync::atomic::AtomicUsize::new(0);
     let outcome: Result<u32, ModelError> = other
         .change(&act(), |draft| {
-            tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+            tries.fetch_add(1, Ordering::SeqCst);
             draft.create_user("ann", &profile, false, vec![])
         })
         .await;
@@ -562,7 +562,7 @@ async fn a_change_that_others_are_always_faster_than_is_given_up() {
     let runtime = tokio::runtime::Handle::current();
     let outcome: Result<u32, ModelError> = slow
         .change(&act(), |draft| {
-            let n = tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+            let n = tries.fetch_add(1, Ordering::SeqCst);
             // Another change commits first, each time.
             tokio::task::block_in_place(|| runtime.block_on(house.user(&format!("quick{n}")))).unwrap();
             draft.create_user("late", &profile, false, vec![])

@@ -109,10 +109,11 @@ impl Authorizer {
     /// Whether this site has yet to catch up on a repository's project, and the caller may be told so.
     #[must_use]
     pub fn awaits_records(&self, principal: &Principal, repository: &RepositoryName) -> bool {
-        self.model.read(|snapshot| {
-            let project = snapshot.project_of_repository(repository).filter(|it| snapshot.is_behind(it));
-            project.is_some_and(|it| it.settings.public || rights::knows_of(snapshot, principal.kind(), it))
-        })
+        self.model.may_be_behind()
+            && self.model.read(|snapshot| {
+                let project = snapshot.project_of_repository(repository).filter(|it| snapshot.is_behind(it));
+                project.is_some_and(|it| it.settings.public || rights::knows_of(snapshot, principal.kind(), it))
+            })
     }
 
     /// A permit to fill a proxy cache from a file. Its images pass for the upstream's, so only an administrator may.
