@@ -247,9 +247,14 @@ async fn pending_content_keeps_to_the_quota() {
         ("a running upload may be a known layer", &[("image", 3), ("blob", 1), ("open", 3), ("open", 1)], "kkkk"),
         ("too large: refused", &[("blob", 1), ("blob", 5)], "kr"),
         ("too much at once: wait", &[("open", 3), ("open", 3), ("blob", 1)], "kkw"),
+        ("sparse: a push that fits", &[("blob", 2), ("blob", 1), ("blob", 1)], "kkk"),
+        ("sparse: refused, not evicted", &[("blob", 3), ("blob", 3), ("blob", 1)], "kkr"),
     ] {
-        let test_disk = TestDisk::new();
-        let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+        let (test_disk, sparse) = (TestDisk::new(), case.starts_with("sparse"));
+        let blobs = MemoryBlobs::new(Arc::new(test_disk.clock.clone()));
+        let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(blobs));
+        let project = StoredProject { name: repository().project(), public: false, sparse, created: Timestamp(0) };
+        assert!(store.meta().create_project(project, act()).await.unwrap());
         let (uploads, mut open, mut reused, mut sent) = (store.uploads(), Vec::new(), None, Vec::new());
         for (number, (kind, units)) in (0..).zip(steps) {
             test_disk.clock.step(Duration::from_secs(1));

@@ -39,7 +39,8 @@ impl Store {
     /// the project has already.
     ///
     /// # Errors
-    /// [`MetaError::OverQuota`] if the blob can never fit, and [`StagingError::TooMany`] if it has to wait for others.
+    /// [`MetaError::OverQuota`] if the blob can never fit, or a sparse project's pending blobs fill its quota.
+    /// [`StagingError::TooMany`] if it has to wait for others.
     pub async fn charge_upload(&self, upload: &SessionInfo, bytes: u64, limit: u64) -> Result<(), StoreError> {
         let (project, adds) = (upload.repository.project(), upload.offset.saturating_add(bytes));
         let is_due = self.received.lock().get_mut(&project).is_none_or(|received| {
@@ -59,6 +60,10 @@ impl Store {
         let writing = || pending.iter().filter(|it| it.is_writing);
         if writing().map(|it| it.size).sum::<u64>() > allowed {
             return Err(StagingError::TooMany { limit: writing().count() as u64 }.into());
+        }
+        let blobs: u64 = pending.iter().filter(|it| it.upload.is_none()).map(|it| it.size).sum();
+        if blobs > allowed - used && self.keeps_pending_blobs(&project)? {
+            return Err(MetaError::OverQuota { used: used.saturating_add(blobs), adds, limit }.into());
         }
         let (running, rest): (Vec<_>, _) = pending.iter().partition(|it| it.upload.is_some() && self.is_running(it));
         for (items, allowed) in [(running, allowed), (rest, allowed - used)] {
@@ -94,6 +99,11 @@ impl Store {
         let mut bytes = ProjectBytes::new();
         self.pending(None).await?.into_iter().for_each(|it| *bytes.entry(it.project).or_default() += it.size);
         Ok(bytes)
+    }
+
+    /// A sparse project would acknowledge the manifest of a push whose layers were evicted.
+    fn keeps_pending_blobs(&self, project: &ProjectName) -> Result<bool, MetaError> {
+        Ok(self.meta().project(project)?.is_some_and(|it| it.sparse))
     }
 
     fn is_running(&self, item: &Pending) -> bool {
@@ -145,8 +155,8 @@ impl Store {
                 !item.is_writing && matches!(self.uploads().cancel(id).await, Ok(()) | Err(StagingError::Unknown))
             );
         }
-        // The manifest that names it may still return.
-        if self.is_recovering() {
+        // The manifest that names it may still arrive.
+        if self.is_recovering() || self.keeps_pending_blobs(&item.project)? {
             return Ok(false);
         }
         self.make_room();
