@@ -126,7 +126,7 @@ impl FromLayout {
             copy.greet().await?;
             for one in left_out {
                 let what = one.name.as_ref().map_or(one.digest.to_string(), |name| format!("{} ({name})", one.digest));
-                let cause = "left out, as the file names no repository for it (--unnamed-to PROJECT/REPOSITORY)";
+                let cause = "left out, as the file names no project for it (--unnamed-to PROJECT/REPOSITORY)";
                 copy.missed(crate::plain::line(&what).to_string(), Trouble::One(cause.into()))?;
             }
             for (to, roots) in places {

@@ -56,10 +56,13 @@ impl Which {
         self.tag.is_empty() || self.tag.iter().any(|pattern| matches(pattern, tag.as_str()))
     }
 
-    /// Returns a repository's name at the target.
-    pub(super) fn here(&self, repository: &RemoteName) -> Result<RepositoryName, String> {
+    /// Returns a repository's name at the target. `would_publish`: the source needs a login, and `library` does not.
+    pub(super) fn here(&self, repository: &RemoteName, would_publish: bool) -> Result<RepositoryName, String> {
         let name = match &self.to {
             Some(to) => format!("{}/{repository}", to.trim_end_matches('/')),
+            None if would_publish && !repository.as_str().contains('/') => {
+                return Err("left out, as it has no project and `library` is public (--to PROJECT)".into());
+            }
             None => repository.to_string(),
         };
         name.parse().map_err(|error| format!("{name} is not a valid repository name: {error}"))
@@ -97,6 +100,11 @@ pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     }
 }
 
+/// The repository of a name that has no project. Only at Docker Hub does that mean `library`.
+fn without_project(name: &str) -> Option<String> {
+    parts(name).0.map(|_| model::ImageName::split(name).repository).filter(|it| !it.contains('/'))
+}
+
 /// Whether the first segment of a name is a registry.
 pub(super) fn is_host(segment: &str) -> bool {
     segment == "localhost" || segment.contains(['.', ':'])
@@ -127,7 +135,8 @@ pub(super) fn into_caches(listed: &mut [Listed], caches: &BTreeMap<String, BTree
 /// Assigns a layout's entries to repositories, and returns those that have no place too.
 ///
 /// An entry goes to `to`, or else by its own name, or else with its subject, or else to `unnamed`. One without a tag needs no
-/// place if it arrives as a part of another. `children` gives the manifests of an index.
+/// place if it arrives as a part of another. `children` gives the manifests of an index. A name without a project goes
+/// beneath `unnamed`.
 ///
 /// # Errors
 /// [`Code::Usage`] if the names are ambiguous, or all are missing.
@@ -157,7 +166,11 @@ pub(super) fn places<'a>(
     }
     let (mut placed, mut left) = (Vec::new(), Vec::new());
     for one in listed {
-        match to.clone().or_else(|| parts(one.name.as_deref()?).0) {
+        let by_name = |name| match without_project(name) {
+            Some(short) => format!("{}/{short}", unnamed?).parse().ok(),
+            None => parts(name).0,
+        };
+        match to.clone().or_else(|| by_name(one.name.as_deref()?)) {
             Some(place) => placed.push((one, place)),
             None => left.push(one),
         }
@@ -169,7 +182,10 @@ pub(super) fn places<'a>(
         placed.extend(left.drain(..).map(|one| (one, place.clone())));
     }
     if let ([], [first, ..]) = (&placed[..], &left[..]) {
-        return Err(usage(format!("the layout has no name for {}", first.digest), "--to PROJECT/REPOSITORY[:TAG]"));
+        return Err(usage(
+            format!("the layout names no project for {}", first.digest),
+            "--to PROJECT/REPOSITORY[:TAG]",
+        ));
     }
     let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
     for (one @ Listed { digest, tag, .. }, place) in placed {
@@ -264,11 +280,14 @@ mod tests {
         assert!(
             which(&[], None).has_tag(&"v1.2".parse().unwrap()) && !which(&[], None).has_tag(&"v2".parse().unwrap())
         );
-        let here = |from: &str, to| which(&[], to).here(&from.parse().unwrap()).unwrap().to_string();
+        let here = |from: &str, to| which(&[], to).here(&from.parse().unwrap(), false).unwrap().to_string();
         assert_eq!(here("team/app", None), "team/app");
         assert_eq!(here("pause", None), "library/pause");
         assert_eq!(here("pause", Some("mirror/k8s/")), "mirror/k8s/pause");
-        assert!(which(&[], Some("No")).here(&name).is_err());
+        assert!(which(&[], Some("No")).here(&name, false).is_err());
+        for (from, to, is_placed) in [("pause", None, false), ("pause", Some("library"), true), ("a/b", None, true)] {
+            assert_eq!(which(&[], to).here(&from.parse().unwrap(), true).is_ok(), is_placed, "{from} {to:?}");
+        }
     }
 
     #[test]
@@ -276,6 +295,8 @@ mod tests {
         let id = Digest::sha256(b"config").to_string();
         for (more, to, unnamed, expected) in [
             (vec![image(2, "docker.io/library/app:v1")], None, "", "1=a/b:v1 2=library/app:v1"),
+            (vec![image(2, "r.test/app:v1"), image(3, "localhost/app:v2")], None, "", "1=a/b:v1 2=out 3=out"),
+            (vec![image(2, "r.test/app:v1"), about(3, 2)], None, "c/d", "1=a/b:v1 2=c/d/app:v1 3=c/d/app"),
             (vec![image(1, "localhost:5000/a/b:v2")], None, "", "1=a/b:v1:v2"),
             (vec![image(2, "v2"), image(3, &id)], Some("c/d"), "", "1=c/d:v1 2=c/d:v2 3=c/d"),
             (vec![image(1, &id)], Some("c/d:v3"), "", "1=c/d:v3"),

@@ -18,6 +18,7 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::transport::API;
 
 /// The page size for tags.
 const PAGE: usize = 10_000;
@@ -40,7 +41,9 @@ pub(crate) struct FromRegistry {
 
 impl FromRegistry {
     pub(super) fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
-        let upstream = self.access.upstream(&self.url, self.access.login()?.as_ref(), session, node)?;
+        let login = self.access.login()?;
+        let upstream = self.access.upstream(&self.url, login.as_ref(), session, node)?;
+        let would_publish = login.is_some() && may_library_be_public(node);
         let clock = &*session.host.clock;
         let registry = Registry { upstream: &upstream, clock };
         let target = Target::new(node, clock);
@@ -49,20 +52,20 @@ impl FromRegistry {
         let ended = copy.run(async {
             copy.greet().await?;
             registry.greet().await?;
-            self.copy(&copy, registry).await
+            self.copy(&copy, registry, would_publish).await
         });
         let tally = copy.tally.into_inner();
         job.end(&tally, 0, &ended);
         finish(session, &tally, ended)
     }
 
-    async fn copy(&self, copy: &Copier<'_>, registry: Registry<'_>) -> Result<(), Failure> {
+    async fn copy(&self, copy: &Copier<'_>, registry: Registry<'_>, would_publish: bool) -> Result<(), Failure> {
         let names = match self.which.named()? {
             Some(names) => names,
             None => self.listed(copy, registry).await?,
         };
         for from in names {
-            match self.which.here(&from) {
+            match self.which.here(&from, would_publish) {
                 Ok(to) => repository(copy, registry, (&from, &to), &self.which, Roots::new(), PushTimes::new()).await?,
                 Err(cause) => copy.missed(from.to_string(), Trouble::One(cause))?,
             }
@@ -89,6 +92,14 @@ impl FromRegistry {
             copy.missed(name, Trouble::One("the source lists an invalid repository name".into()))?;
         }
         Ok(listed.repositories.into_iter().filter(|name| self.which.has(name)).collect())
+    }
+}
+
+/// Everybody may read a public project, so one that is hidden is not public.
+fn may_library_be_public(node: &Connection) -> bool {
+    match node.get::<serde_json::Value>(&format!("{API}/projects/library")) {
+        Ok(project) => project["metadata"]["public"] != "false",
+        Err(failure) => failure.code != Code::NotFound,
     }
 }
 
