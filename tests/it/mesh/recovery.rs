@@ -127,11 +127,14 @@ fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "project create charts --public");
     run(&hub, "project create crew");
+    run(&hub, "project create plans --public");
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
     let mut ship = TestNode::with(setup(Some(invite(&hub, "ship", &["--project", "charts", "--project", "crew"]))));
     run(&hub, "snapshot");
     ship.stop();
-    let [image, chart] = ["library/app:1", "charts/app:1"].map(|name| push_layers(&hub, name, &[name], 100));
+    run(&hub, "project edit plans --public false");
+    let [image, chart, _] =
+        ["library/app:1", "charts/app:1", "plans/app:1"].map(|name| push_layers(&hub, name, &[name], 100));
     hub.stop();
     fs::write(hub.data().join("meta.redb"), "").unwrap();
     hub.restart();
@@ -145,9 +148,11 @@ fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
         ("/service/token?scope=repository:charts/app:pull", 503),
         ("/api/v2.0/projects/charts/repositories", 401),
         ("/v2/crew/app/manifests/1", 401),
+        ("/v2/plans/app/manifests/1", 401),
     ] {
         hub.web().get(path).expect(status);
     }
+    hub.admin().get("/v2/plans/app/manifests/1").expect(200);
     assert!(hub.cli(&["problem", "list"]).everything().contains("has not caught up on the project charts"));
     ship.restart();
     pull(&hub, "charts/app", &chart);

@@ -167,7 +167,13 @@ impl Inner {
         let open: Vec<ScopeId> = {
             let index = self.index();
             let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &index);
-            self.parts.model.read(|snapshot| snapshot.projects().filter(open).map(|project| project.scope).collect())
+            self.parts.model.read(|snapshot| {
+                snapshot
+                    .projects()
+                    .filter(|it| open(it) && !snapshot.is_behind(it))
+                    .map(|project| project.scope)
+                    .collect()
+            })
         };
         for project in open {
             tokio::task::coop::consume_budget().await;

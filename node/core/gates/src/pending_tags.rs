@@ -221,6 +221,10 @@ impl Gates {
         held: &HeldTag,
     ) -> Result<bool, ManifestError> {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
+        // The wait may have been dropped, or the gates changed, by records that are not here yet.
+        if self.model.is_behind_on(repository) {
+            return Ok(false);
+        }
         // A tag that was taken over: its image may be at other sites only, which does not end the wait.
         let is_taken_over = !self.content.is_pushed_here(repository, &digest)?
             && self.clock.now().since(held.pushed) < LONGEST_WAIT

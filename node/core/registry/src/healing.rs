@@ -6,7 +6,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ProjectSet;
+use model::{ModelError, ModelTransaction, ProjectChange, ProjectSet};
 use protocol::cut::Cut;
 use protocol::record::ScopeId;
 use protocol::view::Topic;
@@ -66,6 +66,16 @@ struct Pushes {
     /// With the position of the first push, so that an index follows its images.
     manifests: BTreeMap<Digest, (u64, AuditContext)>,
     tags: BTreeMap<Tag, (Digest, Timestamp)>,
+}
+
+/// What the log has after the snapshot.
+#[derive(Debug)]
+struct Logged {
+    lacking: BTreeMap<(ScopeId, RepositoryName), Pushes>,
+    /// The projects that may have been sparse meanwhile.
+    sparse: BTreeSet<ScopeId>,
+    /// The projects that were made private, and not public again.
+    made_private: BTreeMap<ScopeId, AuditContext>,
 }
 
 /// A change to a repository.
@@ -139,7 +149,13 @@ impl Registry {
         }
         let mut state = self.healing()?;
         let Some(after) = state.after else { return Ok(()) };
-        let (lacking, sparse) = self.lacking_pushes(after).await?;
+        let Logged { mut lacking, sparse, made_private } = self.read_log(after).await?;
+        for (scope, act) in made_private {
+            let closed = self.make_private_again(scope, act, &projects).await;
+            if base::workers::report("a project can't be made private again", closed).is_none() {
+                lacking.retain(|(of, _), _| *of != scope);
+            }
+        }
         for ((scope, name), pushes) in lacking {
             let is_known = self.model.read(|snapshot| snapshot.project_of(&scope).is_some());
             if is_last || !is_known || projects.covers(&scope, &name.project()) {
@@ -153,13 +169,26 @@ impl Registry {
         Ok(HEALING.put(self.store.meta(), "", &state).await?)
     }
 
-    /// Reads the log after a position. Also returns the projects that may have been sparse meanwhile.
-    async fn lacking_pushes(
+    /// Repeats that change if the project is one of `projects`, and its settings are older.
+    async fn make_private_again(
         &self,
-        mut after: u64,
-    ) -> Result<(BTreeMap<(ScopeId, RepositoryName), Pushes>, BTreeSet<ScopeId>), MetaError> {
+        scope: ScopeId,
+        act: AuditContext,
+        projects: &ProjectSet,
+    ) -> Result<(), ModelError> {
+        let Some(project) = self.model.read(|it| it.project_of(&scope).cloned()) else { return Ok(()) };
+        if !project.settings.public || project.settings.updated > act.at || !projects.covers(&scope, &project.name) {
+            return Ok(());
+        }
+        let change = ProjectChange { public: Some(false), ..ProjectChange::default() };
+        let act = AuditContext { at: self.clock.now(), request: REQUEST.into(), ..act };
+        self.model.change(&act, |draft: &mut ModelTransaction<'_>| draft.change_project(&project.name, &change)).await
+    }
+
+    /// Reads the log after a position.
+    async fn read_log(&self, mut after: u64) -> Result<Logged, MetaError> {
         let (mut found, mut sparse, mut cuts) = (BTreeMap::<_, Pushes>::new(), BTreeSet::new(), BTreeMap::new());
-        let (log, mut count) = (self.audit.log(), 0);
+        let (log, mut count, mut made_private) = (self.audit.log(), 0, BTreeMap::new());
         log.flush().await;
         let last = log.last();
         // The pushes in a part that can't be read count as unnamed.
@@ -179,6 +208,13 @@ impl Registry {
                 {
                     sparse.insert(scope);
                 }
+                match (told.kind, [&told.before, &told.after].map(|it| it.as_ref()?["public"].as_bool())) {
+                    (AuditResource::Project, [Some(true), Some(false)]) => {
+                        drop(made_private.insert(scope, entry.act.clone()))
+                    }
+                    (AuditResource::Project, [Some(false), Some(true)]) => drop(made_private.remove(&scope)),
+                    _ => {}
+                }
                 let Some((name, change)) = Change::of(told) else { continue };
                 let is_lacking = matches!(&change, Change::Push(digest, tags) if self.lacks((&name, scope), digest, tags, at)?)
                     && count < MAX_PUSHES
@@ -191,7 +227,7 @@ impl Registry {
                 found.entry((scope, name)).or_default().apply(change, is_lacking, (entry.seq, entry.act));
             }
         }
-        Ok((found, sparse))
+        Ok(Logged { lacking: found, sparse, made_private })
     }
 
     /// Whether the records lack a push.

@@ -80,6 +80,10 @@ impl Lifecycle {
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalError> {
         let (mut along, mut left, mut needed, mut deleted) = (Along::new(), None, None, 0);
+        if self.model.is_behind_on(repository) || self.site.check_carried(repository).is_err() {
+            tracing::info!(%repository, "untagged manifests stay: this site may lack the project's newest tags");
+            return Ok(0);
+        }
         let Some(placed) = self.placement.untagged_placed(repository).await else {
             tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
             return Ok(0);

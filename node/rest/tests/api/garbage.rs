@@ -48,6 +48,9 @@ async fn images_that_a_tag_left_behind_go_with_what_belongs_to_them_alone() {
     let latest = edge.push_about(Some("latest"), "the next build", None).await;
     let signed = edge.push_about(None, "of the next build", Some(&latest)).await;
     let coming = edge.push_about(None, "a part of what is still pushed", None).await;
+    edge.model.set_caught_up(&model::ProjectSet::default());
+    assert_eq!(edge.gc("untagged=true").await.json()["untagged"], 0, "while the site catches up");
+    edge.model.set_caught_up(&model::ProjectSet::all());
     for (query, deleted) in [
         ("untagged=false", 0),
         ("untagged=true&dry_run=true", 1),

@@ -37,6 +37,9 @@ impl Lifecycle {
     /// Returns the reason why this site can't delete the images of a project; `None` if it can.
     pub(super) fn retention_obstacle(&self, project: &ProjectEntry) -> Option<String> {
         match &project.settings.mode {
+            _ if self.model.read(|snapshot| snapshot.is_behind(project)) => {
+                Some("this site has not caught up on the project, so its rules may be out of date".to_owned())
+            }
             TagMode::Home(home) if *home != self.site.name() => {
                 Some(format!("only {home} deletes tags of this project: run retention there (--site {home})"))
             }

@@ -62,6 +62,9 @@ async fn a_tag_keeps_its_old_image_until_the_newest_push_is_signed_and_scanned()
         waiting[0]["objections"].as_array().unwrap().iter().map(|objection| &objection["rule"]).collect();
     assert!(waiting.len() == 1 && waiting[0]["digest"] == json!(new.digest) && rules == ["unscanned"], "{waiting:?}");
     edge.verdict("shop/app", &new.digest, None).await;
+    edge.model.set_caught_up(&model::ProjectSet::default());
+    assert!(edge.services.gates.promote_held_tags(None).await, "it waits while the site catches up");
+    edge.model.set_caught_up(&model::ProjectSet::all());
     edge.until_nothing_waits().await;
     assert_eq!(edge.named("1").await, Some(new.digest.to_string()));
 
