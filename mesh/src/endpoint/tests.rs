@@ -108,6 +108,29 @@ async fn a_send_buffer_full_of_layers_still_takes_a_record() {
 }
 
 #[tokio::test]
+async fn a_buffered_layer_is_sent_only_while_the_peer_wants_it() {
+    for is_wanted in [true, false] {
+        let (one, two) = (Site::new(2), Site::new(3));
+        let (ours, theirs) = tokio::join!(one.dial(&two, Lane::Control), two.accept());
+        let link = ours.unwrap().link;
+        let mut first = link.open(b"first").await.unwrap();
+        let reader = soon(theirs.link.accept()).await.unwrap();
+        let mut last = link.open(b"last").await.unwrap();
+        let mut last_reader = soon(theirs.link.accept()).await.unwrap();
+        first.0.set_priority(-1);
+        last.0.set_priority(-2);
+        for _ in 0..2048 {
+            first.0.send(Bytes::from_static(&[0; 1020])).await.unwrap();
+        }
+        first.0.finish().await.unwrap();
+        let _reader = is_wanted.then_some(reader);
+        last.0.send(Bytes::from_static(b"end")).await.unwrap();
+        soon(last_reader.recv.next()).await.unwrap();
+        assert_eq!(theirs.link.received() > 1 << 20, is_wanted, "{} bytes", theirs.link.received());
+    }
+}
+
+#[tokio::test]
 async fn whoever_is_not_the_peer_that_was_meant_hears_nothing() {
     let (one, two) = (Site::new(2), Site::new(3));
     let wrong = secret(4).key();

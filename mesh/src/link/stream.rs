@@ -102,7 +102,13 @@ impl Send {
         let Self { to, terms, .. } = &mut self;
         let stalled = terms.clock.sleep(STALL_TIME);
         match to {
-            ToPeer::Quic(to, _) => to.finish().map_err(|_| StreamError::Reset),
+            ToPeer::Quic(to, _) => {
+                to.finish().map_err(|_| StreamError::Reset)?;
+                if self.is_bulk {
+                    self.terms.tasks.clone().spawn("end of a bulk stream", self.reset_if_stopped());
+                }
+                Ok(())
+            }
             ToPeer::Tcp(to) => {
                 to.finish();
                 Ok(())
@@ -113,6 +119,15 @@ impl Send {
                 sent = to.finish() => sent,
                 () = stalled, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
             },
+        }
+    }
+
+    /// quinn sends all buffered data of a finished stream, even after the peer has stopped reading it.
+    async fn reset_if_stopped(mut self) {
+        if let ToPeer::Quic(to, _) = &mut self.to
+            && let Ok(Some(code)) = to.stopped().await
+        {
+            let _ = to.reset(code);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::net::{Network, Way};
+use tests::net::Network;
 use tests::{push, wait};
 
 use super::kit::*;
@@ -17,16 +17,24 @@ fn two_sites(network: &Network) -> (Site, Site) {
 /// Interrupts one request at a third of the layer. It must end well, and continue where it was.
 fn interrupted(hub: &mut Site, shop: &Site, layer: &Layer, interrupt: impl FnOnce(&mut Site)) {
     layer.publish(hub, &[shop]);
-    let moved = carried(shop.host.link(), Way::Down, || {
-        let mut pull = Pull::start(shop, layer);
-        pull.read_to(SIZE / 3).unwrap();
-        shop.host.link().shape(trickle());
-        let lasted = wait::timed(|| interrupt(hub));
-        shop.host.link().shape(line());
-        let took = wait::timed(|| assert_eq!(pull.finish(), Ok(()), "{:#}", layer.transfers(shop, shop)));
-        println!("{}: interrupted for {lasted:?}, complete {took:?} later", layer.repository);
-    });
-    assert!(moved < SIZE + MIB, "{moved} bytes moved");
+    let mut pull = Pull::start(shop, layer);
+    pull.read_to(SIZE / 3).unwrap();
+    shop.host.link().shape(trickle());
+    let lasted = wait::timed(|| interrupt(hub));
+    let before = verified(shop, layer);
+    shop.host.link().shape(line());
+    let took = wait::timed(|| assert_eq!(pull.finish(), Ok(()), "{:#}", layer.transfers(shop, shop)));
+    println!("{}: interrupted for {lasted:?}, complete {took:?} later", layer.repository);
+    // At most two thirds were missing, and a new start takes all. The limit is halfway between.
+    let (all, limit) = (verified(shop, layer), SIZE * 5 / 6);
+    assert!(all >= SIZE && all - before < limit, "{before} bytes, then {:#}", layer.transfers(shop, shop));
+}
+
+/// The bytes that a site has verified, repeats included. A link also counts retransmissions and cancelled ranges.
+fn verified(shop: &Site, layer: &Layer) -> usize {
+    let transfers = layer.transfers(shop, shop);
+    let sources = transfers.as_array().unwrap().iter().flat_map(|it| it["tried"].as_array().unwrap());
+    sources.map(|it| usize::try_from(it["bytes"].as_u64().unwrap()).unwrap()).sum()
 }
 
 /// Checks that a download keeps running for `seconds`.
