@@ -40,7 +40,7 @@ fn add_words<'a>(text: &'a str, mut key: &'a str, found: &mut Inventory) {
     let separates = |c: char| c.is_whitespace() || matches!(c, '=' | ',' | ';' | '"' | '\'');
     let mut is_kept = false;
     for piece in text.split_inclusive(separates) {
-        let word = piece.trim_end_matches(separates).trim_start_matches(['{', '[']).trim_end_matches(['}', ']']);
+        let word = piece.trim_end_matches(separates).trim_start_matches(['{', '[']).trim_end_matches(['}', ']', '\\']);
         if matches!(word, "" | ":" | "-") {
             continue;
         }
@@ -59,23 +59,28 @@ fn add_word(word: &str, key: &str, found: &mut Inventory) -> bool {
         return false;
     }
     let key = key.to_ascii_lowercase();
+    // A URL may also name a chart, or the target of a copy.
+    let url = ["docker://", "oci://"].iter().find_map(|scheme| word.strip_prefix(scheme));
+    let word = url.unwrap_or(word);
     let (first, rest) = word.split_once('/').unwrap_or(("", word));
     let (has_path, tag) = (!first.is_empty(), rest.split_once(':').map(|(_, tag)| tag));
     let is_announced = if has_path {
         key.contains("image") || key == "repository"
     } else {
         // It could be HOST:PORT or USER:PASSWORD, so the key has to be clearer.
-        (key.trim_end_matches("name").trim_end_matches(['_', '-']).ends_with("image")
+        (key.trim_end_matches("name").trim_end_matches(['_', '-', 's']).ends_with("image")
             || key.starts_with("related_image"))
             && !matches!(word, "true" | "false" | "null")
     };
-    if !(is_announced || has_path && tag.is_some()) || first.ends_with("kubernetes.io") || !is_name(word) {
+    let has_form = url.is_some() || word.contains("@sha256:") || has_path && tag.is_some();
+    if !(is_announced || has_form) || first.ends_with("kubernetes.io") || !is_name(word) {
         return false;
     }
     let is_version = |tag: &str| {
         word.contains('@') || tag == "latest" || tag.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit())
     };
-    let is_clear = tag.is_some_and(|tag| is_announced || first.contains(['.', ':']) && is_version(tag));
+    let is_clear =
+        url.is_none() && tag.is_some_and(|tag| is_announced || first.contains(['.', ':']) && is_version(tag));
     if is_clear {
         found.add(word, &[]);
     } else if found.left_out.len() < MAX_IMAGES {
@@ -90,6 +95,7 @@ mod tests {
 
     #[test]
     fn clear_names_are_kept_and_doubtful_ones_are_listed() {
+        let pinned = format!("a@{}", protocol::Digest::sha256(b""));
         for (yaml, kept, left_out) in [
             ("args: ['--reloader=r.test/a:v1', '--listen=0.0.0.0:80', 'http://r.test/b:1']", "r.test/a:v1", ""),
             ("command: [run, --engine-image, 'a/b:edge', --other, 'a/c:1']", "a/b:edge", "a/c:1"),
@@ -97,6 +103,14 @@ mod tests {
             ("{imageName: 'db:16', RELATED_IMAGE_A: 'a:1', pullImage: 'true'}", "a:1 db:16", ""),
             ("pod.yaml: |\n  # the image is small\n  - image: busybox\n    name: a", "", "busybox"),
             (r#"a.json: '{"image":"a:1","host":"db:5432"}'"#, "a:1", ""),
+            (r#"a.json: '"{\"image\":\"a:1\"}"'"#, "a:1", ""),
+            ("{images: ['a:1'], args: ['--extra-images=b:1,c:1']}", "a:1 b:1 c:1", ""),
+            (
+                "[{url: 'docker://r.test/a:1'}, {url: 'oci://r.test/b'}, 'oci://me:pw@r.test/c']",
+                "",
+                "r.test/a:1 r.test/b",
+            ),
+            (&format!("helper: {pinned}"), "", &pinned),
             ("image: {repository: r.test/a, tag: v1}", "", "r.test/a"),
             ("['kubernetes.io/os:linux', 'r.test/a:v1*', 'r.test/a:1-${B}', 'r.test/c:edge']", "", "r.test/c:edge"),
             ("[{kind: Secret, image: 'a:1'}, {image: 'a:1', imagePullPolicy: Never}, {status: {image: a}}]", "", ""),
