@@ -112,8 +112,11 @@ pub enum StagingError {
     /// Another request is writing to it.
     #[error("another request is writing to this upload session")]
     Busy,
-    /// As many sessions as the limits allow are open.
-    #[error("too many upload sessions are open ({limit}): finish or cancel some")]
+    /// As many sessions as the limits allow are open, or the running ones exceed their project's quota.
+    #[error(
+        "too many upload sessions are open ({limit}), or together they exceed the project's quota: finish or \
+         cancel some, or ask an administrator for a larger quota"
+    )]
     TooMany {
         /// The limit that was reached.
         limit: u64,
