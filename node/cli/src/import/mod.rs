@@ -112,6 +112,12 @@ impl FromLayout {
         }
         let (places, left_out) =
             names::places(&listed, self.to.as_deref(), self.unnamed_to.as_ref(), |it| layout.children(it))?;
+        if self.to.is_none()
+            && places.keys().any(|to| to.project_str() == "library")
+            && registry::may_library_be_public(node)
+        {
+            session.terminal.warn("short names such as app:1 go to the project library, from which anybody can pull");
+        }
         let mut target = Target::new(node, &*session.host.clock);
         target.may_fill = self.cache || self.to.is_some();
         let job = JobReporter::begin(

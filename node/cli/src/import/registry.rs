@@ -96,7 +96,7 @@ impl FromRegistry {
 }
 
 /// Everybody may read a public project, so one that is hidden is not public.
-fn may_library_be_public(node: &Connection) -> bool {
+pub(super) fn may_library_be_public(node: &Connection) -> bool {
     match node.get::<serde_json::Value>(&format!("{API}/projects/library")) {
         Ok(project) => project["metadata"]["public"] != "false",
         Err(failure) => failure.code != Code::NotFound,

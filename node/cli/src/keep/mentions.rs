@@ -72,7 +72,13 @@ fn add_word(word: &str, key: &str, found: &mut Inventory) -> bool {
             || key.starts_with("related_image"))
             && !matches!(word, "true" | "false" | "null")
     };
-    let has_form = url.is_some() || word.contains("@sha256:") || has_path && tag.is_some();
+    // Unlike a port, and most passwords.
+    let is_dotted =
+        |tag: &str| tag.contains('.') && tag.trim_start_matches('v').split('.').all(|it| it.parse::<u16>().is_ok());
+    let has_form = tag.is_some_and(is_dotted) && word.starts_with(char::is_lowercase)
+        || url.is_some()
+        || word.contains("@sha256:")
+        || has_path && tag.is_some();
     if !(is_announced || has_form) || first.ends_with("kubernetes.io") || !is_name(word) {
         return false;
     }
@@ -110,6 +116,7 @@ mod tests {
                 "",
                 "r.test/a:1 r.test/b",
             ),
+            ("{name: HELPER, value: 'busybox:1.36'}", "", "busybox:1.36"),
             (&format!("helper: {pinned}"), "", &pinned),
             ("image: {repository: r.test/a, tag: v1}", "", "r.test/a"),
             ("['kubernetes.io/os:linux', 'r.test/a:v1*', 'r.test/a:1-${B}', 'r.test/c:edge']", "", "r.test/c:edge"),
