@@ -240,7 +240,7 @@ problem_kinds! {
     /// This site's HTTPS certificate is missing, is refused by clients, ends soon or can't be renewed.
     Certificate = "certificate", "HTTPS certificate", local: true;
     /// Blobs are damaged or missing.
-    Damage = "damage", "Damaged blobs", local: true;
+    Damage = "damage", "Damaged or lost data", local: true;
     /// Images have no copy, or only one.
     Copies = "copies", "Too few copies", local: false;
     /// The last run of a job failed.

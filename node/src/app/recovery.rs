@@ -122,6 +122,8 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     if is_unattended {
         store.set_instance(&data_directory::instance(data));
         registry::healing::begin(store).await?;
+    } else {
+        registry::healing::skip_catch_up(meta).await?;
     }
     let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
     if is_unattended || store.recovery()?.is_some_and(|it| it.is_pending) {

@@ -159,6 +159,25 @@ fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
 }
 
 #[test]
+fn a_rebuild_before_the_catch_up_lists_pushes_and_does_not_put_them_back() {
+    let mut hub = TestNode::with(setup(None));
+    run(&hub, "project create charts --public");
+    let _shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
+    TestNode::with(setup(Some(invite(&hub, "ship", &["--project", "charts"])))).stop();
+    run(&hub, "snapshot");
+    push_layers(&hub, "charts/app:1", &["chart"], 100);
+    hub.stop();
+    fs::write(hub.data().join("meta.redb"), "").unwrap();
+    hub.restart();
+    hub.stop();
+    hub.cli(&["rebuild-index", "--yes"]).expect_success();
+    hub.restart();
+    let is_listed = || hub.cli(&["problem", "list"]).everything().contains("put back the push of charts/app:1");
+    wait::until("the problem", SOON, || is_listed().then_some(()));
+    hub.web().get("/v2/charts/app/manifests/1").expect(404);
+}
+
+#[test]
 fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));

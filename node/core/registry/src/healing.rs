@@ -34,6 +34,9 @@ const REQUEST: &str = "recovery";
 pub struct Healing {
     /// The audit log's last position in the snapshot, until all later entries are dealt with.
     after: Option<u64>,
+    /// Whether the site serves from its snapshot without having caught up.
+    #[serde(default)]
+    is_stale: bool,
     /// The pushes that could not be put back, by their full names.
     pub lost: BTreeMap<String, LostPush>,
     /// The number of other manifests that are stored and in no repository.
@@ -57,7 +60,13 @@ pub async fn begin(store: &Store) -> Result<(), MetaError> {
     let (meta, is_recent) = (store.meta(), store.recovery()?.is_some());
     let mut state = HEALING.get(meta, "")?.filter(|_| is_recent).unwrap_or_default();
     state.after.get_or_insert(storage::audit::handle::anchor(meta).ok().flatten().map_or(0, |head| head.seq));
-    HEALING.put(meta, "", &state).await
+    HEALING.put(meta, "", &Healing { is_stale: false, ..state }).await
+}
+
+/// Has the pushes listed as lost instead. Put back by old records, they could be public, or undo later tags and deletes.
+pub async fn skip_catch_up(meta: &storage::meta::MetaStore) -> Result<(), MetaError> {
+    let Some(state) = HEALING.get(meta, "")? else { return Ok(()) };
+    HEALING.put(meta, "", &Healing { is_stale: true, ..state }).await
 }
 
 /// The pushes to one repository that the records lack, and that the log does not undo later.
@@ -162,7 +171,9 @@ impl Registry {
                 self.put_back_all((&name, scope), pushes, sparse.contains(&scope), &mut state).await?;
             }
         }
-        self.cache.adopt_files(&projects).await?;
+        if !state.is_stale {
+            self.cache.adopt_files(&projects).await?;
+        }
         if is_last {
             (state.after, state.unnamed) = (None, self.count_unnamed(&state).await?);
         }
@@ -285,7 +296,12 @@ impl Registry {
             }
             if !tags.is_empty() || self.lacks((name, scope), &digest, &[], act.at)? {
                 let act = AuditContext { at: self.clock.now(), request: REQUEST.into(), ..act };
-                if let Err(error) = self.put_back((name, scope), (digest, &tags), act, was_sparse, &failed).await {
+                let outcome = if state.is_stale {
+                    Err("the index was rebuilt before the site had caught up".into())
+                } else {
+                    self.put_back((name, scope), (digest, &tags), act, was_sparse, &failed).await
+                };
+                if let Err(error) = outcome {
                     tracing::warn!(%name, %digest, %error, "a push can't be put back");
                     failed.insert(digest);
                     at = pushed;
