@@ -132,6 +132,7 @@ impl Estate {
             name: format!("site-{}", self.rng.next_u64()),
             labels: std::sync::Arc::new(labels),
             absent: false,
+            ranks_last: false,
         });
     }
 

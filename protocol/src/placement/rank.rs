@@ -1,7 +1,7 @@
 //! Rendezvous hashing, which ranks the sites of a region for an image.
 //!
 //! A score depends only on one site and one digest. So a joining site only takes over images, and a leaving site gives
-//! up only its own. All versions in a mesh must rank identically: these functions must never change.
+//! up only its own. All versions in a mesh must rank identically: a change needs a format level.
 
 use super::PlacedSite;
 use crate::Digest;
@@ -41,11 +41,11 @@ impl<'a> RankedSite<'a> {
     }
 
     /// The finaliser of SplitMix64 over both hashes. The key orders two nodes of one name.
-    fn score(&self, digest: &Digest) -> (u64, &'a [u8; 32]) {
+    fn score(&self, digest: &Digest) -> (bool, u64, &'a [u8; 32]) {
         let mut mixed = self.seed ^ first_word(digest.hash());
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31), &self.site.key.0)
+        (!self.site.ranks_last, mixed ^ (mixed >> 31), &self.site.key.0)
     }
 
     /// Its rank in a region that includes it.

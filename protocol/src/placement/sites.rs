@@ -18,6 +18,8 @@ pub struct PlacedSite {
     /// Whether it has been away long enough that other sites stand in for it. This only ever adds copies, so sites need
     /// not agree on it.
     pub absent: bool,
+    /// Whether it is the last choice for a copy: it is metered, and all sites run a version that ranks it so.
+    pub ranks_last: bool,
 }
 
 impl PlacedSite {

@@ -33,6 +33,7 @@ fn sites() -> Vec<PlacedSite> {
             .into(),
         ),
         absent: false,
+        ranks_last: false,
     };
     (0..6).map(site).collect()
 }
@@ -102,6 +103,16 @@ fn selectors_choose_sites() {
 #[test]
 fn ranks_never_change_between_versions() {
     assert_eq!(placed(&[rule(|it| it.min_copies = 2)], &sites()), ["abde", "acef", "abde", "bcef", ""]);
+}
+
+#[test]
+fn a_metered_site_gets_only_copies_that_no_other_can_take() {
+    for (copies, is_other_absent, images) in [(1, false, 0), (2, false, 0), (1, true, 0), (2, true, 4), (3, false, 4)] {
+        let mut sites = sites();
+        (sites[0].ranks_last, sites[1].absent) = (true, is_other_absent);
+        let placed = placed(&[rule(|it| it.min_copies = copies)], &sites);
+        assert_eq!(placed.iter().filter(|names| names.contains('a')).count(), images, "{copies} {is_other_absent}");
+    }
 }
 
 #[test]

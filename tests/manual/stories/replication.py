@@ -53,7 +53,9 @@ def replication(world: World) -> None:
     nodes.serve(first, f'[mesh]\nlisten = "{first.address}:7420"\n')
     nodes.linked(first, "store-1")
 
-    first.type("--rate 20Mbit/s")
+    first.type("window=Mon-Fri").has("rate=20Mbit/s")
+    first.type("label store-1 window=").lacks("Mon-Fri")
+    first.type("--rate 5Mbit/s")
     first.type("replication policy status").has("shop/releases")
     first.type("history releases").has("monthly_bytes 50GB")
     first.type("rollback releases")

@@ -55,6 +55,7 @@ pub(super) fn unmatched(desired: &Desired, sites: State) -> Vec<String> {
             name: key.name,
             labels: std::sync::Arc::new(labels.collect()),
             absent: false,
+            ranks_last: false,
         });
     }
     let warning = |(key, selector): (&Key, String)| {

@@ -59,6 +59,7 @@ impl Inner {
             name: grant.site.clone(),
             labels: grant.labels.clone().into(),
             absent: false,
+            ranks_last: false,
         });
         for rule in rules.of_project(project) {
             if here.as_ref().is_none_or(|here| rule.selects_site(here)) {

@@ -40,7 +40,7 @@ pub struct ImageFetch<'a> {
     pub cache: Option<&'a ProxiedRepository>,
     /// The windows, rate and budget; `None`: those of a pull.
     pub pace: Option<Arc<dyn DownloadPace>>,
-    /// Whether it stops when the site's monthly allowance is used up, also without a pace.
+    /// Whether it keeps to the site's window, rate and monthly allowance, also without a pace.
     pub is_background: bool,
     /// Whether an administrator ordered it, by a policy, an override or `keep`. No other takes room from the recycle bin.
     pub is_ordered: bool,
@@ -231,7 +231,7 @@ impl Content {
     async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {
         let next = || attempt.lock().next_part();
         while let Some(part) = next() {
-            match self.fetch_part(image, &part).await {
+            match self.fetch_within_site_limits(image, &part).await {
                 Ok(was_downloaded) => {
                     attempt.lock().fetched.extend(was_downloaded.then_some(part));
                     (image.progress)(&part);
@@ -253,12 +253,33 @@ impl Content {
         Ok(())
     }
 
+    /// Applies the site's limits between whole parts, where no pace applies them to each range.
+    async fn fetch_within_site_limits(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
+        // Gates and the status need manifests and signatures at any hour.
+        let is_large = !part.is_manifest && part.size > crate::remote::SMALL_BLOB;
+        if image.is_background {
+            if is_large {
+                drop(self.site.background_turn().await);
+            }
+            if let Some(state) =
+                self.site.background_barrier().filter(|it| is_large || *it == ReplicationState::BudgetUsed)
+            {
+                return Err(FetchObstacle::Paused(state.words().into()));
+            }
+        }
+        let was_downloaded = self.fetch_part(image, part).await?;
+        let is_uncharged = if image.pace.is_some() { image.cache.is_some() } else { image.is_background };
+        if was_downloaded && is_uncharged {
+            // A manifest can claim any size.
+            let row = self.store.meta().blob(image.name, &part.digest).ok().flatten();
+            self.site.charge_background(row.map_or(0, |row| row.size));
+        }
+        Ok(was_downloaded)
+    }
+
     /// Returns false if nothing was downloaded, as when the cache had the bytes for another repository.
     async fn fetch_part(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
         let (name, digest) = (image.name, &part.digest);
-        if image.is_background && self.site.background_paused_until().is_some() {
-            return Err(FetchObstacle::Paused(ReplicationState::BudgetUsed.words().into()));
-        }
         match (image.cache, image.pace.clone(), part.is_manifest) {
             (Some(cache), _, true) => {
                 let is_sibling = part.role == PartRole::Sibling;

@@ -9,7 +9,7 @@ use model::settings::REPLICATION_GRACE;
 use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
-use protocol::record::RecordId;
+use protocol::record::{FormatLevel, RecordId};
 use protocol::roster::Roster as _;
 use site::roster::SiteRoster;
 
@@ -40,6 +40,7 @@ impl SiteList {
                 name: it.site.clone(),
                 labels: Arc::clone(shared.entry(&it.labels).or_insert_with(|| Arc::new(it.labels.clone()))),
                 absent: false,
+                ranks_last: roster.place(&it.node).is_some_and(|place| place.is_metered),
             });
             let mut sites = Vec::from_iter(kept.cloned().chain(new));
             sites.sort_by(|one, other| (&one.name, &one.key).cmp(&(&other.name, &other.key)));
@@ -138,7 +139,7 @@ impl Content {
         let grant = trust.grant(&trust.lasting(&meta.author()).unwrap_or_else(|| meta.membership().grant));
         let (name, labels) =
             grant.map_or_else(|| (LONE_SITE.to_owned(), BTreeMap::new()), |it| (it.site.clone(), it.labels.clone()));
-        PlacedSite { key: meta.author(), name, labels: labels.into(), absent: false }
+        PlacedSite { key: meta.author(), name, labels: labels.into(), absent: false, ranks_last: false }
     }
 
     /// The saved policies and the sites.
@@ -151,12 +152,24 @@ impl Content {
         let roster = self.site.records().present();
         let me = roster.me();
         if self.store.meta().membership().grant == RecordId::NONE {
-            let site = PlacedSite { key: me, name: LONE_SITE.to_owned(), labels: Arc::default(), absent: false };
+            let site = PlacedSite {
+                key: me,
+                name: LONE_SITE.to_owned(),
+                labels: Arc::default(),
+                absent: false,
+                ranks_last: false,
+            };
             return PlacementView { rules, sites: vec![site].into(), me, roster: None };
         }
         let counts_copies = rules.all().any(|(_, rule)| rule.policy().min_copies > 0);
         let absent = if counts_copies { self.absent_sites(&me).await } else { BTreeSet::new() };
         let mut sites = self.site_list.of(&roster);
+        // Older versions rank a metered site like any other.
+        if sites.iter().any(|site| site.ranks_last)
+            && self.store.meta().trust().levels(me).level() < FormatLevel::RENEWALS
+        {
+            Arc::make_mut(&mut sites).iter_mut().for_each(|site| site.ranks_last = false);
+        }
         if !absent.is_empty() {
             Arc::make_mut(&mut sites).iter_mut().for_each(|site| site.absent = absent.contains(&site.key));
         }

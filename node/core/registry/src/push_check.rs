@@ -85,10 +85,11 @@ impl Registry {
         if (1..self.disk.spare() / 2).contains(&bytes)
             && self.is_switched_on(name, projects::COMPLETE_PULLS)
             && !self.site.is_metered_here()
+            && self.site.background_paused_until().is_none()
             && !self.gates.is_denied(&digest)
             && !member.neighbours().await.is_empty()
         {
-            let fetch = ImageFetch { is_background: true, ..ImageFetch::of(name, digest, &all) };
+            let fetch = ImageFetch::of(name, digest, &all);
             self.clock.within(COMPLETION_TIMEOUT, self.content.complete_image(fetch)).await;
         }
     }

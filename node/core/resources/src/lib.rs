@@ -7,7 +7,6 @@
 mod operations;
 mod spec;
 pub mod tag_selection;
-mod typed_size;
 mod typed_time;
 
 use std::collections::BTreeMap;
@@ -27,6 +26,7 @@ use site::Site;
 use storage::Store;
 use storage::secrets::SecretSlot;
 
+pub use base::typed_size::{read_rate, read_size, show_size};
 pub use operations::{GovernedError, GovernedPermit, secret_of};
 pub use spec::{
     FieldDefault, FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec,
@@ -35,7 +35,6 @@ pub use tag_selection::{
     DISABLED, EXCEPT_REPOSITORIES, EXCEPT_TAGS, REPOSITORIES, TAGS, VERSIONS, assign_set, check, check_below_project,
     check_total,
 };
-pub use typed_size::{read_rate, read_size, show_size};
 pub use typed_time::{
     read_date, read_period, read_retention_period, show_date, show_period, show_retention_period, spell_period,
 };

@@ -32,6 +32,7 @@ impl SiteFilter {
             name,
             labels: std::sync::Arc::new(labels),
             absent: false,
+            ranks_last: false,
         })
     }
 }

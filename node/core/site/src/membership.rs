@@ -22,6 +22,7 @@ mod inviting;
 pub mod leaving;
 mod level;
 mod limits;
+pub(crate) mod line;
 pub mod links;
 pub mod names;
 pub mod overview;

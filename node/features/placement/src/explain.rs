@@ -35,7 +35,8 @@ fn mismatch_in_words(rule: &PlacementRule, mismatch: ImageMismatch) -> String {
 
 fn rank_in_words(rule: &PlacementRule, site: &PlacedSite, rank: CopyRank) -> String {
     let region = if site.region().is_empty() { "without a region".to_owned() } else { format!("in {}", site.region()) };
-    format!("rank {} of {} {region}, min_copies {}", rank.position, rank.of, rule.policy().min_copies)
+    let metered = if site.ranks_last { " (metered sites come last)" } else { "" };
+    format!("rank {} of {} {region}{metered}, min_copies {}", rank.position, rank.of, rule.policy().min_copies)
 }
 
 /// Explains a rule's decision for an image at a site; `None` for a rule of other repositories.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api_types::images::PrefetchReport as Prefetched;
+use api_types::jobs::JobTrigger;
 use auth::policy::{ProjectPermit, rights};
 use base::workers::slots::{Tenant, WorkLimits};
 use cache::ProxiedRepository;
@@ -136,6 +137,7 @@ impl Placement {
                 purpose: Purpose::Placement,
                 cache: cache.as_ref(),
                 pace: pace.clone(),
+                is_background: job.info().trigger == JobTrigger::Schedule,
                 progress,
                 ..ImageFetch::of(name, digest, &platforms)
             };

@@ -124,7 +124,9 @@ impl Rebuild<'_> {
             let rules = wanted.remove(&at).unwrap_or_default();
             let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
                 BTreeSet::new()
-            } else if let Some(rule) = rules.iter().find(|rule| is_unlimited(rule)) {
+            } else if let Some(rule) =
+                rules.iter().find(|rule| is_unlimited(rule) && !service.site.limits().is_limited())
+            {
                 rule.policy().platforms.clone()
             } else {
                 self.report.left_to_policies += u64::from(!rules.is_empty());

@@ -89,7 +89,7 @@ impl Replication {
             self.store.meta().put_locals(gone).await?;
             states.retain(|id, _| ids.contains(id));
         }
-        if rules.is_empty() || self.site.background_paused_until().is_some() {
+        if rules.is_empty() || self.site.background_barrier().is_some() {
             return Ok(());
         }
         let busy = self.unfinished_executions();

@@ -9,6 +9,7 @@ pub mod os;
 pub mod redact;
 pub mod retry_queue;
 pub mod telemetry;
+pub mod typed_size;
 pub mod workers;
 
 pub use macros::boxed;

@@ -44,6 +44,28 @@ fn the_rest_of_a_pull_waits_for_the_window_and_outlives_a_crash() {
 }
 
 #[test]
+fn the_window_of_a_site_holds_back_everything_but_a_pull() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, &format!("mesh label shop window={} rate=80Mbit/s", closed_window(hub)));
+    sites.sync();
+    run(hub, "policy create always --repository sent --to shop");
+    let [sent, pulled] =
+        ["library/sent", "library/pulled"].map(|name| image(hub, name, "latest", &[name, &format!("{name} top")]));
+    sites.sync();
+    pull_top_layer(shop, "library/pulled", &pulled);
+    wait::until("the closed window", SOON, || {
+        let rest = run(shop, "status")["node"]["outage"]["incomplete"][0]["obstacle"].clone();
+        let policy = run(hub, "policy status always")["policies"][0]["sites"][0]["state"].clone();
+        (rest == "waiting for its window" && policy == "waiting_for_window").then_some(())
+    });
+    assert!(!stores(shop, &sent.layers[0]) && !stores(shop, &pulled.layers[0]));
+    run(hub, "mesh label shop window=");
+    until_stored(shop, &sent);
+    until_stored(shop, &pulled);
+}
+
+#[test]
 fn a_policy_fetches_the_child_that_its_platform_runs_and_warns_if_there_is_none() {
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;

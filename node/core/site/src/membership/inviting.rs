@@ -225,6 +225,9 @@ pub(super) fn check(
     if labels.get(ALLOWANCE_LABEL).is_some_and(|text| parse_allowance(text).is_none()) {
         return Err(MeshError::Invalid(format!("the label {ALLOWANCE_LABEL} takes a size above zero, such as 500MB")));
     }
+    if let (_, Some(error)) = crate::SiteLimits::parse(labels) {
+        return Err(MeshError::Invalid(error.into()));
+    }
     if labels.len() > MAX_LABELS {
         return Err(MeshError::Invalid(format!("a site may have at most {MAX_LABELS} labels")));
     }

@@ -42,6 +42,7 @@ pub(super) struct Uplink {
     peers: Mutex<BTreeMap<(NodeKey, Lane), IpAddr>>,
     /// For sites with an allowance: the monotonic end of the [`FORWARDED_PERIOD`], and its bytes.
     forwarded: Mutex<BTreeMap<NodeKey, (Duration, u64)>>,
+    pub(super) limiter: super::line::Limiter,
 }
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Fetches the missing parts of one image, within its policy's rate limit. State: [`ImagePace`], for one attempt.
+//! Fetches the missing parts of one image, within the limits of its policy and its site. State: [`ImagePace`], for one attempt.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -57,8 +57,9 @@ impl ImagePace {
     }
 
     async fn next_range(&self, left: u64) -> Result<u64, SourceError> {
-        let Placement { store, clock, disk, .. } = &self.placement;
+        let Placement { store, clock, disk, site, .. } = &self.placement;
         loop {
+            let turn = site.background_turn().await;
             if let Some(why) = *self.halt.borrow() {
                 return Err(self.refuse(Outcome::Paused, why));
             } else if let Some((state, _)) = self.meter.barrier(clock.now()) {
@@ -66,7 +67,13 @@ impl ImagePace {
             } else if disk.spare() == 0 {
                 return Err(self.refuse(Outcome::DiskFull, State::DiskFull.words()));
             }
-            match if self.rests.load(Ordering::Relaxed) { Allowance::Wait(NAP) } else { self.meter.allow(left) } {
+            let allowance =
+                if self.rests.load(Ordering::Relaxed) { Allowance::Wait(NAP) } else { self.meter.allow(left) };
+            if let Allowance::Bytes(bytes) = allowance {
+                site.charge_background(bytes);
+            }
+            drop(turn);
+            match allowance {
                 Allowance::Bytes(bytes) => return Ok(bytes),
                 Allowance::Wait(time) => clock.sleep(time.min(NAP)).await,
                 Allowance::BudgetUsed => return Err(self.refuse(Outcome::Paused, State::BudgetUsed.words())),
@@ -81,8 +88,7 @@ impl ImagePace {
 
 impl DownloadPace for ImagePace {
     fn rank(&self) -> (i32, u64) {
-        let policy = self.meter.policy();
-        (policy.priority, if policy.rate == 0 { u64::MAX } else { policy.rate })
+        (self.meter.policy().priority, self.meter.rate())
     }
 
     fn allow(&self, range: std::ops::Range<u64>) -> SourceFuture<'_, u64> {
@@ -91,6 +97,7 @@ impl DownloadPace for ImagePace {
 
     fn give_back(&self, bytes: u64) {
         self.meter.give_back(bytes);
+        self.placement.site.refund_background(bytes);
     }
 
     fn arrived(&self, digest: &Digest, offset: u64, bytes: u64) {

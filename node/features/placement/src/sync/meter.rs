@@ -12,7 +12,7 @@ use protocol::Timestamp;
 use protocol::io::Clock;
 use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
-use site::Site;
+use site::{Site, SiteLimits};
 use storage::Store;
 use storage::local_table;
 use storage::meta::MetaError;
@@ -95,7 +95,7 @@ pub(super) struct PolicyMeter {
     readings: Mutex<Readings>,
     saving: tokio::sync::Mutex<()>,
     clock: Arc<dyn Clock>,
-    /// The site whose allowance applies as well.
+    /// The site whose limits apply as well.
     site: Option<Arc<Site>>,
 }
 
@@ -108,7 +108,7 @@ fn stored_name((scope, id): PolicyKey) -> String {
 impl Readings {
     /// A clock that is set back does not renew the budget.
     fn turn_month(&mut self, now: Timestamp) {
-        let Some(month) = self.windows.as_ref().map(|windows| windows.month(now)) else { return };
+        let Some(month) = self.windows.as_ref().map(|windows| windows.calendar.month(now)) else { return };
         if month > self.ledger.month {
             (self.ledger.bytes, self.ledger.saved, self.stored) = (0, 0, 0);
         }
@@ -143,7 +143,7 @@ impl PolicyMeter {
         Self { name: stored_name(key), readings: Mutex::new(readings), saving: Default::default(), clock, site: None }
     }
 
-    /// Subjects the policy to the site's monthly allowance.
+    /// Subjects the policy to the site's window, rate and monthly allowance.
     pub(super) fn at(self, site: &Arc<Site>) -> Self {
         Self { site: Some(Arc::clone(site)), ..self }
     }
@@ -158,7 +158,7 @@ impl PolicyMeter {
         let stored = match USED.get(store.meta(), &stored_name(key)) {
             // The budget counts as spent until the month ends, or until it is raised.
             Err(MetaError::Damaged(_)) => {
-                let month = Windows::parse(policy).map_or(0, |windows| windows.month(clock.now()));
+                let month = Windows::parse(policy).map_or(0, |windows| windows.calendar.month(clock.now()));
                 let spent = Ledger { created: policy.created, month, bytes: policy.monthly_bytes, ..Ledger::default() };
                 USED.put(store.meta(), stored_name(key), &spent).await?;
                 Some(spent)
@@ -170,6 +170,16 @@ impl PolicyMeter {
 
     pub(super) fn policy(&self) -> Arc<PlacementPolicy> {
         Arc::clone(&self.readings.lock().policy)
+    }
+
+    pub(super) fn site_limits(&self) -> Option<Arc<SiteLimits>> {
+        self.site.as_ref().map(|site| site.limits())
+    }
+
+    /// The lower of the policy's rate and the site's; `u64::MAX` without either.
+    pub(super) fn rate(&self) -> u64 {
+        let own = Some(self.policy().rate).filter(|rate| *rate > 0);
+        own.into_iter().chain(self.site_limits().and_then(|it| it.rate)).min().unwrap_or(u64::MAX)
     }
 
     /// Sets the current version of the policy. Returns whether it changed.
@@ -188,6 +198,7 @@ impl PolicyMeter {
     /// Returns the reason that transfers are blocked now, and the time the block ends.
     pub(super) fn barrier(&self, now: Timestamp) -> Option<(State, Option<Timestamp>)> {
         let paused = self.site.as_ref().and_then(|site| site.background_paused_until());
+        let limits = self.site_limits();
         let mut readings = self.readings.lock();
         readings.turn_month(now);
         match &readings.windows {
@@ -195,9 +206,11 @@ impl PolicyMeter {
             _ if paused.is_some() => Some((State::BudgetUsed, paused)),
             Some(windows) if !readings.policy.unreadable => {
                 if readings.left() < readings.refused.max(1) {
-                    Some((State::BudgetUsed, windows.next_month(now)))
+                    Some((State::BudgetUsed, windows.calendar.next_month(now)))
                 } else {
-                    (!windows.is_open_at(now)).then(|| (State::WaitingForWindow, windows.next_opening(now)))
+                    let (own, site) = (&windows.calendar, limits.as_ref().map_or(&windows.calendar, |it| &it.calendar));
+                    let is_open = own.is_open_at(now) && site.is_open_at(now);
+                    (!is_open).then(|| (State::WaitingForWindow, own.next_opening(site, now)))
                 }
             }
             Some(_) | None => Some((State::Unreadable, None)),
@@ -224,12 +237,12 @@ impl PolicyMeter {
 
     /// Requests the next range of content that has `left` bytes to go.
     pub(super) fn allow(&self, left: u64) -> Allowance {
+        let half_second = self.rate() / 2;
         let (mut readings, now) = (self.readings.lock(), self.clock.monotonic());
         readings.turn_month(self.clock.now());
         let (rate, budget) = (readings.policy.rate, readings.policy.monthly_bytes);
         let step = if budget == 0 { MAX_STEP } else { (budget / STEPS).min(MAX_STEP) };
-        let longest =
-            step.min(if rate == 0 { MAX_RANGE } else { rate / 2 }).clamp(GROUP, MAX_RANGE).min(readings.left());
+        let longest = step.min(half_second).clamp(GROUP, MAX_RANGE).min(readings.left());
         let size = if left <= longest { left } else { longest - longest % GROUP };
         if size == 0 {
             readings.refused = left.min(GROUP);
@@ -310,13 +323,13 @@ impl PolicyMeter {
 
     /// The recent speed in bytes per second; `None` while unknown.
     pub(super) fn speed(&self) -> Option<u64> {
+        let rate = self.rate();
         let (readings, now) = (self.readings.lock(), self.clock.monotonic());
-        let rate = Some(readings.policy.rate).filter(|rate| *rate > 0);
         let (since, before) = readings.samples[0];
         let millis = u64::try_from(now.saturating_sub(since).as_millis()).ok().filter(|millis| *millis >= 1000);
         let arrived = readings.arrived.filter(|(last, _)| now < *last + SPEED_PERIOD);
         let bytes = arrived.map(|(_, total)| total - before).filter(|bytes| *bytes >= SPEED_SAMPLE)?;
-        Some((bytes.saturating_mul(1000) / millis?).clamp(1, rate.unwrap_or(u64::MAX)))
+        Some((bytes.saturating_mul(1000) / millis?).clamp(1, rate))
     }
 }
 

@@ -1,5 +1,5 @@
 //! Fetches the rest of an image that a client pulled, within the windows, rate and budget of the policies that cover
-//! its repository at this site.
+//! its repository at this site, and those of the site.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -55,7 +55,8 @@ impl Placement {
         let (key, meter) = self.meter_for(name).await.map_err(State::words)?;
         let pace = ImagePace::new(self.clone(), Arc::clone(&meter));
         let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
-        let barrier = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
+        let of_policy = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
+        let barrier = || of_policy().or_else(|| self.site.background_barrier());
         let mut attempt = Box::pin(self.fetch_image(&claim, &pace, is_ordered));
         let outcome = loop {
             if let Some(outcome) = self.clock.within(TICK, &mut attempt).await {
@@ -104,7 +105,7 @@ impl Placement {
             }
         }
         let unlimited = || PolicyMeter::new(NO_POLICY, &PlacementPolicy::default(), None, Arc::clone(&self.clock));
-        let obstacle = obstacle.or_else(|| self.site.background_paused_until().map(|_| State::BudgetUsed));
+        let obstacle = obstacle.or_else(|| self.site.background_barrier());
         obstacle.map_or_else(|| Ok((NO_POLICY, Arc::new(unlimited().at(&self.site)))), Err)
     }
 }

@@ -134,9 +134,13 @@ impl WorkQueue {
 fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<ReplicationTrouble> {
     let (policy, missing) = (work.policy(), figures.wanted - figures.held);
     let fails = figures.lagging.iter().any(|image| image.error.is_some() && image.lag_seconds >= FAILING);
-    let is_prompt = policy.windows.is_empty() && policy.mode != PlacementMode::Scheduled;
+    let has_windows =
+        !policy.windows.is_empty() || work.meter.site_limits().is_some_and(|it| it.calendar.has_windows());
+    let is_prompt = !has_windows && policy.mode != PlacementMode::Scheduled;
     let is_trouble = matches!(figures.state, State::BudgetUsed | State::DiskFull | State::Unreadable)
         || figures.state == State::Failing && missing == 0
+        // The policy's windows and the site's do not overlap.
+        || figures.state == State::WaitingForWindow && figures.until.is_none()
         || fails
         || is_prompt && figures.lag_seconds >= LAGGING;
     // No site can fix a missing platform, so only the policy's status warns of it.

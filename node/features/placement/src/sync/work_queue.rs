@@ -340,7 +340,7 @@ impl WorkQueue {
         let (images, bytes) = running(&|it| it.priority == policy.priority && it.rate == 0);
         let in_flight =
             work.meter.speed().unwrap_or(0).saturating_mul(SECONDS_IN_FLIGHT).clamp(MIN_IN_FLIGHT, MAX_IN_FLIGHT);
-        let has_share = policy.rate == 0 && (images < AT_ONCE || bytes < in_flight);
+        let has_share = work.meter.rate() == u64::MAX && (images < AT_ONCE || bytes < in_flight);
         (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority).0 < MAX_RUNNING
     }
 

@@ -1,6 +1,6 @@
-//! Sizes and rates in the fields of governed kinds, as users type them.
+//! Sizes and rates as users type them.
 
-use base::config::ByteSize;
+use crate::config::ByteSize;
 
 /// A number of bytes: `1500`, `10G`, `1.5 GB`, `512KiB`.
 #[must_use]
