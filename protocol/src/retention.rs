@@ -21,10 +21,6 @@ const COPY_LAG: Duration = Duration::from_secs(3600);
 /// A push is a use for this long. Otherwise the next pulls of older images would displace a new one before its rollout.
 const FIRST_USE: Duration = Duration::from_secs(86_400);
 
-/// The media types of the configurations of container images.
-const IMAGE_CONFIGS: [&str; 2] =
-    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
-
 /// The last pull of each image at any site.
 pub type LastPulls = BTreeMap<Digest, Timestamp>;
 
@@ -151,23 +147,17 @@ fn is_attachment(image: &PlacedImage) -> bool {
     !image.tags.is_empty() && image.tags.iter().all(|tag| attachment_subject(tag).is_some())
 }
 
-/// The artifact type of a chart or the like; `None` for a container image.
-fn kind_of(image: &PlacedImage) -> Option<&str> {
-    image.types.get(1).map(String::as_str).filter(|kind| !IMAGE_CONFIGS.contains(kind))
-}
-
-/// As [`latest`], with a count for each kind of artifact: charts do not push images out.
+/// As [`latest`]. A manifest of unknown kind may be a build cache, so it takes no place from the others.
 fn latest_of_each_kind(
     images: &[PlacedImage],
     selected: impl IntoIterator<Item = usize>,
     count: u32,
     time: impl Fn(&PlacedImage) -> Timestamp,
 ) -> Vec<usize> {
-    let mut kinds = BTreeMap::<_, Vec<usize>>::new();
-    for at in selected {
-        kinds.entry(kind_of(&images[at])).or_default().push(at);
-    }
-    kinds.into_values().flat_map(|of_kind| latest(images, of_kind, count, &time)).collect()
+    let selected = Vec::from_iter(selected);
+    let known = Vec::from_iter(selected.iter().copied().filter(|at| images[*at].release.unread.is_empty()));
+    let known = (known.len() < selected.len()).then_some(known);
+    known.into_iter().chain([selected]).flat_map(|among| latest(images, among, count, &time)).collect()
 }
 
 /// The positions of the images that one rule keeps.
@@ -211,8 +201,12 @@ fn kept_by(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::media_type::{OCI_INDEX, OCI_MANIFEST};
+    use crate::placement::one_count;
     use crate::record::KindValue as _;
     use crate::record::governed::TagSelection;
+    use crate::release::{IndexContent, ReleaseRole, group, stated_type};
+    use crate::rng::SeededRandom;
 
     const DAY: u64 = 86_400;
 
@@ -239,6 +233,7 @@ mod tests {
             pushed: days_ago(*pushed),
             first_pushed: days_ago(*pushed),
             indexes: Vec::new(),
+            release: ReleaseRole::default(),
             is_refused: false,
         };
         let images: Vec<_> = all.iter().map(image).collect();
@@ -286,26 +281,70 @@ mod tests {
     }
 
     /// Images from words `NAME:AGE`, with the age in days. `NAME:AGE/ARRIVAL` is a copy, and `NAME<A<B` a child of A and B.
-    /// A name that ends with `!` is refused.
+    /// A name that ends with `!` is refused. `NAME=ab` is an index of the untagged manifests a and b.
     fn images_of(words: &str) -> Vec<PlacedImage> {
+        let mut indexes = BTreeMap::new();
         let image = |word: &str| {
             let (names, days) = word.split_once(':').unwrap();
             let (age, arrival) = days.split_once('/').unwrap_or((days, days));
             let mut names = names.split('<');
             let name = names.next().unwrap();
-            let kind = if name.starts_with("chart") { "application/chart" } else { IMAGE_CONFIGS[0] };
+            let (name, children) = name.split_once('=').map_or((name, None), |(name, all)| (name, Some(all)));
+            let kind = match name.get(..5) {
+                Some("chart") => Some("application/chart"),
+                Some("cache") => Some("application/vnd.buildkit.cacheconfig.v0"),
+                Some("vague") => None,
+                _ => Some("application/vnd.oci.image.config.v1+json"),
+            };
+            let types = Vec::from_iter([OCI_MANIFEST].into_iter().chain(kind).map(str::to_owned));
+            if let Some(children) = children.filter(|all| !all.is_empty()) {
+                let children = children.bytes().map(|child| Digest::sha256(&[child])).collect();
+                indexes.insert(Digest::sha256(name.as_bytes()), IndexContent { children, types: types.clone() });
+            }
             PlacedImage {
                 digest: Digest::sha256(name.as_bytes()),
                 tags: vec![name.to_owned()],
                 labels: Vec::new(),
-                types: vec!["application/manifest".to_owned(), kind.to_owned()],
+                types: if children.is_some() { vec![OCI_INDEX.to_owned()] } else { types },
+                release: ReleaseRole::default(),
                 pushed: days_ago(arrival.parse().unwrap()),
                 first_pushed: days_ago(age.parse().unwrap()),
                 is_refused: name.ends_with('!'),
                 indexes: names.map(|index| Digest::sha256(index.as_bytes())).collect(),
             }
         };
-        words.split(' ').map(image).collect()
+        let mut images = Vec::from_iter(words.split(' ').map(image));
+        group(&mut images, &indexes);
+        images
+    }
+
+    /// Up to 0.5.0, policies had one count of manifests, and retention one for each stated type.
+    #[test]
+    fn counting_releases_keeps_all_that_counting_manifests_kept() {
+        let (mut random, time) = (SeededRandom::new([88; 32]), |it: &PlacedImage| it.first_pushed);
+        for count in (1..4).cycle().take(1500) {
+            let (mut names, mut words) = (Vec::<String>::new(), Vec::new());
+            for at in 0..10 {
+                let kind = random.one(&["v", "v", "v", "chart", "cache", "vague"]).unwrap();
+                let name = format!("{kind}{at}{}", random.one(&["", "", "", "!"]).unwrap());
+                let children = random.one(&["", "", "", "=", "=a", "=b", "=ab", "=bc", "=abc"]).unwrap();
+                let parents =
+                    names.iter().filter(|_| random.below(6) == 0).fold(String::new(), |all, it| all + "<" + it);
+                words.push(format!("{name}{children}{parents}:{}", random.below(9)));
+                names.push(name);
+            }
+            let (images, selected) =
+                (images_of(&words.join(" ")), Vec::from_iter((0..10).filter(|_| random.below(5) > 0)));
+            let placed = latest(&images, selected.clone(), count, time);
+            let retained = latest_of_each_kind(&images, selected.clone(), count, time);
+            for at in &selected {
+                let was_kept = |among| one_count(&images, among, count, time, |it| &it.indexes).contains(at);
+                let mut alike = selected.clone();
+                alike.retain(|other| stated_type(&images[*other].types) == stated_type(&images[*at].types));
+                assert!(placed.contains(at) || !was_kept(selected.clone()), "{at} is pruned: {count} of {words:?}");
+                assert!(retained.contains(at) || !was_kept(alike), "{at} is deleted: {count} of {words:?}");
+            }
+        }
     }
 
     #[test]
@@ -328,6 +367,11 @@ mod tests {
             (Newest(1), "*", "1:9 2:8 chart1:3 chart2:2", "2 chart2"),
             (Newest(2), "*", "1:9 2:8 3:7 4!:6 5!:5 6!:4", "2 3 5! 6!"),
             (Newest(1), "*", "1!:9 2:8", "2"),
+            (Newest(1), "*", "1:9 2:8 cache1=:3 cache2=:2", "2 cache2"),
+            (Newest(1), "*", "1=a:9 2=b:8 chart=c:3 cache:2", "2 chart cache"),
+            (Newest(1), "*", "1:9 2:8 vague:2", "2 vague"),
+            (Newest(2), "*", "1x=a:9 1=ab:8 2x=c:7 2=cd:6 3x=e:5 3y=f:5 3=ef:4", "2x 2 3x 3y 3"),
+            (Newest(1), "*", "1=ab:9 2=ac:8 3=ca:7", "3"),
             (Newest(1), "*", "1:9 2a<2!:8 2!:7", "1 2a 2!"),
         ] {
             let selection = TagSelection { tags: [pattern.to_owned()].into(), ..TagSelection::default() };

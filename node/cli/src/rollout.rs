@@ -1,11 +1,14 @@
 //! `portolan rollout`: the progress of an image across the sites.
 
+mod several;
+
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api_types::Received;
 use api_types::fleet::{RecentRollouts, Rollout as Progress, RolloutSite, RolloutState};
 use base::config::Period;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use http::{Method, StatusCode};
 use protocol::Timestamp;
 use resources::word_of;
@@ -31,16 +34,27 @@ const RECENT: [Field<Progress>; 3] = [("IMAGE", image_name), ("PUSHED", |it| mom
 /// Show how many sites store an image, and why the others do not.
 ///
 /// Counts the sites to which replication policies send the image, or else all sites of its project. With --site, it
-/// counts the sites of that selector.
+/// counts the sites of that selector. With several images or --from, it counts the sites that store them all.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("source").multiple(true))]
 pub(super) struct Rollout {
-    /// The image: `shop/till:v2`, `shop/till@sha256:…`. Without it, the newest rollouts are listed.
-    image: Option<String>,
+    /// The images: `shop/till:v2`, `shop/till@sha256:…`. Without any, the newest rollouts are listed.
+    #[arg(group = "source")]
+    image: Vec<String>,
+    /// A list of images, a Kubernetes file or a Compose file, or - for stdin.
+    #[arg(long, value_name = "FILE", group = "source")]
+    from: Option<PathBuf>,
+    /// A host under which the file names the sites, or a registry with its proxy cache: docker.io=hub. Repeatable.
+    #[arg(long, value_name = "HOST[=PROJECT]", requires = "from")]
+    host: Vec<String>,
+    /// Ignore the matching images of --from, as the file writes them: 'quay.io/vendor/**'. Repeatable.
+    #[arg(long, value_name = "PATTERN", requires = "from")]
+    except_image: Vec<String>,
     /// Also list the sites that store the image.
-    #[arg(long, requires = "image")]
+    #[arg(long, requires = "source")]
     all: bool,
     /// Wait until the sites store the image. Exits with 7 on timeout.
-    #[arg(long, requires = "image")]
+    #[arg(long, requires = "source")]
     wait: bool,
     /// Succeed once this many sites store it, such as 37 or 90%.
     #[arg(long, value_name = "N|PERCENT", value_parser = MinSites::parse, default_value = "100%", requires = "wait")]
@@ -54,7 +68,10 @@ impl Rollout {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let sites = segment(session.global.site.as_deref().unwrap_or_default());
         let node = session.connection()?.at(None);
-        let Some(image) = &self.image else {
+        if self.from.is_some() || self.image.len() > 1 {
+            return self.run_for_several(session, &node, &sites);
+        }
+        let Some(image) = self.image.first() else {
             let recent = node.read::<RecentRollouts>(&format!("{API}/mesh/rollouts?limit=20&site={sites}"))?;
             let none = recent.rollouts.is_empty().then(|| "No replication policy sends an image to a site.\n".into());
             return session.print(&none.unwrap_or_else(|| listing(&RECENT, &recent.rollouts)), &recent);

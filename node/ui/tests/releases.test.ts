@@ -50,7 +50,7 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
       expect(headers.get('docker-content-digest')).toBe(images[version].digest);
     }
   }
-  async function tryAtFirstShop(version: string) {
+  async function tryAtFirstShop(version: string, own = 'v1') {
     await press(page, 'Move tag');
     await page.getByLabel('Version', { exact: true }).fill('v9');
     await press(page, 'Preview');
@@ -60,8 +60,8 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
     await expect(page.getByRole('button', { name: 'Preview' }), 'no selector does not mean all sites').toBeDisabled();
     await press(page, 'wave=1');
     await press(page, 'Preview');
-    await agree(page, `from v1 to ${version}. For 1 site: shop-1.`, 'Move tag');
-    await expectServed(version, 'v1');
+    await agree(page, `from ${own} to ${version}. For 1 site: shop-1.`, 'Move tag');
+    await expectServed(version, own);
   }
 
   await open(page, office, '/');
@@ -80,6 +80,17 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await agree(page, 'from v1 to v2', 'Promote');
   await expectServed('v2', 'v2');
   await expect(page.getByRole('heading', { name: 'Overrides' })).toBeHidden();
+
+  // During a canary, a rollback asks which is meant.
+  images.v4 = await push('v4');
+  await tryAtFirstShop('v4', 'v2');
+  await press(page, 'Roll back');
+  await agree(page, 'A canary is running', 'Roll the whole tag back to v1');
+  await agree(page, 'from v2 to v1', 'Cancel');
+  await press(page, 'Roll back');
+  await agree(page, 'A canary is running', 'End the canary of v4 at wave=1');
+  await agree(page, 'from v4 to v2', 'End');
+  await expectServed('v2', 'v2');
 
   // A push overtakes the preview, and one shop misses the rollback.
   await press(page, 'Roll back');

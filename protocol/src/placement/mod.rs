@@ -14,6 +14,8 @@ mod tests;
 mod versions;
 
 pub(crate) use order::latest;
+#[cfg(test)]
+pub(crate) use order::one_count;
 pub use overrides::override_at;
 pub use project::{Assignment, PlacementDecision, ProjectPlacement, Residency};
 pub use rank::CopyRank;

@@ -7,6 +7,7 @@ use super::versions::VersionRange;
 use super::{PlacedSite, latest};
 use crate::pattern::matches;
 use crate::record::governed::{PlacementMode, PlacementPolicy};
+use crate::release::ReleaseRole;
 use crate::{Digest, Timestamp};
 
 /// An image of a repository, as the records describe it. Untagged platform manifests, referrers and cosign's attachments
@@ -27,6 +28,8 @@ pub struct PlacedImage {
     pub first_pushed: Timestamp,
     /// The indexes that name it, directly or through another index.
     pub indexes: Vec<Digest>,
+    /// Its place among the releases, from [`crate::release::group`].
+    pub release: ReleaseRole,
     /// Whether a gate or a block refuses it. It then takes no place from an image that may be pulled.
     pub is_refused: bool,
 }

@@ -117,6 +117,16 @@ struct Inventory {
 /// The words of a file that may be images, and are not kept.
 type LeftOut = BTreeSet<String>;
 
+/// The images of a file, and its other words that may be images.
+pub(super) fn images_in(path: &Path) -> Result<(BTreeSet<String>, LeftOut), Failure> {
+    let refusal = |why: String| Failure::new(Code::Usage, format!("{} {why}", path.display()));
+    let found = file::read(&file_or_stdin(path, MAX_FILE)?).map_err(refusal)?;
+    if found.images.len().max(found.left_out.len()) >= MAX_IMAGES {
+        return Err(refusal("names too many images".into()));
+    }
+    Ok((found.images.into_iter().map(|one| one.image).collect(), found.left_out))
+}
+
 fn left_out_line(name: &String) -> String {
     format!("left out: {name} may be an image. Keep it with --image, or ignore it with --except-image")
 }

@@ -34,7 +34,7 @@ struct StatedCreation {
 }
 
 /// The live records of a manifest, each with the time that came with it.
-pub struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
+pub struct ManifestPushes(Vec<(StoredRecord, ManifestValue)>);
 
 impl ManifestPushes {
     /// The pushes among the heads of a manifest's topic.
@@ -42,7 +42,7 @@ impl ManifestPushes {
     pub fn of(heads: Vec<StoredRecord>) -> Self {
         let push = |head: StoredRecord| {
             let (value, _) = ManifestValue::decode(head.value.as_deref()?).ok()?;
-            (!value.withdrawn).then_some((head, value.source_pushed))
+            (!value.withdrawn).then_some((head, value))
         };
         Self(heads.into_iter().filter_map(push).collect())
     }
@@ -52,9 +52,14 @@ impl ManifestPushes {
         self.0.first().map(|(head, _)| head.record.time().moment())
     }
 
+    /// The manifests that it names.
+    pub fn children(&self) -> &[Digest] {
+        self.0.first().map_or(&[][..], |(_, value)| value.children.as_slice())
+    }
+
     /// The time from the source, if all pushes were copies.
     fn source_pushed(&self) -> Option<Timestamp> {
-        self.0.iter().map(|(_, at)| *at).reduce(|one, other| Some(one?.max(other?)))?
+        self.0.iter().map(|(_, value)| value.source_pushed).reduce(|one, other| Some(one?.max(other?)))?
     }
 
     /// The time that gives the age of an image that was last pushed or tagged at `pushed`.

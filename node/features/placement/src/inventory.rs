@@ -3,7 +3,7 @@
 //! All of it comes from records, so sites that have the same records have the same inventory, whatever they store.
 //! The images of a proxy cache are those that its policies name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::workers::yield_now;
@@ -12,6 +12,7 @@ use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
+use protocol::release::{self, IndexContent};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::Store;
@@ -26,6 +27,12 @@ const MAX_IMAGES: usize = 500_000;
 
 /// Most indexes that are listed for one image.
 const MAX_INDEXES: usize = 10_000;
+
+/// Most images behind a policy's newest whose kind a site finds out. The newest chart may be among them.
+const LOOK_BACK: usize = 64;
+
+/// Most rounds of fetches for that in one inventory.
+const KIND_ROUNDS: usize = 4;
 
 /// A repository with more images and tags is read on the blocking pool.
 const SMALL: u64 = 256;
@@ -147,6 +154,16 @@ impl Placement {
             self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
             found = self.read_inventory(project.scope, name, only).await?;
         }
+        let mut asked = BTreeSet::new();
+        for _ in 0..KIND_ROUNDS {
+            let mut unread = self.unread_for_counts(&covering, &found.images).await;
+            unread.retain(|digest| asked.insert(*digest));
+            if unread.is_empty() {
+                break;
+            }
+            self.content.fetch_for_page(name, &unread).await?;
+            found = self.read_inventory(project.scope, name, only).await?;
+        }
         let counted = |images: &[PlacedImage]| {
             let counting = covering.iter().filter(|rule| rule.policy().newest > 0);
             let mismatches =
@@ -155,6 +172,25 @@ impl Placement {
         };
         found.unchecked = self.mark_refused(name, &mut found.images, &counted).await?;
         Ok(found)
+    }
+
+    /// The manifests that this site lacks, and whose kind may change which images are the newest.
+    async fn unread_for_counts(&self, rules: &[&PlacementRule], images: &[PlacedImage]) -> Vec<Digest> {
+        let mut unread = Vec::new();
+        if rules.iter().all(|it| it.policy().newest == 0) || images.iter().all(|it| it.release.unread.is_empty()) {
+            return unread;
+        }
+        let view = self.content.placement_view().await;
+        for rule in rules.iter().filter(|rule| rule.is_active()) {
+            let verdicts = rule.mismatches(images, self.clock.now());
+            if verdicts.contains(&Some(ImageMismatch::NotNewest)) {
+                let with = |one: Option<ImageMismatch>| images.iter().zip(&verdicts).filter(move |(_, it)| **it == one);
+                let is_target = view.site(view.me()).is_some_and(|here| rule.selects_site(here));
+                let older = with(Some(ImageMismatch::NotNewest)).take(if is_target { LOOK_BACK } else { 0 });
+                unread.extend(with(None).chain(older).flat_map(|(image, _)| image.release.unread.iter().copied()));
+            }
+        }
+        unread
     }
 
     /// The sites at which clients pushed a manifest.
@@ -217,6 +253,7 @@ fn read_images(
     }
     all_tags.sort_unstable_by(|one, other| (&one.digest, one.name.as_str()).cmp(&(&other.digest, other.name.as_str())));
     let ((mut images, mut details), mut attachments) = (listed, BTreeSet::new());
+    let mut indexes = BTreeMap::new();
     for page in images.chunks_mut(PAGE) {
         let digests: Vec<_> = page.iter().map(|image| image.digest).collect();
         for (image, (heads, is_child)) in page.iter_mut().zip(meta.manifest_heads((scope, name), &digests)?) {
@@ -229,6 +266,11 @@ fn read_images(
             image.pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(image.pushed);
             image.first_pushed = pushes.first_pushed(image.pushed);
             image.tags = tags.iter().map(|tag| tag.name.to_string()).collect();
+            if let children @ [first, ..] = pushes.children() {
+                let first = meta.artifact(name, &Reference::Digest(*first))?;
+                let types = first.map(|view| untagged_image(view).0.types).unwrap_or_default();
+                indexes.insert(image.digest, IndexContent { children: children.to_vec(), types });
+            }
             if is_child {
                 image.indexes = indexes_of(meta, name, image.digest)?;
             }
@@ -237,6 +279,7 @@ fn read_images(
     let mut stays = images.iter().map(|image| !attachments.contains(&image.digest));
     details.retain(|_| stays.next() == Some(true));
     images.retain(|image| !attachments.contains(&image.digest));
+    release::group(&mut images, &indexes);
     Ok(RepositoryInventory { images, details, unchecked: BTreeSet::new() })
 }
 

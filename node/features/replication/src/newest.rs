@@ -62,7 +62,7 @@ impl Attempt<'_> {
         let mut images = Vec::new();
         for (digest, tags) in found.into_inner() {
             let pushed = self.pushed_there(&digest).await?.unwrap_or_default();
-            let (labels, types, indexes) = Default::default();
+            let (labels, types, indexes, release) = Default::default();
             images.push(PlacedImage {
                 digest,
                 tags,
@@ -71,6 +71,7 @@ impl Attempt<'_> {
                 pushed,
                 first_pushed: pushed,
                 indexes,
+                release,
                 is_refused: false,
             });
         }

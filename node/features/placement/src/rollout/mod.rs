@@ -5,12 +5,14 @@ mod survey;
 mod tags;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
 use protocol::placement::{PlacedImage, PlacementRule};
+use protocol::release::ReleaseKind;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use site::SiteFilter;
 
@@ -118,8 +120,11 @@ impl Placement {
                 continue;
             };
             let only = self.newest_selected(name);
-            let releases = self.releases(&view, &project, name, only.as_deref()).await?;
-            newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
+            let mut releases = self.releases(&view, &project, name, only.as_deref()).await?;
+            releases.retain(|it| !it.rules.is_empty() && it.image.release.kind != ReleaseKind::BuildCache);
+            let sent = BTreeSet::from_iter(releases.iter().map(|it| it.image.digest));
+            releases.retain(|it| !it.image.release.part_of.iter().any(|index| sent.contains(index)));
+            newest.extend(releases.into_iter().map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
         }

@@ -8,6 +8,7 @@ use gates::RefusalKind;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, ProjectPlacement};
+use protocol::release::ReleaseKind;
 use protocol::{Digest, Reference, RepositoryName};
 use registry::PullObstacle;
 use serde_json::json;
@@ -155,6 +156,7 @@ impl Placement {
             images.iter().filter(|it| share.held.contains_key(&it.digest) || share.missing.contains_key(&it.digest));
         let mut wanted = self.gates.guarded_scope(name).map(|_| Vec::from_iter(wanted)).unwrap_or_default();
         wanted.sort_unstable_by_key(|image| Reverse((image.pushed, image.digest)));
+        let newest = wanted.iter().position(|it| it.release.kind != ReleaseKind::BuildCache).unwrap_or(0);
         for (age, image) in wanted.into_iter().take(MAX_NAMED).enumerate() {
             if share.missing.contains_key(&image.digest) {
                 share.is_pending = true;
@@ -170,7 +172,7 @@ impl Placement {
             };
             if let Some(why) = pull.refusal().filter(|why| !awaits_pull(why)) {
                 share.withheld.insert(image.digest);
-                if age == 0 {
+                if age == newest {
                     let version =
                         image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
                     share.refusal = Some(format!("{name}{version}: {why}"));

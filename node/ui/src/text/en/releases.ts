@@ -41,9 +41,13 @@ export default {
   moveNamed: (tag: string) => `Move ${tag}`,
   rollBack: 'Roll back',
   rollBackNamed: (tag: string) => `Roll back ${tag}`,
+  which: 'A canary is running. Which do you want to take back?',
+  endCanary: (version: string, sites: string) => `End the canary of ${version} at ${sites}`,
+  wholeTag: (version: string) => `Roll the whole tag back to ${version}`,
   version: 'Version',
   versionHint: 'A tag or a digest of this repository.',
   onlySome: 'Only at some sites',
+  hold: 'Keep them back: later releases pass them by',
   sitesHint: 'Names, prefixes such as shop-*, or site labels.',
   preview: 'Preview',
   plan: (tag: string, from: string, to: string) =>

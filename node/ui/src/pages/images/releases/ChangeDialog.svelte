@@ -25,10 +25,10 @@
   }
   let { repository, tag, tags, title, submit, given, onclose }: Props = $props();
 
-  const form = $state({ to: '', onlySome: false, sites: '' });
+  const form = $state({ to: '', onlySome: false, sites: '', hold: false });
   const sites = resource(async () => (form.onlySome ? (await loadSites()).filter(isMember) : undefined));
-  const change = $derived(
-    given ?? { to: form.to.trim(), at: form.onlySome ? listOf('sites', form.sites).join() : undefined },
+  const change: Change = $derived(
+    given ?? { to: form.to.trim(), ...(form.onlySome && { at: listOf('sites', form.sites).join(), hold: form.hold }) },
   );
 
   /** Each edit of the form makes another `change`, which needs its own preview. */
@@ -75,6 +75,7 @@
         <Load from={sites}>
           {#snippet children(all)}<SiteSelector sites={all!} hint={t.sitesHint} bind:text={form.sites} />{/snippet}
         </Load>
+        <Check label={t.hold} bind:checked={form.hold} />
       {/if}
     {/if}
     {#if isPreviewed}

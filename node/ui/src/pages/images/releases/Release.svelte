@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Api } from '@/api/client';
   import { resource, type Resource } from '@/frame/resource.svelte';
-  import { Badge, Card, Load, Table, Time } from '@/parts';
+  import { Badge, Card, Dialog, Load, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/releases';
   import type { Place } from '../image';
@@ -29,7 +29,15 @@
     },
   );
   let asked = $state<{ title: string; submit: string; given?: Change }>();
-  const ask = (title: string, submit: string, given?: Change) => (asked = { title, submit, given });
+  /** During a canary, a rollback can mean its end or the whole tag. */
+  let asksWhich = $state(false);
+  const canaries = $derived(sites.data?.overrides.filter(({ hold }) => !hold) ?? []);
+  const rollBack = () => ask(t.rollBackNamed(tag), t.rollBack, {});
+
+  function ask(title: string, submit: string, given?: Change) {
+    asksWhich = false;
+    asked = { title, submit, given };
+  }
 
   function askMetered() {
     asksMetered = true;
@@ -45,9 +53,9 @@
     >
       {#snippet actions()}
         {#if place.may('repository', 'push')}
-          {#if found.previous}<button onclick={() => ask(t.rollBackNamed(tag), t.rollBack, {})}>
-              {t.rollBack}
-            </button>{/if}
+          {#if found.previous || canaries.length}
+            <button onclick={() => (canaries.length ? (asksWhich = true) : rollBack())}>{t.rollBack}</button>
+          {/if}
           <button class="primary" onclick={() => ask(t.moveNamed(tag), t.move)}>{t.move}</button>
         {/if}
       {/snippet}
@@ -99,4 +107,16 @@
   {/snippet}
 </Load>
 
+{#if asksWhich && sites.data}
+  {const found = $derived(sites.data!)}
+  <Dialog title={t.rollBackNamed(tag)} onclose={() => (asksWhich = false)}>
+    <p>{t.which}</p>
+    {#each canaries as { id, sites: at, digest } (id)}
+      <button onclick={() => ask(t.endNamed(at), t.end, { at })}>{t.endCanary(versionName(found, digest), at)}</button>
+    {/each}
+    {#if found.previous}
+      <button onclick={rollBack}>{t.wholeTag(versionName(found, found.previous))}</button>
+    {/if}
+  </Dialog>
+{/if}
 {#if asked}<ChangeDialog {...asked} {repository} {tag} {tags} onclose={() => (asked = undefined)} />{/if}

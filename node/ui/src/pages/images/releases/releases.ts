@@ -38,11 +38,13 @@ export const loadTagSites = (repository: string, tag: string, metered?: boolean)
 export interface Change {
   to?: string;
   at?: string;
+  /** For a move with `at`: a hold, or else a canary. */
+  hold?: boolean;
 }
 
-export function changeTag(repository: string, tag: string, { to, at }: Change, dry_run: boolean) {
+export function changeTag(repository: string, tag: string, { to, at, hold }: Change, dry_run: boolean) {
   const params = { path: tagPath(repository, tag) };
   return to === undefined
     ? body(api.POST(`${TAG}/rollback`, { params, body: { at, dry_run } }))
-    : body(api.POST(`${TAG}/move`, { params, body: { to, at, dry_run } }));
+    : body(api.POST(`${TAG}/move`, { params, body: { to, at, hold, dry_run } }));
 }
