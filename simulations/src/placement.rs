@@ -113,6 +113,7 @@ impl Estate {
                 pushed: Timestamp(at as u64),
                 first_pushed: Timestamp(at as u64),
                 indexes: Vec::new(),
+                release: protocol::release::ReleaseRole::default(),
                 is_refused: false,
             };
             let repositories =

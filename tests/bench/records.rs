@@ -170,6 +170,7 @@ impl Engine {
             media_type: protocol::media_type::OCI_MANIFEST.parse().map_err(failed)?,
             tags: tags.to_vec(),
             tags_are_new: false,
+            is_rollback: false,
             source_pushed: None,
             blobs: Vec::new(),
             optional_blobs: Vec::new(),

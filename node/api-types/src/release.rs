@@ -15,8 +15,11 @@ use crate::{Ignored, JsonSchema, Time};
 pub struct TagMoveReq {
     /// A tag or digest of the same repository.
     pub to: String,
-    /// A selector: only these sites serve the version. For system administrators.
+    /// A selector: only these sites serve the version. It needs `release:create`.
     pub at: Option<String>,
+    /// With `at`: a hold, which needs a system administrator, or a canary. By default, a system administrator who names
+    /// the tag's own version orders a hold.
+    pub hold: Option<bool>,
     pub dry_run: Option<bool>,
 }
 
@@ -24,7 +27,9 @@ pub struct TagMoveReq {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TagRollbackReq {
-    /// Ends the override with this selector instead. For system administrators.
+    /// A tag or digest to go back to, in place of the previous version.
+    pub to: Option<String>,
+    /// Ends the override with this selector instead. It needs `release:create`, and for a hold a system administrator.
     pub at: Option<String>,
     pub dry_run: Option<bool>,
 }
@@ -48,6 +53,20 @@ pub struct TagChange {
     pub pending: bool,
     /// Sentences on overrides that end or stay.
     pub notes: Vec<String>,
+    /// The other canaries, which go on.
+    #[serde(default)]
+    pub canaries: Vec<RunningCanary>,
+}
+
+/// A canary that a change leaves as it is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunningCanary {
+    /// A tag of its version, or the digest.
+    pub version: String,
+    /// Its sites, in words.
+    pub sites: String,
+    /// Its selector, for a caller who may end it.
+    pub at: Option<String>,
 }
 
 /// A tag at all sites of its project.
@@ -63,7 +82,7 @@ pub struct TagSites {
     pub previous: Option<Digest>,
     /// The other tags of the digests in this response.
     pub versions: BTreeMap<String, Vec<String>>,
-    /// Empty unless the caller is an administrator.
+    /// Empty unless the caller has `release:create`.
     pub overrides: Vec<TagOverrideInfo>,
     pub sites: Vec<TagSite>,
 }

@@ -1,10 +1,11 @@
 //! `portolan tag move`, `tag rollback` and `tag sites`.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::Received;
-use api_types::release::{TagChange, TagSite, TagSiteState, TagSites};
+use api_types::release::{RunningCanary, TagChange, TagSite, TagSiteState, TagSites};
 use base::config::Period;
 use clap::{Args, Subcommand};
 use http::{Method, StatusCode};
@@ -34,11 +35,17 @@ pub(super) enum Release {
         /// Only at these sites, such as shop-1,shop-2 or region=north. Each fetches the version first.
         #[arg(long, value_name = "SELECTOR")]
         at: Option<String>,
+        /// Keep these sites at the version until `tag rollback --at`, whatever happens to the tag.
+        #[arg(long, requires = "at")]
+        hold: bool,
         #[command(flatten)]
         change: Change,
     },
-    /// Move a tag back to its previous version that can be pulled.
+    /// Move a tag back to its previous version that can be pulled, and withdraw the current one.
     Rollback {
+        /// Go back to this version instead.
+        #[arg(long, value_name = "TAG|DIGEST", conflicts_with = "at")]
+        to: Option<String>,
         /// Instead, end the `tag move --at` that had this selector.
         #[arg(long, value_name = "SELECTOR")]
         at: Option<String>,
@@ -102,11 +109,22 @@ fn listing(all: &TagSites) -> String {
 impl Release {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
-            Self::Move { to, at, change } => {
-                change.run(session, "move", &json!({ "to": to, "at": at, "dry_run": change.dry_run }))
+            Self::Move { to, at, hold, change } => {
+                let mut body = json!({ "to": to, "at": at, "dry_run": change.dry_run });
+                // Older nodes refuse unknown fields.
+                if *hold {
+                    body["hold"] = true.into();
+                }
+                change.run(session, "move", &body)
             }
-            Self::Rollback { at, change } => {
-                change.run(session, "rollback", &json!({ "at": at, "dry_run": change.dry_run }))
+            Self::Rollback { to, at, change } => {
+                let mut body = json!({ "at": at, "dry_run": change.dry_run });
+                if let Some(to) = to {
+                    body["to"] = to.as_str().into();
+                } else if at.is_none() && !change.dry_run {
+                    body["at"] = change.meant_canary(session)?.into();
+                }
+                change.run(session, "rollback", &body)
             }
             Self::Sites { name } => {
                 let all = session.connection()?.read::<TagSites>(&path(name, "sites?metered=true")?)?;
@@ -117,6 +135,26 @@ impl Release {
 }
 
 impl Change {
+    /// During a canary, asks whether a rollback means it, and returns its selector. A script gets a warning.
+    fn meant_canary(&self, session: &mut Session<'_>) -> Result<Option<String>, Failure> {
+        let (name, body) = (&self.name, json!({ "dry_run": true }));
+        let plan: Received<TagChange> = session.connection()?.send_for(&path(name, "rollback")?, &body, ANSWER)?;
+        for RunningCanary { version, sites, .. } in &plan.canaries {
+            let warning = format!("a canary serves {version} at {sites}. A rollback of the whole tag does not end it");
+            session.terminal.warn(&line(&warning));
+        }
+        if plan.canaries.is_empty() || session.global.yes || !std::io::stdin().is_terminal() {
+            return Ok(None);
+        }
+        let [from, to] = [plan.from, plan.to].map(|it| version(&plan.versions, it));
+        let own = plan.canaries.iter().filter(|it| it.at.is_some());
+        let mut choices =
+            Vec::from_iter(own.map(|it| (format!("End the canary of {} at {}", it.version, it.sites), it.at.clone())));
+        let others = count(plan.sites.len() as u64, "other site", "other sites");
+        choices.push((format!("Move {name} from {from} back to {to} at {others}"), None));
+        session.terminal.choose(choices)
+    }
+
     fn run(&self, session: &mut Session<'_>, verb: &str, body: &Value) -> Result<Exit, Failure> {
         let node = session.connection()?;
         let change: Received<TagChange> = node.send_for(&path(&self.name, verb)?, body, ANSWER)?;

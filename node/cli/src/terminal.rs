@@ -230,6 +230,17 @@ impl Terminal {
         if read.is_ok() && answer.trim() == "yes" { Ok(()) } else { Err(refused.next("type the whole word yes")) }
     }
 
+    /// Lists numbered choices, and returns the value of the one whose number is typed.
+    pub(crate) fn choose<T>(&mut self, choices: Vec<(String, T)>) -> Result<T, Failure> {
+        for (number, (text, _)) in (1..).zip(&choices) {
+            self.aside(&format!("  {number}) {}", plain::line(text)));
+        }
+        self.aside("Type a number, or nothing to cancel:");
+        let number = io::stdin().lines().next().and_then(|it| it.ok()?.trim().parse::<usize>().ok());
+        let chosen = number.and_then(|number| choices.into_iter().nth(number.checked_sub(1)?));
+        chosen.map(|(_, value)| value).ok_or_else(|| Failure::new(Code::Unconfirmed, "nothing was chosen or changed"))
+    }
+
     /// Writes a line to stderr. Errors are ignored, as they cannot be reported.
     fn aside(&mut self, line: &str) {
         let _ = writeln!(self.err, "{line}");

@@ -3,6 +3,7 @@
 use api_types::release::{TagChange, TagMoveReq, TagRollbackReq, TagSites};
 use auth::policy::Resource::Repository;
 use auth::policy::Verb::Push;
+use model::permission::RELEASE;
 use placement::TagCommand;
 use protocol::{Reference, Tag};
 use server::Response;
@@ -24,7 +25,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
     "getTagSites" => sites(req).await,
-        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "Asks each site which version of a tag it serves, and which are in use. For accounts that may pull it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "Asks each site which version of a tag it serves, and which are in use. For accounts that may pull it; `site`, a selector, needs `release:create`. Metered sites are asked only with `metered`.")
             .with(&[Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<TagSites>);
 };
 
@@ -33,38 +34,50 @@ fn tag(req: &ApiRequest<'_>) -> Result<Tag, Error> {
 }
 
 async fn move_tag(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let TagMoveReq { to, at, dry_run } = req.read().await?;
-    let to = to
-        .parse()
-        .map_err(|_| error::bad_request("the new version must be a tag or a digest, without the repository"))?;
-    change(req, Some(to), TagRollbackReq { at, dry_run }).await
+    let TagMoveReq { to, at, hold, dry_run } = req.read().await?;
+    if hold == Some(true) && at.is_none() {
+        return Err(error::bad_request("a hold needs the selector `at`"));
+    }
+    change(req, TagRollbackReq { to: Some(to), at, dry_run }, false, hold).await
 }
 
 async fn roll_back(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let options = req.read().await?;
-    change(req, None, options).await
+    let options: TagRollbackReq = req.read().await?;
+    if options.to.is_some() && options.at.is_some() {
+        return Err(error::bad_request("`at` ends an override, and takes no version"));
+    }
+    change(req, options, true, None).await
 }
 
-async fn change(req: &ApiRequest<'_>, to: Option<Reference>, options: TagRollbackReq) -> Result<Response, Error> {
+async fn change(
+    req: &ApiRequest<'_>,
+    options: TagRollbackReq,
+    is_rollback: bool,
+    hold: Option<bool>,
+) -> Result<Response, Error> {
     let (services, admin) = (req.call.services(), req.call.authorizer().permit_administration(req.principal()).ok());
-    let (at, dry_run) = (options.at, options.dry_run == Some(true));
-    let command = TagCommand { name: repository(req)?, tag: tag(req)?, to, at, dry_run, admin };
+    let to = options.to.map(|to| to.parse::<Reference>()).transpose();
+    let to = to.map_err(|_| error::bad_request("the new version must be a tag or a digest, without the repository"))?;
+    let (at, dry_run, release) = (options.at, options.dry_run == Some(true), req.permit_of_path(RELEASE).ok());
+    let command =
+        TagCommand { name: repository(req)?, tag: tag(req)?, to, is_rollback, hold, at, dry_run, release, admin };
     ApiRequest::json(&services.placement.change_tag(&services.artifacts, req.project()?, &command, &req.call.id).await?)
 }
 
 async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let admin = req.call.authorizer().permit_administration(req.logged_in()?).ok();
+    req.logged_in()?;
+    let release = req.permit_of_path(RELEASE).ok();
     let (permit, query) = (req.permit_of_path(fleet::PULL)?, req.call.query()?);
     let (filter, metered) = (fleet::selector(query.one("site")?)?, crate::node::flag(&query, "metered")?);
-    if filter.is_some() && admin.is_none() {
-        return Err(error::denied("only an administrator may select sites"));
+    if filter.is_some() && release.is_none() {
+        return Err(error::denied("selecting sites needs the permission release:create"));
     }
     let (name, tag, _turn) = (repository_in(req, &permit)?, tag(req)?, forwarding::turn_to_ask_all(req.call).await?);
     ApiRequest::json(
         &req.call
             .services()
             .placement
-            .tag_sites((&permit, admin.as_ref()), (&name, &tag), metered, filter.as_ref())
+            .tag_sites((&permit, release.as_ref()), (&name, &tag), metered, filter.as_ref())
             .await?,
     )
 }

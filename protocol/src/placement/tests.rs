@@ -48,6 +48,7 @@ fn images() -> Vec<PlacedImage> {
         pushed: Timestamp(u64::from(n) * 10_000),
         first_pushed: Timestamp(u64::from(n) * 10_000),
         indexes: Vec::new(),
+        release: crate::release::ReleaseRole::default(),
         is_refused: false,
     };
     (0..).zip(["v1.0.0", "v1.1.0 stable", "v2.0.0", "nightly-7", ""]).map(image).collect()

@@ -149,6 +149,14 @@ fn of_content() -> Vec<Row> {
         row(25, TagValue::new(None, 2, false), "00 02 00"),
         row(
             25,
+            TagValue {
+                line: crate::tag_line::TagLine { good: vec![digest], withdrawn: vec![(digest, Timestamp(5))] },
+                ..TagValue::new(Some(digest), 2, true)
+            },
+            "01 21 01 dd*32 02 01 06 47 01 21 01 dd*32 01 21 01 dd*32 05",
+        ),
+        row(
+            25,
             TagValue { guarded: true, withdrawn: true, ..TagValue::new(None, 2, true) },
             "00 02 01 02 01 01 04 01 01",
         ),
@@ -525,7 +533,14 @@ fn of_security() -> Vec<Row> {
         report: digest,
         gaps: vec![ScanGap { reason: "r".into(), is_total: true }],
     };
-    let held = HeldTag { digest, previous: digest, pusher: "ci".into(), site: "hub".into(), pushed: created };
+    let held = HeldTag {
+        digest,
+        previous: digest,
+        pusher: "ci".into(),
+        site: "hub".into(),
+        pushed: created,
+        is_rollback: true,
+    };
     let epoch = ScanEpoch {
         site: "hub".into(),
         scanner: name(),
@@ -587,7 +602,7 @@ fn of_security() -> Vec<Row> {
             "02 01 07 04 02 'n 07 01 02 09 02 'c 0b 02 'p 0d 02 'r 0f 23 01 21 01 dd*32 10 01 09 12 04 'why 14 01 \
              01 16 01 05 18 02 ac 02",
         ),
-        row(40, held, "02 23 01 21 01 dd*32 04 23 01 21 01 dd*32 06 03 'ci 08 04 'hub 0a 01 05"),
+        row(40, held, "02 23 01 21 01 dd*32 04 23 01 21 01 dd*32 06 03 'ci 08 04 'hub 0a 01 05 0c 01 01"),
         row(41, epoch, "02 04 'hub 04 02 'n 06 01 05 09 23 01 21 01 dd*32 0a 02 ac 02"),
         row(
             42,

@@ -6,6 +6,7 @@ use super::governed::Metadata;
 use super::layout::layout;
 pub use super::list::Value;
 use super::{FormatLevel, KindValue, RecordId, ValueLayout as _};
+use crate::tag_line::TagLine;
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
 /// The most children that a manifest record lists. A push of a larger index is rejected with an error that names this
@@ -132,19 +133,22 @@ pub struct TagValue {
     pub guarded: bool,
     /// For a delete: it needs no right to delete, and counts only if its author wrote what it removes.
     pub withdrawn: bool,
+    /// The tag's recent versions. No view reads it.
+    pub line: TagLine,
 }
 
 layout!(TagValue {
     base: [digest, epoch, home];
     1 => guarded, level 2, optional;
     2 => withdrawn, level 2, optional;
+    3 => line, level 2, optional;
 });
 
 impl TagValue {
     /// A version that every level reads.
     #[must_use]
-    pub const fn new(digest: Option<Digest>, epoch: u32, home: bool) -> Self {
-        Self { digest, epoch, home, guarded: false, withdrawn: false }
+    pub fn new(digest: Option<Digest>, epoch: u32, home: bool) -> Self {
+        Self { digest, epoch, home, guarded: false, withdrawn: false, line: TagLine::default() }
     }
 }
 

@@ -61,7 +61,8 @@ impl<K: ViewStore> View<K> {
                 let guarded = tag.home && trust.nodes().any(|node| node != author) && reads_fields();
                 let withdrawn = tag.digest.is_none() && must_withdraw();
                 if !guarded && !withdrawn {
-                    return Ok(None);
+                    let drops_line = !tag.line.is_empty() && !reads_fields();
+                    return Ok(drops_line.then(|| TagValue::new(tag.digest, tag.epoch, tag.home).to_bytes()));
                 }
                 Value::Tagged(TagValue { guarded, withdrawn, ..tag })
             }

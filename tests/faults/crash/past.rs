@@ -299,6 +299,7 @@ impl Worker<'_> {
             media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
             tags,
             tags_are_new: false,
+            is_rollback: false,
             source_pushed: None,
             blobs,
             optional_blobs: Vec::new(),

@@ -44,21 +44,32 @@ def waves_and_rollback(world: World) -> None:
                 assert row["state"] == "stored", row
                 assert site["served"] == row.get("override_digest", rollout["digest"]) == digest, (row, site)
 
+    for name in ("menu", "prices"):
+        images.load(hq, "docker", f"{REGISTRY}/shop/{name}:2.0", 200_000)
+        hq.run(f"docker push {REGISTRY}/shop/{name}:2.0")
+    hq.run(f"cat >compose.yaml <<'END'\n{hq.page.file('services:')}\nEND")
+    hq.type_block("--from compose.yaml").has("All images are stored at 6 of 6 sites")
+    hq.type_quoted("portolan rollout shop/menu:2.0 shop/prices:2.0").has("stored at 6 of 6 sites")
+    hq.run("portolan rollout shop/menu:2.0 shop/prices:2.1", code=7).has("stored at 0 of 6 sites")
+    hq.run("portolan rollout --from compose.yaml --wait", code=7).has(f"--host {REGISTRY}")
+
     hq.run(f"docker push {REGISTRY}/shop/till:v1")
     hq.type_block("tag add").has("6 of 6 sites")
     serve("111111")
     shops[0].run(f"portolan keep tills --image {nodes.LOCAL}/shop/till:v1")
+    hq.type("robot create pipeline", fill={"secret=": "export secret="})
+    robot = {"portolan": f"PORTOLAN_SERVER=https://{REGISTRY} PORTOLAN_PASSWORD=$secret portolan --user 'robot$shop+pipeline'"}
     hq.type_block("docker push").has("from v1 to v2 at 2 sites").pick(r"shop-1 +serving +v2 +v2 \(override\) +v1")
     serve("221111")
-    hq.type("--at region=north").has("3 of 3 sites")
+    hq.type("--at region=north", fill=robot).has("3 of 3 sites")
     serve("222111")
-    hq.type("--to v2 --wait").has("shop-1,shop-2 ends", "region=north ends", "8 of 8 sites")
+    hq.type("--to v2 --wait", fill=robot).has("shop-1,shop-2 ends", "region=north ends", "8 of 8 sites")
     serve("222222")
 
     hq.run(f"docker push {REGISTRY}/shop/till:v3 && portolan tag move {PROD} --to v3 --wait")
     serve("333333")
     shops[5].run("nft add rule inet wall input iifname eth0 drop")
-    hq.type("--min-sites 7").has("from v3 to v2", "7 of 8 sites", "shop-6: ")
+    hq.type("--min-sites 7", fill=robot).has("from v3 to v2", "7 of 8 sites", "shop-6: ")
     serve("222223", offline=shops[5])
     shops[5].run(f"nft 'flush table inet wall; table inet wall {{ chain input {{ {WALL}; }}; }}'")
     hq.eventually(f"portolan tag sites {PROD} | grep 'shop-6  *serving'")

@@ -40,6 +40,9 @@ const RECORDS_AT_ONCE: u32 = 200_000;
 /// Most bytes of a request's id and actor together. Both go into the audit log.
 const MAX_NAMES: usize = 1024;
 
+/// Ends the request id of a rollback. The message has no room for a field, and older homes only log the id.
+const ROLLBACK: &str = "+rollback";
+
 /// Returns the response for a request that must not be executed. The store checks that the home is this site.
 fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeReply> {
     if tagging.tags.is_empty() || tagging.request.len() + tagging.actor.len() > MAX_NAMES {
@@ -82,7 +85,7 @@ impl Content {
     /// Stores a manifest here without its tags, and has its project's home commit them.
     pub(super) async fn publish_at(&self, home: String, publish: PublishManifest) -> Result<(), ManifestError> {
         let tagging = HomeTagRequest {
-            request: publish.act.request.to_string(),
+            request: publish.act.request.to_string() + if publish.is_rollback { ROLLBACK } else { "" },
             actor: publish.act.actor.to_string(),
             repository: publish.repository.clone(),
             digest: publish.digest,
@@ -137,6 +140,7 @@ impl Content {
         tagging: HomeTagRequest,
     ) -> Result<HomeReply, ManifestError> {
         let HomeTagRequest { request, actor, repository, digest, tags, are_new } = tagging;
+        let (is_rollback, request) = (request.ends_with(ROLLBACK), request.trim_end_matches(ROLLBACK));
         if !self.transfers.manifest(&repository, &digest).await? {
             return Ok(HomeReply::NotYet);
         }
@@ -156,6 +160,7 @@ impl Content {
             project: Some(scope),
             tags,
             tags_are_new: are_new,
+            is_rollback,
             sparse,
             quota,
             source_pushed,

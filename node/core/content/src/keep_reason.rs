@@ -45,6 +45,6 @@ reasons! {
     PushedHere "pushed_here",
     /// A client pulled it lately.
     RecentPull "recent_pull",
-    /// It left a set of images in use lately.
+    /// It left a set of images in use lately. For retention, also the version before a tag's current one.
     Rollback "rollback",
 }

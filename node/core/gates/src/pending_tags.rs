@@ -127,7 +127,7 @@ impl Gates {
             passes_now = passes(self.obstacles(at, &digest).await?);
         }
         let _turn = self.state.tagging.of(repository).lock_owned().await;
-        let (tags, act) = (publish.tags.clone(), publish.act.clone());
+        let (tags, act, is_rollback) = (publish.tags.clone(), publish.act.clone(), publish.is_rollback);
         if passes_now {
             self.content.publish_with_parts(publish).await?;
         }
@@ -136,7 +136,7 @@ impl Gates {
             let previous = self.tagged(repository, tag)?;
             let held = (previous != Some(digest)).then(|| {
                 let (pusher, site) = (act.actor.to_string(), self.site.name());
-                Value::HeldTag(HeldTag { digest: Some(digest), previous, pusher, site, pushed: act.at })
+                Value::HeldTag(HeldTag { digest: Some(digest), previous, pusher, site, pushed: act.at, is_rollback })
             });
             let held = held.filter(|_| !passes_now);
             is_held |= held.is_some();
@@ -267,7 +267,7 @@ impl Gates {
                 PublishManifest { source_pushed: self.content.source_pushed(repository, &digest)?, ..publish };
             // The push has checked the parts and the quota.
             let publish = PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish };
-            self.content.publish(publish).await?;
+            self.content.publish(PublishManifest { is_rollback: held.is_rollback, ..publish }).await?;
         }
         self.model.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?;
         Ok(true)

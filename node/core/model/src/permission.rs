@@ -70,6 +70,7 @@ words! {
         PurgeAudit = "purge-audit",
         Quota = "quota",
         Registry = "registry",
+        Release = "release",
         Replication = "replication",
         ReplicationAdapter = "replication-adapter",
         ReplicationPolicy = "replication-policy",
@@ -132,6 +133,9 @@ impl fmt::Display for Permission {
         write!(f, "{}:{}", self.resource, self.action)
     }
 }
+
+/// The permission to start and end canaries. Harbor does not have it.
+pub const RELEASE: Permission = Permission::new(Resource::Release, Verb::Create);
 
 /// The permission to list artifacts.
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);

@@ -1,5 +1,5 @@
 //! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
-//! everyone in a public project. They match Harbor's pair by pair.
+//! everyone in a public project. They match Harbor's pair by pair, apart from `release:create`.
 //!
 //! As in Harbor, a developer may not delete a tag or an artifact, but may move a tag by a push, and write retention rules.
 
@@ -89,6 +89,7 @@ const OF_PROJECT_ADMIN: &[Permission] = pairs! {
     Sbom: Create Read Stop;
     Scanner: Create Read;
     PreheatPolicy: Create Read Update Delete List;
+    Release: Create;
     ExportCve: Create Read List;
 };
 
@@ -214,6 +215,7 @@ pub const PROJECT_VOCABULARY: &[Permission] = pairs! {
     Robot: Create Read List Delete;
     ExportCve: Create Read;
     Member: Create Read Update List Delete;
+    Release: Create;
 };
 
 /// Returns a role's rank: the built-in roles from strongest to weakest, then custom ones.
@@ -265,6 +267,7 @@ mod tests {
         (Resource::Sbom, ["CRs", "CRs", "R", "R", "R"]),
         (Resource::Scanner, ["CR", "R", "R", "R", "R"]),
         (Resource::PreheatPolicy, ["CRUDL", "", "", "", ""]),
+        (Resource::Release, ["C", "", "", "", ""]),
         (Resource::ExportCve, ["CRL", "CRL", "CRL", "", ""]),
     ];
 
@@ -319,10 +322,10 @@ mod tests {
     }
 
     #[test]
-    fn robots_can_be_given_seventy_pairs_of_each_kind() {
-        for vocabulary in [SYSTEM_VOCABULARY, PROJECT_VOCABULARY] {
-            assert_eq!(vocabulary.len(), 70);
-            assert_eq!(vocabulary.iter().collect::<BTreeSet<_>>().len(), 70, "no pair stands twice");
+    fn robots_can_be_given_harbors_seventy_pairs_of_each_kind_and_releases() {
+        for (vocabulary, pairs) in [(SYSTEM_VOCABULARY, 70), (PROJECT_VOCABULARY, 71)] {
+            assert_eq!(vocabulary.len(), pairs);
+            assert_eq!(vocabulary.iter().collect::<BTreeSet<_>>().len(), pairs, "no pair stands twice");
             assert!(vocabulary.iter().all(|p| p.action != Verb::ScannerPull), "the hidden right is not offered");
         }
     }

@@ -33,6 +33,7 @@ impl Registry {
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<Deleted, ManifestError> {
+        self.check_delete(permit.holder(), permit.repository(), Some(digest))?;
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();

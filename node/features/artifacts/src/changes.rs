@@ -19,6 +19,17 @@ const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 /// The maximum depth to which nested accessories are followed.
 const MAX_DEPTH: usize = 4;
 
+/// The intent with which a tag is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TagWrite {
+    /// The tag must not exist.
+    Create,
+    /// As a push does.
+    Move,
+    /// The later versions are withdrawn.
+    Rollback,
+}
+
 impl Artifacts {
     /// Creates a tag for an artifact: fetches its parts and republishes its manifest under the new tag.
     ///
@@ -36,7 +47,7 @@ impl Artifacts {
         self.is_own(name)?;
         let stored = self.content.pushed_manifest(name, reference).await?.ok_or(ArtifactError::UnknownArtifact)?;
         // Only one of two concurrent requests succeeds: the transaction that writes the tag checks whether it exists.
-        match self.publish_stored(permit, name, stored, (vec![tag], true), None, request).await {
+        match self.publish_stored(permit, name, stored, (vec![tag], TagWrite::Create), None, request).await {
             Err(ArtifactError::Manifest(ManifestError::TagExists(tag))) => Err(ArtifactError::TagExists(tag)),
             done => done,
         }
@@ -51,7 +62,7 @@ impl Artifacts {
         permit: &ProjectPermit,
         name: &RepositoryName,
         digest: Digest,
-        tag: Tag,
+        (tag, how): (Tag, TagWrite),
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, PUSH, name)?;
@@ -61,7 +72,7 @@ impl Artifacts {
             permit,
             name,
             stored.ok_or(ArtifactError::UnknownArtifact)?,
-            (vec![tag], false),
+            (vec![tag], how),
             None,
             request,
         )
@@ -75,7 +86,7 @@ impl Artifacts {
         permit: &ProjectPermit,
         name: &RepositoryName,
         stored: StoredManifest,
-        (tags, tags_are_new): (Vec<Tag>, bool),
+        (tags, how): (Vec<Tag>, TagWrite),
         source_pushed: Option<Timestamp>,
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
@@ -92,7 +103,8 @@ impl Artifacts {
             .publish_or_hold(PublishManifest {
                 project: Some(permit.project().scope),
                 tags,
-                tags_are_new,
+                tags_are_new: how == TagWrite::Create,
+                is_rollback: how == TagWrite::Rollback,
                 sparse,
                 quota,
                 ..publish
@@ -165,6 +177,12 @@ impl Artifacts {
         while let Some((digest, depth)) = doomed.pop() {
             if !self.projects.keeps_name(permit.project().scope, permit.name())? {
                 return Err(ArtifactError::UnknownArtifact);
+            }
+            if let Err(refusal) = self.registry.check_delete(permit.holder(), name, Some(&digest)) {
+                if depth == 0 {
+                    return Err(refusal.into());
+                }
+                continue;
             }
             let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
             let act = self.audit.act(permit.actor(), request);

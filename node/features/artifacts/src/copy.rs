@@ -13,6 +13,7 @@ use storage::meta::{MountBlob, StoredManifest};
 use transfer::FetchError;
 
 use crate::Artifacts;
+use crate::TagWrite;
 use crate::listing::parse;
 
 const CREATE: Permission = Permission::new(Resource::Artifact, Verb::Create);
@@ -68,9 +69,9 @@ impl Artifacts {
                 let pushed = self.content.first_pushed(source.repository, &digest)?;
                 while tags.len() > TAGS_AT_ONCE {
                     let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
-                    self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
+                    self.publish_stored(permit, to, stored.clone(), (batch, TagWrite::Move), pushed, request).await?;
                 }
-                self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
+                self.publish_stored(permit, to, stored, (tags, TagWrite::Move), pushed, request).await?;
             }
             // Signatures are copied after their image, whose tag a gate has held meanwhile.
             self.gates.promote_held_tags(Some(to)).await;

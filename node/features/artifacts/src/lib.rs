@@ -37,6 +37,7 @@ use tokio::sync::{Mutex, Semaphore};
 use transfer::Transfers;
 use wiring::Handles;
 
+pub use changes::TagWrite;
 pub use chart::ChartPart;
 pub use copy::CopySource;
 pub use describe::{Child, MADE_BY, Platform, SBOM_TYPES, accessory_kind};

@@ -272,6 +272,7 @@ impl Artifacts {
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, DELETE, name)?;
+        self.registry.check_delete(permit.holder(), name, None)?;
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let was_cached = self.registry.delete_cached(permit.actor(), name, None, request).await?;

@@ -137,6 +137,7 @@ fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -
             | MetaError::Level(_)
             | MetaError::Content(_)
             | MetaError::Immutable(_)
+            | MetaError::Overridden(_)
             | MetaError::OverQuota { .. },
         ) => true,
         Err(MetaError::ReadOnly(_) | MetaError::Unavailable(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,

@@ -30,6 +30,7 @@ pub(crate) async fn set(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let TagTargetReq { digest } = req.read().await?;
     let tag = req.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
+    let tag = (tag, artifacts::TagWrite::Move);
     req.call.services().artifacts.set_tag(req.project()?, &repository(req)?, digest, tag, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

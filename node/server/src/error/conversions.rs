@@ -175,7 +175,9 @@ impl From<MetaError> for Error {
             MetaError::Content(refusal) if refusal.is_for_authority() => {
                 Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()).for_authority()
             }
-            MetaError::Immutable(_) => Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", error.to_string()),
+            MetaError::Immutable(_) | MetaError::Overridden(_) => {
+                Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", error.to_string())
+            }
             MetaError::OverQuota { used, adds, limit } => Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string())
                 .detail(json!({ "used": used, "adds": adds, "limit": limit })),
             MetaError::Level(_) | MetaError::Content(_) => {

@@ -209,6 +209,8 @@ pub struct HeldTag {
     pub site: String,
     /// The time of the push.
     pub pushed: Timestamp,
+    /// Whether it was ordered as a rollback.
+    pub is_rollback: bool,
 }
 
 layout!(HeldTag {
@@ -218,6 +220,7 @@ layout!(HeldTag {
     3 => pusher, level 2, optional;
     4 => site, level 2, optional;
     5 => pushed, level 2, optional;
+    6 => is_rollback, level 2, optional;
 });
 
 impl KindValue for HeldTag {

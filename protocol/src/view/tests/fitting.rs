@@ -38,7 +38,7 @@ fn numbered_fields_are_written_only_where_they_are_needed_and_read() {
     world.write(0, &Topic::project(scope()), Some(&project(open(TagMode::Home(site(1)), 1))), &[made]);
     let (push, delete) = (TagValue::new(Some(digest(1)), 0, false), TagValue::new(None, 0, false));
     let release = TagValue::new(Some(digest(1)), 1, true);
-    let guarded = TagValue { guarded: true, ..release }.to_bytes();
+    let guarded = TagValue { guarded: true, ..release.clone() }.to_bytes();
     world.write(1, &tag("released"), Some(&guarded), &[]);
     for (other, name, value, expected) in [
         (Some(2), "new", &push, Ok(None)),
@@ -47,7 +47,7 @@ fn numbered_fields_are_written_only_where_they_are_needed_and_read() {
         (Some(2), "released", &release, Ok(Some(guarded))),
         (Some(2), "released", &push, Err(ContentRefusal::EpochOver)),
         (Some(1), "new", &delete, Err(ContentRefusal::WithdrawalHeldBack)),
-        (Some(2), "new", &delete, Ok(Some(TagValue { withdrawn: true, ..delete }.to_bytes()))),
+        (Some(2), "new", &delete, Ok(Some(TagValue { withdrawn: true, ..delete.clone() }.to_bytes()))),
     ] {
         let (trust, grant) = trust(other);
         let fitted = world.view.fit(&world.set, &trust, node(1).key(), &grant, &tag(name), Some(&value.to_bytes()));

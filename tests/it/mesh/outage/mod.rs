@@ -7,6 +7,7 @@ mod fallback;
 mod in_use;
 mod misses;
 mod pushes;
+mod release_model;
 mod releases;
 mod soak;
 mod table;
@@ -41,8 +42,14 @@ impl Sites {
 
     /// With these flags for the shop's invitation.
     fn with(flags: &[&str]) -> Self {
+        Self::configured(flags, "")
+    }
+
+    /// With further lines in the section `[gc]`.
+    fn configured(flags: &[&str], gc: &str) -> Self {
         let brief = |mut setup: Setup| {
             setup.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
+            setup.config.push_str(gc);
             setup
         };
         let hub = TestNode::with(brief(setup(None)));
@@ -72,6 +79,21 @@ impl Sites {
         wait::until("pulled images to be whole", SOON, || (metric(&self.shop, "incomplete_images") == 0).then_some(()));
         self.shop.await_kept();
     }
+}
+
+fn last_cut(node: &TestNode) -> Value {
+    node.admin().get("/api/v2.0/mesh/node/status").json()["history"]["last_cut"].take()
+}
+
+/// Leaves enough dead records for a cut of the history, and waits for it.
+fn cause_cut(hq: &TestNode, seed: &str) {
+    let (before, churn) = (last_cut(hq), push::image(&hq.admin(), "library/churn", "0", seed));
+    for batch in 0..2 {
+        let tags = Vec::from_iter((0..90).map(|number| format!("tag=t{batch}-{number}"))).join("&");
+        push::manifest(&hq.admin(), "library/churn", &format!("{}?{tags}", churn.digest), &churn.manifest).expect(201);
+    }
+    run(hq, &format!("artifact delete library/churn@{}", churn.digest));
+    wait::until("a cut", SOON, || (last_cut(hq) != before).then_some(()));
 }
 
 fn layer(seed: &str) -> Vec<u8> {

@@ -44,7 +44,7 @@ fn every_answer_follows_moves_and_overlapping_overrides() {
         ("move --to v1", 1, 3, "keeps shop at v3"),
         ("move --to v3", 3, 3, "for region=north ends"),
         ("rollback", 1, 1, ""),
-        ("rollback", 0, 0, ""),
+        ("rollback --to v2", 2, 2, ""),
     ] {
         let (before, planned) = (pull(hub, APP), tag(hub, &format!("{command} --dry-run")));
         let changes_shop = pull(shop, APP).unwrap() != all[at_shop].digest;
@@ -131,29 +131,73 @@ fn a_site_that_missed_the_end_of_an_override_does_not_count() {
 }
 
 #[test]
-fn a_robots_rollback_names_the_canary_that_it_leaves_and_its_selectors_tell_nothing() {
-    let Sites { hub, shop: _shop } = &Sites::start();
-    versions(hub);
+fn a_robot_needs_a_permission_for_canaries_and_never_undoes_a_hold() {
+    let Sites { hub, shop } = &Sites::start();
+    let all = versions(hub);
     run(hub, "mesh label shop tier=store");
     tag(hub, "move --to v1 --at tier=store --wait");
-    let robot = run(hub, "robot create ci --project library");
+    let robot = run(
+        hub,
+        "robot create ci --project library --permission pull --permission push --permission repository:delete",
+    );
     let robot = hub.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
     let route = "/api/v2.0/mesh/projects/library/repositories/app/tags/latest";
     let post = |verb: &str, body: Value| robot.post_json(&format!("{route}/{verb}"), &body);
     assert_eq!(post("move", json!({ "to": "v1" })).expect(200).json()["unreached"], json!([]));
-    assert_eq!(post("rollback", json!({})).expect(200).json()["unreached"], json!(["shop"]));
+    assert_eq!(post("rollback", json!({})).expect(200).json()["unreached"], json!([]));
+    in_step(hub, shop);
+    assert_eq!(pull(shop, APP).unwrap(), all[0].digest, "the canary of a withdrawn version ends");
     for at in ["tier=store", "tier=none"] {
         post("move", json!({ "to": "v2", "at": at, "dry_run": true })).expect(403);
         post("rollback", json!({ "at": at, "dry_run": true })).expect(403);
         robot.get(&format!("{route}/sites?site={at}")).expect(403);
     }
+
+    let rights = "--permission pull --permission push --permission artifact:delete --permission release:create";
+    let waves = run(hub, &format!("robot create waves --project library {rights}"));
+    let waves = hub.web().signed_in(waves["name"].as_str().unwrap(), waves["secret"].as_str().unwrap());
+    let post = |verb: &str, body: Value| waves.post_json(&format!("{route}/{verb}"), &body);
+    let repository = "/api/v2.0/projects/library/repositories/app";
+    post("move", json!({ "to": "v2", "at": "shop" })).expect(200);
+    robot.send("DELETE", &format!("/v2/{APP}/manifests/{}", all[2].digest), &[], &[]).expect(412);
+    robot.send("DELETE", repository, &[], &[]).expect(412);
+    waves.send("DELETE", &format!("{repository}/artifacts/v2"), &[], &[]).expect(200);
+    assert_eq!(tag(hub, "sites")["overrides"], json!([]), "the canary of a deleted version ends");
+
+    tag(hub, "move --to v3 --at tier=store --hold");
+    waves.send("DELETE", &format!("{repository}/artifacts/v3"), &[], &[]).expect(412);
+    post("rollback", json!({ "at": "tier=store" })).expect(403);
+    for (at, hold) in [("tier=store", false), ("shop", false), ("*", false), ("tier!=store", true)] {
+        post("move", json!({ "to": "v1", "at": at, "hold": hold })).expect(403);
+    }
+    post("move", json!({ "to": "v1", "at": "tier!=store" })).expect(200);
+}
+
+#[test]
+fn a_site_with_a_withdrawn_version_counts_once_it_has_the_replacement() {
+    let sites = Sites::start();
+    let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));
+    run(hub, &format!("replication policy create night --project library --tag none --window {}", closed_window(hub)));
+    tag(hub, "move --to v1");
+    tag(hub, "move --to v2");
+    sites.sync();
+    for version in ["v0", "v2"] {
+        pull_as(&shop.web(), APP, version, "amd64").unwrap();
+    }
+    sites.until_complete();
+    tag(hub, "rollback");
+    sites.sync();
+    assert_eq!(of_shop(&tag(hub, "sites"))["state"], "changing");
+    assert_eq!(run(shop, &format!("why pull {APP}:latest"))["offline"]["digest"], all[0].digest);
+    run(hub, "replication policy delete night --project library");
+    until_stored(shop, &all[1]);
 }
 
 #[test]
 fn blocks_gates_and_immutability_hold() {
     let node = &TestNode::with(setup(None));
     let all = versions(node);
-    for command in ["move --to v1", "move --to v2", "move --to v1 --at * --wait"] {
+    for command in ["move --to v1", "move --to v2", "move --to v1 --at * --hold --wait"] {
         tag(node, command);
     }
     refused(node, "immutable create all --project library", "differs by site");

@@ -230,6 +230,7 @@ pub(super) const fn is_of_content(permission: Permission) -> bool {
             | Resource::Accessory
             | Resource::ArtifactAddition
             | Resource::ArtifactLabel
+            | Resource::Release
             | Resource::Scan
             | Resource::Sbom
     )

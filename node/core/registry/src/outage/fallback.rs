@@ -242,9 +242,15 @@ impl Registry {
         if was_stale || is_alone { SHORT_PATIENCE } else { PATIENCE }
     }
 
+    /// Whether this site can store a download.
+    #[must_use]
+    pub fn can_store(&self) -> bool {
+        !self.disk.is_refusing_uploads() && self.store.health().read_only().is_none()
+    }
+
     /// Whether a source confirms in time that it has what the newest version lacks here. It downloads only manifests.
     async fn can_fetch<Reserve>(&self, request: &TagRequest<'_, Reserve>, newest: Digest, fallback: &Fallback) -> bool {
-        if self.disk.is_refusing_uploads() || self.store.health().read_only().is_some() {
+        if !self.can_store() {
             return false;
         }
         let name = request.permit.repository();
@@ -393,17 +399,25 @@ impl Registry {
     }
 
     /// The digests that a pushed tag has had since it was last deleted, newest first, each with its time. Void records
-    /// are left out.
+    /// are left out, and withdrawn versions come last.
     pub fn valid_versions(&self, name: &RepositoryName, tag: &Tag) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
         let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS)?, BTreeSet::new());
         let former =
             if history.len() < MAX_VERSIONS { self.store.meta().former_targets(name, tag)? } else { Vec::new() };
         let valid = history.into_iter().filter(|version| !version.is_void).map(|it| Some((it.digest?, it.at)));
-        Ok(valid
+        let mut versions: Vec<_> = valid
             .chain(former.into_iter().map(Some))
             .map_while(|version| version)
             .filter(|(digest, _)| seen.insert(*digest))
-            .collect())
+            .collect();
+        let (meta, line) = (self.store.meta(), self.store.meta().tag_line(name, tag)?);
+        if !line.withdrawn.is_empty() {
+            versions.sort_by_cached_key(|(digest, _)| {
+                let indexes = meta.parents_of(name, digest, MAX_PARTIAL).unwrap_or_default();
+                !line.good.contains(digest) && indexes.iter().chain([digest]).any(|it| line.withdrawn_at(it).is_some())
+            });
+        }
+        Ok(versions)
     }
 
     /// Forgets the stale tags, and the caches' earlier versions, that are no longer needed: in one repository, or in all.

@@ -15,6 +15,7 @@ mod overrides;
 mod platforms;
 mod settled;
 mod watch;
+mod withdrawals;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

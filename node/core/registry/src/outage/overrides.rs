@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use auth::policy::{Permit, PullRight};
+use base::workers::report;
 use cache::Served;
 use content::{ArtifactError, ManifestError, Purpose};
 use protocol::placement::override_at;
@@ -50,7 +51,7 @@ fn key(scope: ScopeId, name: &RepositoryName, tag: &Tag) -> String {
 }
 
 impl Registry {
-    fn overrides_in<T>(&self, name: &RepositoryName, read: impl FnOnce(&[TagOverride]) -> T) -> T {
+    pub(super) fn overrides_in<T>(&self, name: &RepositoryName, read: impl FnOnce(&[TagOverride]) -> T) -> T {
         self.model.read(|snapshot| {
             let project = snapshot.project_of_repository(name).filter(|it| it.proxied.is_none());
             read(project.map_or(&[][..], |it| snapshot.tag_overrides().of(&it.scope, name.path())))
@@ -60,8 +61,9 @@ impl Registry {
     /// The overrides of a tag that are in force. An immutable tag has one version everywhere.
     #[must_use]
     pub fn overrides_of(&self, name: &RepositoryName, tag: &Tag) -> Vec<TagOverride> {
-        let all: Vec<_> =
+        let mut all: Vec<_> =
             self.overrides_in(name, |all| all.iter().filter(|it| it.tag == tag.as_str()).cloned().collect());
+        all.retain(|it| !self.has_lapsed(name, it));
         if all.is_empty() || self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_some() {
             Vec::new()
         } else {
@@ -117,7 +119,8 @@ impl Registry {
         if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
             return Ok(Some(wanted));
         }
-        let current = if last.is_some() { last } else { self.ordinary_version(name, tag).await? };
+        let kept = last.filter(|it| self.withdrawn_at(name, tag, it).is_none());
+        let current = if kept.is_some() { kept } else { self.ordinary_version(name, tag).await? };
         Ok(match current {
             Some(current) if self.runs_here(name, current, Purpose::Run).await? => Some(current),
             // Every version needs the uplink. A site that has left the tag's course does not return to it.
@@ -138,6 +141,26 @@ impl Registry {
         self.gates.admit_digest(permit, &digest)?;
         let mut served = self.content.read_manifest(permit, None, &Reference::Digest(digest), head).await?;
         Ok(Some(self.gates.admit_manifest(permit, &mut served, reserve).await?.then_some(served)))
+    }
+
+    /// Has the tag's version fetched if the last one stored here is withdrawn, and returns whether it is. To this site
+    /// that is the same as the end of an override.
+    #[base::boxed]
+    pub async fn replace_withdrawn(&self, name: &RepositoryName, tag: &Tag) -> Result<bool, ArtifactError> {
+        let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
+        let Some(scope) = scope.filter(|_| self.override_here(name, tag).is_none()) else { return Ok(false) };
+        if !self.lacks_replacement(name, tag).await? {
+            return Ok(false);
+        }
+        let _turn = self.outage.changeovers.lock().await;
+        let (meta, key, awaited) = (self.store.meta(), key(scope, name, tag), self.newest_version(name, tag)?);
+        let last = CHANGEOVERS.get(meta, &key)?;
+        if last.as_ref().is_none_or(|it| it.awaited != awaited) {
+            let (repository, before, ended) = (name.clone(), last.and_then(|it| it.before), Some(self.clock.now()));
+            let next = Changeover { scope, repository, tag: tag.clone(), awaited, served: awaited, before, ended };
+            report("a rollback's version can't be queued", CHANGEOVERS.put(meta, &key, &next).await);
+        }
+        Ok(true)
     }
 
     /// The changeovers as of their last review.

@@ -10,7 +10,6 @@ use base::workers::yield_now;
 use content::{ArtifactError, KeepReason, PlacementView};
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use placement::MANUAL;
-use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
 use protocol::placement::PlacedImage;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Label, PlacementPolicy};
@@ -230,10 +229,7 @@ impl RetentionSurvey {
     /// The images of a repository. Records lack the artifact type, so manifests are fetched if a rule counts by it.
     async fn images(&self, view: &PlacementView, name: &RepositoryName) -> Result<Vec<PlacedImage>, ArtifactError> {
         let found = self.lifecycle.placement.inventory(view.rules(), name).await?;
-        let is_index =
-            |image: &PlacedImage| image.types.iter().any(|it| [OCI_INDEX, DOCKER_LIST].contains(&it.as_str()));
-        let untyped = found.images.iter().zip(&found.details).filter(|(image, it)| !it.is_typed && !is_index(image));
-        let untyped: Vec<Digest> = untyped.map(|(image, _)| image.digest).collect();
+        let untyped: Vec<Digest> = found.images.iter().flat_map(|image| &image.release.unread).copied().collect();
         if untyped.is_empty() || !self.rules.count_in(name.path()) {
             return Ok(found.images);
         }
@@ -251,6 +247,12 @@ impl RetentionSurvey {
         let unchecked = placement.mark_refused(name, &mut images, &counted).await?;
         let is_shared = view.sites_for(&self.project).nth(1).is_some();
         let fallbacks = if is_shared { placement.fallbacks_at_sites(name).await? } else { BTreeSet::new() };
+        let mut previous = BTreeSet::new();
+        for tag in images.iter().flat_map(|image| &image.tags) {
+            let Ok(tag) = tag.parse() else { continue };
+            previous.extend(placement.previous_version(name, &tag).await?);
+            tokio::task::coop::consume_budget().await;
+        }
 
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
@@ -273,6 +275,7 @@ impl RetentionSurvey {
             pulls,
             in_use: Arc::clone(&self.in_use),
             fallbacks,
+            previous,
             unchecked,
             disputed: self.disputed.remove(name).unwrap_or_default(),
             began: self.began,
@@ -308,6 +311,7 @@ struct RepositoryJudging {
     pulls: LastPulls,
     in_use: Arc<BTreeSet<Digest>>,
     fallbacks: BTreeSet<Digest>,
+    previous: BTreeSet<Digest>,
     unchecked: BTreeSet<Digest>,
     disputed: BTreeSet<Digest>,
     began: Timestamp,
@@ -376,7 +380,8 @@ impl RepositoryJudging {
                     .registry
                     .is_kept_by_override(name, &image.digest, &image.tags)
                     .then(|| "a tag override needs it".to_owned()),
-                KeepReason::InUse | KeepReason::Rollback => among(&self.in_use, "in use at a site, by its last answer"),
+                KeepReason::Rollback => among(&self.previous, "a rollback of its tag goes back to it"),
+                KeepReason::InUse => among(&self.in_use, "in use at a site, by its last answer"),
                 KeepReason::Fallback => {
                     among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
                 }

@@ -1,32 +1,53 @@
-//! Fetches and keeps the versions of this site's tag overrides, in the same way as images in use.
+//! Fetches and keeps the versions of this site's tag overrides and rollbacks, in the same way as images in use.
 
 use std::collections::BTreeSet;
 
 use base::workers::report;
 use content::ArtifactError;
+use protocol::record::RecordKind;
 use protocol::{Digest, RepositoryName};
-use storage::meta::MetaError;
+use storage::meta::{MetaError, TagVersion};
 
 use super::names::Version;
 use super::review::Target;
 use super::{KeptVersion, PAUSE, REVIEW};
 use crate::Placement;
 
+/// The records that are read again after a start, since the node may have stopped before it had acted on them.
+const LOOK_BACK: u64 = 1024;
+
 impl Placement {
     pub(super) async fn follow_overrides(&self) {
         let (mut model, mut commits, mut kept) = (self.model.changes(), self.store.meta().commits(), Vec::new());
+        let mut cursor = self.store.meta().last_cursor().unwrap_or_default().saturating_sub(LOOK_BACK);
         loop {
             let began = self.clock.monotonic();
+            report("rollbacks can't be followed", self.follow_rollbacks(&mut cursor).await);
+            report("a canary that is over can't be removed", self.remove_lapsed_canaries().await);
             report("tag overrides can't be followed", self.review_overrides(&mut kept).await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 20).min(REVIEW)).await;
-            let has_any = self.model.read(|snapshot| snapshot.tag_overrides().all().next().is_some());
             tokio::select! {
                 Ok(()) = model.changed() => {}
-                // Layers, signatures and a site's labels do not change the model.
-                Ok(()) = commits.changed(), if has_any => {}
+                // Tags, layers, signatures and a site's labels do not change the model.
+                Ok(()) = commits.changed() => {}
                 () = self.clock.sleep(REVIEW) => {}
             }
         }
+    }
+
+    async fn follow_rollbacks(&self, cursor: &mut u64) -> Result<(), MetaError> {
+        let mut feed = self.store.meta().feed(*cursor);
+        while let Some(page) = feed.next_page().await? {
+            let tags = BTreeSet::from_iter(page.iter().filter_map(|(_, stored)| {
+                let body = stored.record.body().filter(|body| body.kind == RecordKind::TAG)?;
+                TagVersion::read(stored).ok()?.line.withdrawn.first().and_then(|_| body.key.as_tag())
+            }));
+            for (name, tag) in tags {
+                report("a withdrawn version can't be replaced", self.registry.replace_withdrawn(&name, &tag).await);
+            }
+            *cursor = feed.cursor();
+        }
+        Ok(())
     }
 
     /// `announced` has the kept versions of the last review.

@@ -6,27 +6,25 @@ mod sites;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::release::TagChange;
-use artifacts::Artifacts;
-use auth::policy::{AdminPermit, Permission, ProjectPermit, Resource, Verb, recheck_admin_permit};
+use api_types::release::{RunningCanary, TagChange};
+use artifacts::{Artifacts, TagWrite};
+use auth::policy::{AdminPermit, Permission, ProjectPermit, Resource, Verb, recheck_admin_permit, recheck_permit};
 use content::{ArtifactError, proven};
 use gates::{EvidenceSource, RefusalKind};
+use model::permission::RELEASE;
 use model::{ModelError, ModelTransaction, StoredItem as _};
 use protocol::placement::{PlacedSite, override_at};
 use protocol::record::governed::TagOverride;
 use protocol::record::{KindValue as _, RecordKind, ScopeId};
 use protocol::trust::LevelRefusal;
 use protocol::{Digest, Reference, RepositoryName, Tag};
+use registry::PullObstacle;
 use resources::invalid;
 use storage::error::InternalError;
-use storage::meta::MetaError;
+use storage::meta::{AuditContext, MetaError};
 
 use crate::{Placement, SHOWN_TAGS};
 pub use kind::TagOverrideKind;
-
-/// The records of a tag that a rollback reads, and the versions that it tries.
-const MAX_HISTORY: usize = 1000;
-const MAX_TRIED: usize = 32;
 
 /// A move or a rollback.
 #[derive(Debug)]
@@ -35,13 +33,19 @@ pub struct TagCommand {
     pub name: RepositoryName,
     /// The tag.
     pub tag: Tag,
-    /// The new version; `None` for a rollback.
+    /// The new version. A rollback needs none.
     pub to: Option<Reference>,
+    /// Whether the tag goes back, or an override ends.
+    pub is_rollback: bool,
+    /// Whether the override is a hold. By default it is if an administrator orders the tag's own version.
+    pub hold: Option<bool>,
     /// The selector of an override.
     pub at: Option<String>,
     /// Whether nothing is written.
     pub dry_run: bool,
-    /// The right to change overrides.
+    /// The right to change canaries.
+    pub release: Option<ProjectPermit>,
+    /// The right to change holds.
     pub admin: Option<AdminPermit>,
 }
 
@@ -57,6 +61,25 @@ fn conflict(text: String) -> ArtifactError {
     ModelError::InUse(text).into()
 }
 
+fn refused(text: &str) -> ArtifactError {
+    ModelError::Refused(text.into()).into()
+}
+
+/// Refuses what would change a hold or outrank one, for a caller who is no system administrator.
+fn check_holds(plan: &Plan, overrides: &[TagOverride], sites: &[PlacedSite]) -> Result<(), ArtifactError> {
+    if plan.ended.iter().chain(&plan.saved).any(|it| it.hold) {
+        return Err(refused("only a system administrator may start, change or end a hold"));
+    }
+    let holds = Vec::from_iter(overrides.iter().filter(|it| it.hold).cloned());
+    let all = [&holds, plan.saved.as_slice()].concat();
+    let is_taken = |site: &&PlacedSite| override_at(&holds, site).is_some_and(|it| override_at(&all, site) != Some(it));
+    let taken = Vec::from_iter(sites.iter().filter(is_taken).map(|site| site.name.as_str()));
+    if taken.is_empty() {
+        return Ok(());
+    }
+    Err(refused(&format!("a system administrator holds {}: select other sites", site::some(taken.into_iter()))))
+}
+
 impl Placement {
     /// Moves a tag or takes it back.
     pub async fn change_tag(
@@ -66,12 +89,12 @@ impl Placement {
         command: &TagCommand,
         request: &Arc<str>,
     ) -> Result<TagChange, ArtifactError> {
-        let (TagCommand { name, tag, at, admin, .. }, scope) = (command, permit.project().scope);
+        let (TagCommand { name, tag, at, admin, release, .. }, scope) = (command, permit.project().scope);
         proven(permit, Permission::new(Resource::Repository, Verb::Push), name)?;
         if permit.project().proxied.is_some() {
             return Err(ArtifactError::OfAnother);
-        } else if at.is_some() && admin.is_none() {
-            return Err(ModelError::Refused("only a system administrator may select sites".into()).into());
+        } else if at.is_some() && !release.as_ref().is_some_and(|it| it.covers(RELEASE, name)) {
+            return Err(refused("selecting sites needs the permission release:create"));
         } else if at.is_some() && !self.model.may_govern() {
             return Err(ModelError::NotHere.into());
         } else if let Some(rule) = self.projects.immutable_tags(name).rule_for(name, tag.as_str()) {
@@ -90,21 +113,26 @@ impl Placement {
             let mut versions = sites.iter().filter_map(|site| override_at(&overrides, site)?.digest);
             plan.from = versions.find(|it| plan.from == plan.to && Some(*it) != plan.to).or(plan.from);
         }
-        if !plan.ended.is_empty() && !self.model.may_govern() {
+        if admin.is_none() {
+            check_holds(&plan, &overrides, &sites)?;
+        }
+        // The canaries of a withdrawn version lapse at every site, so a rollback needs no authority.
+        let only_lapses = command.is_rollback && at.is_none();
+        if !plan.ended.is_empty() && !only_lapses && !self.model.may_govern() {
             return Err(ModelError::NotHere.into());
         }
         let mut pending = false;
         if let Some(to) = plan.to.filter(|_| at.is_none() && plan.to != plan.from) {
             pending = self.gates.would_hold(name, &to).await?;
             if !command.dry_run {
-                artifacts.set_tag(permit, name, to, tag.clone(), request).await?;
+                let how = if command.is_rollback { TagWrite::Rollback } else { TagWrite::Move };
+                artifacts.set_tag(permit, name, to, (tag.clone(), how), request).await?;
             }
         }
         plan.ended.retain(|_| !pending);
-        if let Some(admin) =
-            admin.as_ref().filter(|_| !command.dry_run && (plan.saved.is_some() || !plan.ended.is_empty()))
-        {
-            self.write_overrides(admin, scope, &plan, request).await?;
+        let writes = !command.dry_run && self.model.may_govern() && (plan.saved.is_some() || !plan.ended.is_empty());
+        if let Some(release) = release.as_ref().filter(|_| writes) {
+            self.write_overrides((release, admin.as_ref()), scope, &plan, request).await?;
         }
         overrides.retain(|it| plan.ended.iter().chain(&plan.saved).all(|other| other.id != it.id));
         overrides.extend(plan.saved.clone());
@@ -113,7 +141,18 @@ impl Placement {
             tag,
             overrides.iter().map(|it| it.digest).chain([plan.from, plan.to]).flatten().collect(),
         )?;
-        let mut notes: Vec<_> = plan.ended.iter().map(|it| format!("The override for {} ends.", it.sites)).collect();
+        let mut notes: Vec<_> = plan
+            .ended
+            .iter()
+            .filter(|_| plan.saved.is_none())
+            .map(|it| format!("The override for {} ends.", release.as_ref().map_or("its canary", |_| &it.sites)))
+            .collect();
+        if let Some(saved) = &plan.saved {
+            notes.push(
+                if saved.hold { "This is a hold: it stays until it is ended." } else { "This is a canary." }.into(),
+            );
+        }
+        let mut canaries = Vec::new();
         let winners: Vec<_> = sites.iter().map(|site| override_at(&overrides, site)).collect();
         for other in overrides.iter().filter(|it| Some(*it) != plan.saved.as_ref() && winners.contains(&Some(*it))) {
             let digest = other.digest.map(|it| it.to_string()).unwrap_or_default();
@@ -121,10 +160,13 @@ impl Placement {
             let kept = site::some(
                 sites.iter().zip(&winners).filter(|(_, it)| **it == Some(other)).map(|(site, _)| site.name.as_str()),
             );
-            let how = admin.as_ref().map_or_else(
+            let selector = (admin.is_some() || release.is_some() && !other.hold).then(|| other.sites.clone());
+            let how = selector.as_ref().map_or_else(
                 || "An administrator can end it.".into(),
-                |_| format!("To end it: portolan tag rollback {name}:{tag} --at '{}'", other.sites),
+                |at| format!("To end it: portolan tag rollback {name}:{tag} --at '{at}'"),
             );
+            let canary = RunningCanary { version: version.clone(), sites: kept.clone(), at: selector };
+            canaries.extend((!other.hold).then_some(canary));
             notes.push(format!("An override keeps {kept} at {version}. {how}"));
         }
         // After the end of an override, its sites may change to the version of another.
@@ -133,10 +175,8 @@ impl Placement {
         plan.to = next.first().filter(|first| ends && next.iter().all(|it| it == *first)).map_or(plan.to, |it| *it);
         let follows = |winner: Option<&TagOverride>| ends || winner.is_none_or(|it| it.digest == plan.to);
         let (reached, passed): (Vec<_>, Vec<_>) = sites.iter().zip(winners).partition(|(_, it)| follows(*it));
-        // A change passes a hold by, and that of the whole tag also a canary, unless it takes the canary's version back.
-        let is_unreached = |winner: &TagOverride| {
-            reached.is_empty() || !winner.hold && (at.is_some() || command.to.is_none() && winner.digest == plan.from)
-        };
+        // A change passes a hold by, and that of the whole tag also a canary.
+        let is_unreached = |winner: &TagOverride| reached.is_empty() || !winner.hold && at.is_some();
         let unreached = passed.iter().filter(|(_, it)| it.is_some_and(is_unreached));
         Ok(TagChange {
             repository: name.to_string(),
@@ -148,6 +188,7 @@ impl Placement {
             unreached: unreached.map(|(site, _)| site.name.clone()).collect(),
             pending,
             notes,
+            canaries,
         })
     }
 
@@ -180,7 +221,10 @@ impl Placement {
                 return Ok(Plan { from, to: current, saved: None, ended: same });
             }
             (None, None) => self.previous_version(name, tag).await?.ok_or_else(|| {
-                conflict(format!("{name}:{tag} has no earlier version that can be pulled: choose one with `tag move`"))
+                let canary = if overrides.iter().any(|it| !it.hold) { ", or end its canary with --at" } else { "" };
+                conflict(format!(
+                    "{name}:{tag} has no earlier version that can be pulled: choose one with --to{canary}"
+                ))
             })?,
             (Some(to), _) => self.store.meta().artifact(name, to)?.ok_or(ArtifactError::UnknownArtifact)?.digest,
         };
@@ -189,8 +233,17 @@ impl Placement {
         }
         let Some(at) = at else {
             // A canary has done its work when its version is released, or taken back.
-            let settled = if command.to.is_some() { Some(to) } else { current };
-            let ended = overrides.iter().filter(|it| command.admin.is_some() && !it.hold && it.digest == settled);
+            let mut line = self.store.meta().tag_line(name, tag)?;
+            line.withdrawn.clear();
+            line.release(to, Some(self.clock.now()));
+            let is_settled = |digest| {
+                if command.is_rollback {
+                    line.withdrawn_at(&digest).is_some()
+                } else {
+                    command.release.is_some() && digest == to
+                }
+            };
+            let ended = overrides.iter().filter(|it| !it.hold && it.digest.is_some_and(is_settled));
             return Ok(Plan { from, to: Some(to), saved: None, ended: ended.cloned().collect() });
         };
         let (trust, needed) = (self.store.meta().trust(), TagOverride::SINCE);
@@ -201,44 +254,78 @@ impl Placement {
         } else if Some(to) != current && self.gates.would_hold(name, &to).await? {
             return Err(conflict(format!("{name}:{tag} was not moved: a gate keeps the tags of {to} pending")));
         }
-        let hash = Digest::sha256(format!("{name}:{tag} {at}").as_bytes()).to_string();
+        let hold = command.hold.unwrap_or(Some(to) == current && command.admin.is_some());
+        // A hold never takes over a canary's record, which another authority may be removing.
+        let (same, ended): (Vec<_>, _) = same.into_iter().partition(|it| it.hold == hold);
+        let hash = Digest::sha256(format!("{name}:{tag} {at} {hold} {}", self.clock.now().0).as_bytes()).to_string();
         let saved = same.into_iter().next().unwrap_or_else(|| TagOverride {
             name: format!("{:.40}-{:.8}", tag.as_str(), hash.trim_start_matches("sha256:")),
             repository: name.path().to_owned(),
             tag: tag.to_string(),
             sites: at.clone(),
-            hold: Some(to) == current,
+            hold,
             ..TagOverride::default()
         });
         let priority = overrides.iter().map(|it| it.priority.saturating_add(1)).max().unwrap_or(0);
-        Ok(Plan {
-            from,
-            to: Some(to),
-            saved: Some(TagOverride { digest: Some(to), priority, ..saved }),
-            ended: Vec::new(),
-        })
+        Ok(Plan { from, to: Some(to), saved: Some(TagOverride { digest: Some(to), priority, ..saved }), ended })
     }
 
     async fn write_overrides(
         &self,
-        admin: &AdminPermit,
+        (release, admin): (&ProjectPermit, Option<&AdminPermit>),
         scope: ScopeId,
         plan: &Plan,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let decide = |draft: &mut ModelTransaction<'_>| {
-            recheck_admin_permit(draft.snapshot, admin)?;
+            recheck_permit(draft.snapshot, release)?;
+            admin.map_or(Ok(()), |admin| recheck_admin_permit(draft.snapshot, admin))?;
             for ended in &plan.ended {
-                let stored = TagOverride::get(draft.snapshot, Some(scope), ended.id).filter(|it| it == ended);
-                draft.remove_item(Some(scope), &stored.ok_or(ModelError::Contended)?);
+                match TagOverride::get(draft.snapshot, Some(scope), ended.id) {
+                    Some(stored) if stored != *ended => return Err(ModelError::Contended),
+                    Some(stored) => draft.remove_item(Some(scope), &stored),
+                    None => {}
+                }
             }
             if let Some(new) = &plan.saved {
                 let old = TagOverride::get(draft.snapshot, Some(scope), new.id);
+                if old.as_ref().is_some_and(|old| old.hold != new.hold) {
+                    return Err(ModelError::Contended);
+                }
                 self.resources.save_in_draft::<TagOverrideKind>(draft, Some(scope), old.as_ref(), new.clone())?;
             }
             Ok(())
         };
-        self.model.change(&self.audit.act(admin.actor(), request), decide).await
+        self.model.change(&self.audit.act(release.actor(), request), decide).await
+    }
+
+    /// Removes the canaries that are over, so that they don't return with an unblock, and older sites leave them too.
+    pub(crate) async fn remove_lapsed_canaries(&self) -> Result<(), ArtifactError> {
+        let canaries: Vec<(_, RepositoryName, _)> = self.model.read(|snapshot| {
+            let named = snapshot.tag_overrides().all().filter(|(_, it)| !it.hold).filter_map(|(scope, it)| {
+                let project = snapshot.project_of(scope).filter(|it| !snapshot.is_behind(it))?;
+                Some((Some(*scope), format!("{}/{}", project.name, it.repository).parse().ok()?, it.clone()))
+            });
+            named.collect()
+        });
+        for (scope, name, canary) in canaries {
+            let Some(digest) = canary.digest.filter(|_| self.model.may_govern()) else { continue };
+            // A block may name one of its platforms.
+            let pull = self.registry.availability(&name, &Reference::Digest(digest), &BTreeSet::new()).await?;
+            if self.registry.has_lapsed(&name, &canary) || matches!(pull.refusal(), Some(PullObstacle::Blocked)) {
+                let decide = |draft: &mut ModelTransaction<'_>| {
+                    if TagOverride::get(draft.snapshot, scope, canary.id).as_ref() == Some(&canary) {
+                        draft.remove_item(scope, &canary);
+                    }
+                    Ok::<_, ModelError>(())
+                };
+                let (actor, request, at) = ("portolan".into(), "canary".into(), self.clock.now());
+                self.model
+                    .change(&AuditContext { actor, at, request, via: storage::meta::ActorOrigin::default() }, decide)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// The sites that may serve a repository, by name.
@@ -268,19 +355,14 @@ impl Placement {
             .map(|it| it.reason))
     }
 
-    /// The version before the tag's current one that exists and is not refused. A return to a version drops those after
-    /// it, so a second rollback goes further back, and never releases the bad version again.
-    async fn previous_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
-        let (meta, current, mut line) = (self.store.meta(), self.registry.newest_version(name, tag)?, Vec::new());
-        let history = meta.tag_history(name, tag, MAX_HISTORY)?;
-        let former = meta.former_targets(name, tag)?;
-        let valid = history.iter().filter(|it| !it.is_void).filter_map(|it| it.digest);
-        for digest in valid.chain(former.iter().map(|(digest, _)| *digest)).rev().chain(current) {
-            line.truncate(line.iter().position(|it| *it == digest).unwrap_or(line.len()));
-            line.push(digest);
+    /// The version to which a rollback goes: the last in the tag's line that exists and is not refused.
+    #[base::boxed]
+    pub async fn previous_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
+        if protocol::selection::attachment_subject(tag.as_str()).is_some() {
+            return Ok(None);
         }
-        line.retain(|digest| Some(*digest) != current);
-        for digest in line.into_iter().rev().take(MAX_TRIED) {
+        let current = self.registry.newest_version(name, tag)?;
+        for digest in self.store.meta().tag_line(name, tag)?.good.into_iter().filter(|it| Some(*it) != current) {
             if self.content.lists(name, &Reference::Digest(digest))?
                 && self.refusal_to_release(name, digest, EvidenceSource::Local).await?.is_none()
             {

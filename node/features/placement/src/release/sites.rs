@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api_types::release::{TagSite, TagSiteState as State, TagSites};
 use api_types::sites::{SiteOverview, SiteState};
-use auth::policy::{AccessTarget, AdminPermit, Permission, ProjectPermit, Resource, Verb, rights};
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -88,9 +88,11 @@ impl Placement {
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
         let is_download = |it: &PullObstacle| matches!(it, PullObstacle::NotStored | PullObstacle::PartlyStored);
+        let lacks_replacement = registry.replace_withdrawn(name, tag).await?;
+        let falls_back = registry.is_stale(name, tag) || pull.offline.is_ok() && !registry.can_store();
         let served = match pull.online() {
             Ok(digest) => Some(digest),
-            Err(_) if registry.is_stale(name, tag) => pull.offline.clone().ok(),
+            Err(_) if falls_back || lacks_replacement => pull.offline.clone().ok(),
             Err(why) => pull.versions.first().filter(|_| is_download(&why)).map(|it| it.digest),
         };
         let (obstacle, failure) = match expected {
@@ -165,7 +167,7 @@ impl Placement {
     /// The version of a tag that each site serves, and those that it reports in use.
     pub async fn tag_sites(
         &self,
-        (permit, admin): (&ProjectPermit, Option<&AdminPermit>),
+        (permit, release): (&ProjectPermit, Option<&ProjectPermit>),
         (name, tag): (&RepositoryName, &Tag),
         metered: bool,
         filter: Option<&SiteFilter>,
@@ -190,7 +192,7 @@ impl Placement {
             overrides.iter().map(|it| it.digest).chain([digest, previous]).flatten().collect();
         named.extend(sites.iter().flat_map(|it| it.in_use.iter().flatten().chain(&it.served)));
         let versions = self.version_names(name, tag, named)?;
-        let overrides = overrides.iter().filter(|_| admin.is_some()).map(super::kind::to_response).collect();
+        let overrides = overrides.iter().filter(|_| release.is_some()).map(super::kind::to_response).collect();
         Ok(TagSites {
             repository: name.to_string(),
             tag: tag.to_string(),

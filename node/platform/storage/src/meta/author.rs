@@ -18,6 +18,7 @@ use protocol::record::{
     RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord,
     ValueLayout as _,
 };
+use protocol::tag_line::TagLine;
 use protocol::trust::{IdBlock, MeshTrust};
 use protocol::view::{Topic, View, ViewStore};
 use protocol::{Digest, Timestamp};
@@ -285,6 +286,11 @@ impl From<u32> for Era {
 pub(super) fn tagged(digest: Option<Digest>, era: impl Into<Era>) -> Vec<u8> {
     let Era { epoch, home } = era.into();
     TagValue::new(digest, epoch, home).to_bytes()
+}
+
+/// The same for a record that sets a tag, with its line.
+pub(super) fn released(digest: Digest, era: Era, line: TagLine) -> Vec<u8> {
+    TagValue { line, ..TagValue::new(Some(digest), era.epoch, era.home) }.to_bytes()
 }
 
 /// Encodes the value of a manifest record, with as many `claims` as fit. Returns `None` if it has too many children.

@@ -107,6 +107,7 @@ pub(crate) fn manifest(repo: &str, name: &str) -> PublishManifest {
         media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
         tags: Vec::new(),
         tags_are_new: false,
+        is_rollback: false,
         source_pushed: None,
         blobs: Vec::new(),
         optional_blobs: Vec::new(),

@@ -94,6 +94,8 @@ pub struct PublishManifest {
     pub tags: Vec<Tag>,
     /// Whether these tags must not exist yet.
     pub tags_are_new: bool,
+    /// Whether the tags go back, which withdraws their later versions.
+    pub is_rollback: bool,
     /// Blobs that must be linked in this repository, and are pinned by it.
     pub blobs: Vec<Needed>,
     /// Blobs that may be absent (non-distributable layers). They are pinned whenever they arrive.
@@ -139,6 +141,7 @@ impl PublishManifest {
             media_type: parsed.kind().media_type(),
             tags: Vec::new(),
             tags_are_new: false,
+            is_rollback: false,
             blobs: required.iter().map(|blob| Needed { digest: blob.digest, size: blob.size }).collect(),
             optional_blobs: optional.iter().map(|blob| blob.digest).collect(),
             children: parsed.children().iter().map(|child| child.digest).collect(),

@@ -97,6 +97,9 @@ pub enum MetaError {
     /// Pipelines written for Harbor match "configured as immutable".
     #[error("the tag is configured as immutable: {0}")]
     Immutable(Box<protocol::view::ImmutableRefusal>),
+    /// Refused because it would delete the version of a tag override.
+    #[error("{0}")]
+    Overridden(String),
     /// Refused because a blob that came after its manifest would exceed the project's quota; nothing was written.
     #[error(
         "the project uses {used} of its {limit} bytes and this blob would add {adds}: delete unused images, or ask an \
@@ -345,6 +348,8 @@ pub struct TagVersion {
     pub record: RecordId,
     /// Whether the view rejects the record, for example because its author was revoked. Only a history sets it.
     pub is_void: bool,
+    /// The line that the record carries.
+    pub line: protocol::tag_line::TagLine,
 }
 
 impl TagVersion {
@@ -357,7 +362,14 @@ impl TagVersion {
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
         let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record is not about a tag") };
         let (actor, at) = (actor_name(&body.actor).into(), held.record.time().moment());
-        Ok(Self { digest: tagged.digest, actor, at, record: held.record.id(), is_void: false })
+        Ok(Self {
+            digest: tagged.digest,
+            actor,
+            at,
+            record: held.record.id(),
+            is_void: false,
+            line: tagged.line.bounded(),
+        })
     }
 }
 

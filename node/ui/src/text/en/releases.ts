@@ -48,6 +48,7 @@ export default {
   versionHint: 'A tag or a digest of this repository.',
   onlySome: 'Only at some sites',
   hold: 'Keep them back: later releases pass them by',
+  selector: 'Sites',
   sitesHint: 'Names, prefixes such as shop-*, or site labels.',
   preview: 'Preview',
   plan: (tag: string, from: string, to: string) =>

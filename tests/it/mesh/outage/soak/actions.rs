@@ -1,6 +1,6 @@
 //! The work of users, and the faults. Each action leaves all sites running, with their lines up.
 
-use super::canary::canary;
+use super::canary::{canary, rollback};
 use super::projects::changing_projects;
 use super::tenant::careless_tenant;
 use super::*;
@@ -25,6 +25,7 @@ actions!(
     private_release,
     build_cache_beside_release,
     canary,
+    rollback,
     block,
     delete,
     clean_up,
@@ -205,13 +206,7 @@ fn clean_up(fleet: &mut Soak) {
 /// Writes enough outdated records for a cut, and waits for it.
 fn cut_history(fleet: &mut Soak) {
     let (seed, hq) = (fleet.name("churn"), fleet.hq());
-    let (before, churn) = (last_cut(hq), push::image(&hq.admin(), "library/churn", "0", &seed));
-    for batch in 0..2 {
-        let tags = Vec::from_iter((0..90).map(|number| format!("tag=t{batch}-{number}"))).join("&");
-        push::manifest(&hq.admin(), "library/churn", &format!("{}?{tags}", churn.digest), &churn.manifest).expect(201);
-    }
-    run(hq, &format!("artifact delete library/churn@{}", churn.digest));
-    wait::until("a cut", SOON, || (last_cut(hq) != before).then_some(()));
+    cause_cut(hq, &seed);
 }
 
 fn cached_pull(fleet: &mut Soak) {

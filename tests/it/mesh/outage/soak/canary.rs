@@ -20,3 +20,21 @@ pub(super) fn canary(fleet: &mut Soak) {
     run(fleet.hq(), &format!("tag rollback {APP}:stable --at {site} --wait --timeout 90s"));
     assert_eq!(fleet.pull(at, "stable").as_ref(), Ok(&fleet.live.last().unwrap().digest));
 }
+
+/// A blocked canary ends, a hold outlasts a rollback, and no outage brings the withdrawn version back.
+pub(super) fn rollback(fleet: &mut Soak) {
+    (0..2).for_each(|_| actions::release(fleet));
+    fleet.settle();
+    let [good, bad] = fleet.live.last_chunk().cloned().unwrap();
+    let at = fleet.pick_site(SHOPS);
+    let site = format!("--at {}", fleet.sites[at].name);
+    let tag =
+        |fleet: &Soak, command: &str| run(fleet.hq(), &format!("tag {command} {APP}:stable --wait --timeout 90s"));
+    tag(fleet, &format!("move --to stable --hold {site}"));
+    tag(fleet, "rollback");
+    assert_eq!(fleet.pull(at, "stable").as_ref(), Ok(&bad.digest));
+    tag(fleet, &format!("move --to {} {site}", bad.tag));
+    run(fleet.hq(), &format!("artifact block {} --reason crashes", bad.digest));
+    fleet.live.last_mut().unwrap().is_blocked = true;
+    assert_eq!(fleet.check_offline(at)["stable"], Ok(good.digest));
+}

@@ -96,10 +96,6 @@ fn gateway(fleet: &Fleet, failure: Arc<AtomicU16>) -> Server {
     })
 }
 
-fn last_cut(node: &TestNode) -> Value {
-    node.admin().get("/api/v2.0/mesh/node/status").json()["history"]["last_cut"].take()
-}
-
 impl Soak {
     fn start(seed: u64) -> Self {
         let mut key = [0; 32];

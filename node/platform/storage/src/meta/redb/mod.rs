@@ -58,6 +58,7 @@ mod shared;
 mod snapshot;
 mod tables;
 mod tag_index;
+mod tag_lines;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod testing;
 #[cfg(test)]

@@ -71,8 +71,9 @@ impl Writing<'_> {
         }
         let moved = old.map(|old| [old.to_string(), digest.to_string()]);
         self.emit(&publish.act, what.replacing(GovernedKind::Item(RecordKind::MANIFEST), "digest", moved))?;
-        let value = author::tagged(Some(*digest), era);
         for tag in &tags {
+            let line = self.next_line((scope, repository, tag), *digest, publish.is_rollback.then_some(now))?;
+            let value = author::released(*digest, era, line);
             self.write_record(Topic::tag(scope, repository, tag), Some(&value), publish.due, &publish.act)?;
         }
         Ok(PublishOutcome::Done { created })
@@ -381,7 +382,8 @@ impl Writing<'_> {
         let moved = row.filter(|row| row.digest != digest).map(|row| [row.digest.to_string(), digest.to_string()]);
         let what = EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest };
         self.emit(act, what.replacing(GovernedKind::Item(RecordKind::TAG), "digest", moved))?;
-        self.write_decided_record(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
+        let line = self.next_line((scope, repository, tag), digest, None)?;
+        self.write_decided_record(topic, Some(&author::released(digest, era, line)), *due, act)?;
         Ok(DecideTagOutcome::Done(digest))
     }
 

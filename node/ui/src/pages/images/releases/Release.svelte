@@ -119,4 +119,4 @@
     {/if}
   </Dialog>
 {/if}
-{#if asked}<ChangeDialog {...asked} {repository} {tag} {tags} onclose={() => (asked = undefined)} />{/if}
+{#if asked}<ChangeDialog {...asked} {repository} {tag} {tags} maySelectSites={place.may('release', 'create')} onclose={() => (asked = undefined)} />{/if}

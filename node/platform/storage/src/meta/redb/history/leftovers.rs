@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::identity::NodeKey;
 use protocol::record::{Record, RecordKind, StoredRecord};
+use protocol::trust::MeshTrust;
 use protocol::view::{Topic, ViewStore as _};
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 
@@ -32,11 +33,20 @@ impl MetaStore {
         self.read(|view| {
             let project = view.projects()?.get::<ProjectRow>(name.project_str().as_bytes())?;
             let Some(ProjectRow { scope, .. }) = project else { return Ok(Vec::new()) };
-            let mut targets: FormerTargets =
-                view.history()?.get(&former(&Topic::tag(scope, name, tag)))?.unwrap_or_default();
-            targets.retain(|(.., author)| self.trust().compromised_since(author).is_none());
-            Ok(targets.into_iter().map(|(digest, at, _)| (digest, at)).collect())
+            view.history()?.former_targets(&Topic::tag(scope, name, tag), &self.trust())
         })
+    }
+}
+
+impl<T: redb::ReadableTable<&'static [u8], &'static [u8]>> tables::Rows<T> {
+    pub(in crate::meta::redb) fn former_targets(
+        &self,
+        tag: &Topic,
+        trust: &MeshTrust,
+    ) -> Result<Vec<(Digest, Timestamp)>, Failure> {
+        let mut targets: FormerTargets = self.get(&former(tag))?.unwrap_or_default();
+        targets.retain(|(.., author)| trust.compromised_since(author).is_none());
+        Ok(targets.into_iter().map(|(digest, at, _)| (digest, at)).collect())
     }
 }
 
@@ -92,8 +102,10 @@ impl Writing<'_> {
             return Ok(());
         }
         let mut targets: FormerTargets = self.tables.history.get(&former(topic))?.unwrap_or_default();
-        targets.retain(|(known, ..)| *known != digest);
+        // In records without a line, a return to a version stands for a rollback.
+        targets.retain(|(known, ..)| *known != digest || version.line.is_empty());
         targets.insert(0, (digest, version.at, held.record.author()));
+        targets.dedup_by_key(|(known, ..)| *known);
         targets.truncate(MAX_FORMER);
         self.tables.history.put(&former(topic), &targets)
     }

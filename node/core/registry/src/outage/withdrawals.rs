@@ -1,0 +1,75 @@
+//! The effects of rollbacks, blocks and deletes on a site's versions and canaries.
+
+use auth::PrincipalKind;
+use auth::policy::{AccessTarget, rights};
+use content::{ArtifactError, Purpose};
+use model::permission::RELEASE;
+use protocol::record::governed::TagOverride;
+use protocol::view::Topic;
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
+use storage::meta::{MetaError, TagVersion};
+
+use crate::Registry;
+
+/// The versions of a tag that are searched for the last one stored here.
+const MAX_SEARCHED: usize = 32;
+
+impl Registry {
+    /// The time at which a rollback withdrew a version. Pulls ask it, so it reads only the tag's newest records.
+    pub(super) fn withdrawn_at(&self, name: &RepositoryName, tag: &Tag, digest: &Digest) -> Option<Timestamp> {
+        let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope))?;
+        let heads = self.store.meta().heads(&Topic::tag(scope, name, tag)).ok()?;
+        heads.iter().filter_map(|head| TagVersion::read(head).ok()?.line.withdrawn_at(digest)).max()
+    }
+
+    /// Whether a canary is over: its version is blocked, deleted, or was withdrawn after the canary was ordered. Each
+    /// site decides that by itself, also before an authority has removed the override.
+    #[must_use]
+    pub fn has_lapsed(&self, name: &RepositoryName, canary: &TagOverride) -> bool {
+        let (Some(digest), Ok(tag), false) = (canary.digest, canary.tag.parse(), canary.hold) else { return false };
+        self.gates.is_denied(&digest)
+            || self.withdrawn_at(name, &tag, &digest) >= Some(canary.updated)
+            || matches!(self.store.meta().deleted_manifest(name, &digest), Ok(Some(_)))
+    }
+
+    /// Whether the last version of a tag that this site stores is withdrawn.
+    pub(super) async fn lacks_replacement(&self, name: &RepositoryName, tag: &Tag) -> Result<bool, ArtifactError> {
+        let line = self.store.meta().tag_line(name, tag)?;
+        if line.withdrawn.is_empty() {
+            return Ok(false);
+        }
+        let (platforms, mut versions) = (self.platforms_here(name).await?, self.valid_versions(name, tag)?);
+        versions.sort_by_key(|(digest, at)| std::cmp::Reverse((line.good.first() == Some(digest), *at)));
+        for (digest, _) in versions.into_iter().take(MAX_SEARCHED) {
+            if self.content.parts_for(name, digest, &platforms, Purpose::Run).await?.is_whole() {
+                return Ok(line.withdrawn_at(&digest).is_some());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Refuses the delete of an override's version, or with `None` of its repository, unless the caller may end it.
+    pub fn check_delete(
+        &self,
+        caller: PrincipalKind,
+        name: &RepositoryName,
+        digest: Option<&Digest>,
+    ) -> Result<(), MetaError> {
+        let may_end = |it: &TagOverride| {
+            self.model.read(|snapshot| {
+                rights::is_administrator(snapshot, caller)
+                    || !it.hold && rights::allows(snapshot, caller, RELEASE, AccessTarget::Repository(name))
+            })
+        };
+        let mut all = self.overrides_in(name, <[_]>::to_vec).into_iter();
+        let needs = |it: &TagOverride| digest.is_none_or(|digest| it.digest == Some(*digest));
+        let Some(it) = all.find(|it| needs(it) && !may_end(it) && !self.has_lapsed(name, it)) else { return Ok(()) };
+        let (kind, who) =
+            if it.hold { ("hold", "a system administrator") } else { ("canary", "an account with release:create") };
+        let version = it.digest.map(|it| it.to_string()).unwrap_or_default();
+        Err(MetaError::Overridden(format!(
+            "a {kind} makes some sites serve {version} as {name}:{}; {who} can end it",
+            it.tag
+        )))
+    }
+}
