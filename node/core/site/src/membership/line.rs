@@ -8,7 +8,6 @@ use std::time::Duration;
 use api_types::replication_status::ReplicationState;
 use base::cost::Mutex;
 use base::typed_size::read_rate;
-use protocol::Timestamp;
 
 use super::Site;
 use crate::{Calendar, Labels};
