@@ -94,8 +94,10 @@ impl TagLine {
                 line = step.line.clone();
             } else {
                 // Older sites record no intent, and take every return to a version for a rollback.
+                let is_rollback = step.line.is_empty() && line.good.contains(&step.digest)
+                    || line.good.first().is_some_and(|current| step.line.withdrawn_at(current).is_some());
                 parts.remove(&step.digest);
-                line.release(step.digest, line.good.contains(&step.digest).then_some(step.at));
+                line.release(step.digest, is_rollback.then_some(step.at));
             }
             line.good.retain(|it| !parts.contains(it));
         }
@@ -158,6 +160,7 @@ mod tests {
             ("1 2 <1 &3", "31", "2"),
             ("1 2 <1 &3 4 |", "431", "2"),
             ("1 2 <1 !2 !7 3", "31", "2"),
+            ("1 !7 2 1 3 <5", "512", "3"),
             ("1 2 a b c d e f g h i j 9 |", "921", ""),
             ("~1 ~a ~b ~9", "91", ""),
         ] {

@@ -121,8 +121,12 @@ impl Release {
                 let mut body = json!({ "at": at, "dry_run": change.dry_run });
                 if let Some(to) = to {
                     body["to"] = to.as_str().into();
-                } else if at.is_none() && !change.dry_run {
-                    body["at"] = change.meant_canary(session)?.into();
+                }
+                if at.is_none()
+                    && !change.dry_run
+                    && let Some(at) = change.meant_canary(session, body.clone())?
+                {
+                    body = json!({ "at": at });
                 }
                 change.run(session, "rollback", &body)
             }
@@ -136,8 +140,9 @@ impl Release {
 
 impl Change {
     /// During a canary, asks whether a rollback means it, and returns its selector. A script gets a warning.
-    fn meant_canary(&self, session: &mut Session<'_>) -> Result<Option<String>, Failure> {
-        let (name, body) = (&self.name, json!({ "dry_run": true }));
+    fn meant_canary(&self, session: &mut Session<'_>, mut body: Value) -> Result<Option<String>, Failure> {
+        let name = &self.name;
+        body["dry_run"] = true.into();
         let plan: Received<TagChange> = session.connection()?.send_for(&path(name, "rollback")?, &body, ANSWER)?;
         for RunningCanary { version, sites, .. } in &plan.canaries {
             let warning = format!("a canary serves {version} at {sites}. A rollback of the whole tag does not end it");

@@ -42,7 +42,7 @@ pub struct ImageFetch<'a> {
     pub pace: Option<Arc<dyn DownloadPace>>,
     /// Whether it keeps to the site's window, rate and monthly allowance, also without a pace.
     pub is_background: bool,
-    /// Whether an administrator ordered it, by a policy, an override or `keep`. No other takes room from the recycle bin.
+    /// Whether an administrator ordered it, by a policy, a hold or `keep`. No other takes room from the recycle bin.
     pub is_ordered: bool,
     /// Called for each part that has arrived.
     pub progress: &'a (dyn Fn(&ImagePart) + Sync),

@@ -77,7 +77,10 @@ impl Placement {
                 needed.extend(needed_by(versions, |part| ledger.includes(held, project.scope, part)));
             }
             for (successor, version) in versions.iter().zip(versions.iter().skip(1)) {
-                let is_recent = now.since(successor.written) < self.store.hold_period();
+                // Withdrawn versions come last, so the one before may be older.
+                let later = versions.iter().map(|it| it.written).filter(|at| *at > version.written);
+                let replaced = if successor.written < version.written { later.min() } else { None };
+                let is_recent = now.since(replaced.unwrap_or(successor.written)) < self.store.hold_period();
                 needed.extend((is_recent && Some(version.written) <= known_to_silent).then_some(version.digest));
             }
             tokio::task::coop::consume_budget().await;

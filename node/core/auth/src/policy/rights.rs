@@ -340,7 +340,8 @@ pub fn may_unseat(snapshot: &ModelSnapshot, who: PrincipalKind, role: u32, proje
 
 /// Whether `may` accepts all permissions of a role, or all those of a project administrator.
 fn has_all_of(snapshot: &ModelSnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
-    if role_permissions(PROJECT_ADMIN).iter().all(|permission| may(*permission)) {
+    // Harbor's permissions of a project administrator are enough: robots and roles were set up with only those.
+    if role_permissions(PROJECT_ADMIN).iter().all(|it| *it == model::permission::RELEASE || may(*it)) {
         return true;
     }
     if role_name(role).is_some() {

@@ -19,7 +19,9 @@ impl Registry {
     pub(super) fn withdrawn_at(&self, name: &RepositoryName, tag: &Tag, digest: &Digest) -> Option<Timestamp> {
         let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope))?;
         let heads = self.store.meta().heads(&Topic::tag(scope, name, tag)).ok()?;
-        heads.iter().filter_map(|head| TagVersion::read(head).ok()?.line.withdrawn_at(digest)).max()
+        let versions = heads.iter().filter_map(|head| TagVersion::read(head).ok());
+        // Sites check the time of a record, but not those in its line.
+        versions.filter_map(|it| Some(it.line.withdrawn_at(digest)?.min(it.at))).max()
     }
 
     /// Whether a canary is over: its version is blocked, deleted, or was withdrawn after the canary was ordered. Each

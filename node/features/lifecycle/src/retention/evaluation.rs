@@ -13,6 +13,7 @@ use placement::MANUAL;
 use protocol::placement::PlacedImage;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Label, PlacementPolicy};
+use protocol::release::ReleaseKind;
 use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
 use protocol::{Digest, RepositoryName, Timestamp};
 use resources::show_date;
@@ -248,7 +249,7 @@ impl RetentionSurvey {
         let is_shared = view.sites_for(&self.project).nth(1).is_some();
         let fallbacks = if is_shared { placement.fallbacks_at_sites(name).await? } else { BTreeSet::new() };
         let mut previous = BTreeSet::new();
-        for tag in images.iter().flat_map(|image| &image.tags) {
+        for tag in images.iter().filter(|it| it.release.kind != ReleaseKind::BuildCache).flat_map(|image| &image.tags) {
             let Ok(tag) = tag.parse() else { continue };
             previous.extend(placement.previous_version(name, &tag).await?);
             tokio::task::coop::consume_budget().await;

@@ -72,6 +72,16 @@ impl Placement {
         self.site.background_paused_until().map_or(Ok(()), |_| Err(ReplicationState::BudgetUsed.words()))
     }
 
+    /// Whether a set or a hold wants an image. Canaries and rollbacks need no administrator.
+    fn is_ordered_fetch(&self, target: &Target, digest: Digest) -> bool {
+        let is_in_set = self.in_use.sets().values().any(|set| set.to_fetch.contains(target));
+        is_in_set
+            || self.model.read(|snapshot| {
+                let all = snapshot.tag_overrides().of(&target.scope, target.repository.path());
+                all.iter().any(|it| it.hold && it.digest == Some(digest))
+            })
+    }
+
     /// Fetches no more than a pull could: the filters of a cache, and its limit to prefetched images, apply.
     async fn fetch_target(&self, target: &Target) -> Result<(), String> {
         self.check_allowance()?;
@@ -85,7 +95,7 @@ impl Placement {
             match &cache {
                 _ if self.gates.is_denied(&digest) => continue,
                 Some(cache) => self.fetch_into_cache(cache, digest, target).await?,
-                None => self.fetch_pulled_image(name, digest, platforms, true).await?,
+                None => self.fetch_pulled_image(name, digest, platforms, self.is_ordered_fetch(target, digest)).await?,
             }
             for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
                 if part.is_manifest && part.is_judged() {

@@ -132,7 +132,7 @@ impl Placement {
         plan.ended.retain(|_| !pending);
         let writes = !command.dry_run && self.model.may_govern() && (plan.saved.is_some() || !plan.ended.is_empty());
         if let Some(release) = release.as_ref().filter(|_| writes) {
-            self.write_overrides((release, admin.as_ref()), scope, &plan, request).await?;
+            self.write_overrides((release, admin.as_ref()), scope, (&plan, &overrides), request).await?;
         }
         overrides.retain(|it| plan.ended.iter().chain(&plan.saved).all(|other| other.id != it.id));
         overrides.extend(plan.saved.clone());
@@ -148,6 +148,7 @@ impl Placement {
             .map(|it| format!("The override for {} ends.", release.as_ref().map_or("its canary", |_| &it.sites)))
             .collect();
         if let Some(saved) = &plan.saved {
+            notes.extend(plan.ended.iter().filter(|it| it.hold).map(|it| format!("The hold for {} ends.", it.sites)));
             notes.push(
                 if saved.hold { "This is a hold: it stays until it is ended." } else { "This is a canary." }.into(),
             );
@@ -274,7 +275,7 @@ impl Placement {
         &self,
         (release, admin): (&ProjectPermit, Option<&AdminPermit>),
         scope: ScopeId,
-        plan: &Plan,
+        (plan, seen): (&Plan, &[TagOverride]),
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let decide = |draft: &mut ModelTransaction<'_>| {
@@ -289,7 +290,9 @@ impl Placement {
             }
             if let Some(new) = &plan.saved {
                 let old = TagOverride::get(draft.snapshot, Some(scope), new.id);
-                if old.as_ref().is_some_and(|old| old.hold != new.hold) {
+                let all = draft.snapshot.tag_overrides().of(&scope, &new.repository);
+                let has_new_hold = all.iter().any(|it| it.hold && it.tag == new.tag && !seen.contains(it));
+                if has_new_hold && admin.is_none() || old.as_ref().is_some_and(|old| old.hold != new.hold) {
                     return Err(ModelError::Contended);
                 }
                 self.resources.save_in_draft::<TagOverrideKind>(draft, Some(scope), old.as_ref(), new.clone())?;

@@ -415,7 +415,13 @@ impl Conflict {
     /// Whether there is a choice to make. There is none if all heads have the same value, for a manifest, which its
     /// digest defines, or for an upstream's response, which is fetched again.
     fn is_disputed(&self) -> bool {
-        let mut said = self.heads.iter().map(|head| head.record.value());
+        let mut said = self.heads.iter().map(|head| {
+            match head.value.as_deref().map(|value| Value::read(self.topic.kind, value)) {
+                // Sites that agree on a version may have recorded different lines.
+                Some(Ok(Value::Tagged(tag))) => (Some((tag.digest, tag.epoch, tag.home)), None),
+                _ => (None, head.record.value()),
+            }
+        });
         let first = said.next();
         self.topic.kind.can_conflict()
             && (self.count > self.heads.len() as u64 || said.any(|other| Some(other) != first))

@@ -83,7 +83,8 @@ impl Writing<'_> {
         if attachment_subject(tag.2.as_str()).is_some() {
             return Ok(TagLine::default());
         }
-        let mut line = self.tables.tag_line(tag, &self.trust, Some(digest))?;
+        // A rollback withdraws the current version even if that is a part of its target.
+        let mut line = self.tables.tag_line(tag, &self.trust, rollback.is_none().then_some(digest))?;
         if !line.is_empty() {
             line.release(digest, rollback);
         }

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Api } from '@/api/client';
   import { resource, type Resource } from '@/frame/resource.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Card, Dialog, Load, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/releases';
@@ -86,9 +87,9 @@
                     {t.promote}
                   </button>
                 {/if}
-                <button class="small" aria-label={t.endNamed(at)} onclick={() => ask(t.endNamed(at), t.end, { at })}>
+                {#if session.isAdmin || !hold}<button class="small" aria-label={t.endNamed(at)} onclick={() => ask(t.endNamed(at), t.end, { at })}>
                   {t.end}
-                </button>
+                </button>{/if}
               </div>
             </td>
           {/snippet}

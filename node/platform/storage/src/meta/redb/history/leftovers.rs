@@ -102,8 +102,9 @@ impl Writing<'_> {
             return Ok(());
         }
         let mut targets: FormerTargets = self.tables.history.get(&former(topic))?.unwrap_or_default();
-        // In records without a line, a return to a version stands for a rollback.
-        targets.retain(|(known, ..)| *known != digest || version.line.is_empty());
+        // A repeated version stands for a rollback. That is all that is left of one if an older site wrote the head.
+        let withdraws = targets.first().is_some_and(|(last, ..)| version.line.withdrawn_at(last).is_some());
+        targets.retain(|(known, ..)| *known != digest || version.line.is_empty() || withdraws);
         targets.insert(0, (digest, version.at, held.record.author()));
         targets.dedup_by_key(|(known, ..)| *known);
         targets.truncate(MAX_FORMER);

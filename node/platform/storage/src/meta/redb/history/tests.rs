@@ -374,6 +374,16 @@ async fn a_late_index_keeps_its_child_and_a_late_tag_leaves_no_anchor() {
 }
 
 #[tokio::test]
+async fn sites_that_reach_one_version_by_different_lines_are_in_no_conflict() {
+    let (_, [hub, edge]) = mesh().await;
+    hub.push("old", &["latest"], 20).await;
+    hub.push("new", &["latest"], 30).await;
+    edge.push("new", &["latest"], 40).await;
+    hub.hear(&edge).await;
+    assert!(hub.conflicts(9).unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
     let (_, [hub]) = mesh().await;
     for (name, time) in [("untagged", 20), ("deleted", 40)] {
@@ -454,6 +464,10 @@ async fn delete_that_is_cut_before_a_follower_reads_it_stays_in_the_listing_chan
 #[tokio::test]
 async fn deferred_records_are_synced_before_anything_relies_on_them() {
     let (root, [hub, edge]) = mesh().await;
+    // A site's first line comes with a statement of its level, which is never deferred.
+    hub.push("first", &["new"], 20).await;
+    hub.push("second", &["new"], 30).await;
+    edge.hear(&hub).await;
     let survives = async || Node::open(edge.disk.kill(), &edge.author).ids() == edge.ids();
     let receive = async || {
         let (known, mut records) = (edge.ids(), hub.everything());
