@@ -27,7 +27,9 @@
   let { repository, tag, tags, maySelectSites, title, submit, given, onclose }: Props = $props();
 
   const form = $state({ to: '', onlySome: false, sites: '', hold: false });
-  const sites = resource(async () => (form.onlySome && session.isAdmin ? (await loadSites()).filter(isMember) : undefined));
+  const sites = resource(async () =>
+    form.onlySome && session.isAdmin ? (await loadSites()).filter(isMember) : undefined,
+  );
   const change: Change = $derived(
     given ?? { to: form.to.trim(), ...(form.onlySome && { at: listOf('sites', form.sites).join(), hold: form.hold }) },
   );
@@ -73,8 +75,8 @@
       />
       {#if maySelectSites}<Check label={t.onlySome} bind:checked={form.onlySome} />{/if}
       {#if form.onlySome && !session.isAdmin}
-<Field label={t.selector} hint={t.sitesHint} required bind:value={form.sites} />
-{:else if form.onlySome}
+        <Field label={t.selector} hint={t.sitesHint} required bind:value={form.sites} />
+      {:else if form.onlySome}
         <Load from={sites}>
           {#snippet children(all)}<SiteSelector sites={all!} hint={t.sitesHint} bind:text={form.sites} />{/snippet}
         </Load>

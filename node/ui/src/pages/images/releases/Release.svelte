@@ -87,9 +87,13 @@
                     {t.promote}
                   </button>
                 {/if}
-                {#if session.isAdmin || !hold}<button class="small" aria-label={t.endNamed(at)} onclick={() => ask(t.endNamed(at), t.end, { at })}>
-                  {t.end}
-                </button>{/if}
+                {#if session.isAdmin || !hold}<button
+                    class="small"
+                    aria-label={t.endNamed(at)}
+                    onclick={() => ask(t.endNamed(at), t.end, { at })}
+                  >
+                    {t.end}
+                  </button>{/if}
               </div>
             </td>
           {/snippet}
@@ -120,4 +124,11 @@
     {/if}
   </Dialog>
 {/if}
-{#if asked}<ChangeDialog {...asked} {repository} {tag} {tags} maySelectSites={place.may('release', 'create')} onclose={() => (asked = undefined)} />{/if}
+{#if asked}<ChangeDialog
+    {...asked}
+    {repository}
+    {tag}
+    {tags}
+    maySelectSites={place.may('release', 'create')}
+    onclose={() => (asked = undefined)}
+  />{/if}
