@@ -68,11 +68,14 @@ impl Member {
             (NodeSecret::from_seed(blake3::hash(token.as_bytes()).into()), token.parse::<InvitationToken>()?);
         let mut member = Self { secret, root: token.root, chain: Vec::new() };
         // A real node repeats its dial too.
-        let mut attempts = 1..5;
+        let mut attempts = 1..30;
         let (_endpoint, link) = loop {
             let endpoint = member.endpoint()?;
             match endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await {
-                Err(why) if attempts.next().is_some() => eprintln!("a dial is repeated: {why}"),
+                Err(why) if attempts.next().is_some() => {
+                    eprintln!("a dial is repeated: {why}");
+                    protocol::io::Clock::sleep(&RealClock::new(), Duration::from_secs(1)).await;
+                }
                 link => break (endpoint, link?),
             }
         };
@@ -211,6 +214,8 @@ fn measure(network: &Network, ground: &Ground, plan: &Plan, report: &mut Report)
     let place: InvitationToken = token(&second.run("mesh invite nobody")).parse()?;
     // Cuts wait for running time, which the calendar does not move.
     second.node.setup_mut().set("PORTOLAN__GC__HISTORY", "10s");
+    let records = |site: &Site| site.run("mesh status")["records"].as_u64().unwrap_or_default();
+    let unrenewed = records(&second);
     for term in 1..=terms {
         second.node.stop();
         second.node.setup_mut().skew = term * 121 * 86_400;
@@ -228,11 +233,12 @@ fn measure(network: &Network, ground: &Ground, plan: &Plan, report: &mut Report)
         })?;
         eprintln!("term {term}: {sites} renewals in {:.0?}", began.elapsed());
     }
-    let mut last = Value::Null;
-    wait::until("the last cut", TIMEOUT, || {
+    // One renewal of each site stays. The authority may need minutes to cut the others.
+    wait::within(TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(15));
-        let records = second.run("mesh status")["records"].take();
-        (std::mem::replace(&mut last, records) == last).then_some(())
+        let added = records(&second).saturating_sub(unrenewed);
+        eprintln!("{added} records more than before the renewals");
+        (added <= (sites + sites / 20 + BATCH) as u64).then_some(())
     });
     let (later, memory, _) = new_shop("shop-2", &second, terms * 121 * 86_400);
     let (what, [then, before]) =
