@@ -210,6 +210,11 @@ impl Change {
                     for site in &change.unreached {
                         session.terminal.warn(&line(&format!("{site}: an override keeps it at another version")));
                     }
+                    if let Some(to) = change.to.filter(|_| done < needed && at.is_none() && body["to"].is_null()) {
+                        session.terminal.warn(&format!(
+                            "the rollback stays, and another would go further back. To wait again, add --to {to}"
+                        ));
+                    }
                     return Ok(if done >= needed { Exit::Ok } else { Exit::Degraded });
                 }
             } else if answer.status != StatusCode::TOO_MANY_REQUESTS || waited >= self.timeout.0 {

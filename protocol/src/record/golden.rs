@@ -151,9 +151,11 @@ fn of_content() -> Vec<Row> {
             25,
             TagValue {
                 line: crate::tag_line::TagLine { good: vec![digest], withdrawn: vec![(digest, Timestamp(5))] },
+                guarded: true,
+                withdrawn: true,
                 ..TagValue::new(Some(digest), 2, true)
             },
-            "01 21 01 dd*32 02 01 06 47 01 21 01 dd*32 01 21 01 dd*32 05",
+            "01 21 01 dd*32 02 01 02 01 01 04 01 01 06 47 01 21 01 dd*32 01 21 01 dd*32 05",
         ),
         row(
             25,

@@ -118,10 +118,10 @@ fn parts_and_signatures_go_with_their_image_and_never_without_it() {
     let node = TestNode::plain();
     let web = node.admin();
     push::blob(&web, APP, b"{}");
-    let [own, shared, used] = ["own", "shared", "used"].map(|seed| publish(&web, None, &tiny(seed)));
+    let [own, shared, used, added] = ["own", "shared", "used", "added"].map(|seed| publish(&web, None, &tiny(seed)));
     let old = publish(&web, Some("old"), &push::index(&[&own, &shared]));
     let by_part = publish(&web, Some("by-part"), &push::index(&[&used]));
-    let new = publish(&web, Some("new"), &push::index(&[&shared]));
+    let new = publish(&web, Some("new"), &push::index(&[&shared, &added]));
     let attach = |subject: &[u8]| {
         let (digest, mut referrer) = (digest_of(subject), tiny("referrer"));
         referrer["subject"] = push::descriptor(push::MANIFEST, subject);

@@ -203,7 +203,7 @@ impl Placement {
         Ok(heads.iter().filter(|head| head.value.is_some()).map(|head| head.record.author()).collect())
     }
 
-    async fn read_inventory(
+    pub(crate) async fn read_inventory(
         &self,
         scope: ScopeId,
         name: &RepositoryName,

@@ -121,11 +121,11 @@ fn a_tag_follows_its_model() {
             sites.sync();
             assert_eq!(probe(&sites.hub), model.result(model.line[0]));
             let is_stored = |at: &usize| {
-                let why = run(&sites.shop, &format!("why pull {APP}@{}", model.images[*at].digest));
-                why["offline"]["digest"].is_string()
+                let image = &model.images[*at];
+                !model.gone.contains(at)
+                    && [&image.config, &image.layers[0]].iter().all(|blob| stores(&sites.shop, blob))
             };
-            let stored =
-                Vec::from_iter(model.line.iter().copied().filter(|_| !model.withdrawn.is_empty()).find(is_stored));
+            let stored = Vec::from_iter(model.line.iter().copied().filter(is_stored));
             model.check_offline(&run(&sites.shop, &format!("why pull {APP}:latest"))["offline"]["digest"], &stored);
             if action == "outage" {
                 sites.cut();

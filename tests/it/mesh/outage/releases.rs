@@ -43,7 +43,9 @@ fn every_answer_follows_moves_and_overlapping_overrides() {
         ("rollback --at shop", 0, 3, "keeps shop at v3"),
         ("move --to v1", 1, 3, "keeps shop at v3"),
         ("move --to v3", 3, 3, "for region=north ends"),
-        ("rollback", 1, 1, ""),
+        ("rollback", 1, 1, "is withdrawn"),
+        ("move --to v3 --at shop,shpo", 1, 3, "had withdrawn the new version.\",\"shpo matches no site"),
+        ("rollback --at shop,shpo", 1, 1, ""),
         ("rollback --to v2", 2, 2, ""),
     ] {
         let (before, planned) = (pull(hub, APP), tag(hub, &format!("{command} --dry-run")));
@@ -138,7 +140,7 @@ fn a_robot_needs_a_permission_for_canaries_and_never_undoes_a_hold() {
     tag(hub, "move --to v1 --at tier=store --wait");
     let robot = run(
         hub,
-        "robot create ci --project library --permission pull --permission push --permission repository:delete",
+        "robot create ci --project library --permission pull --permission push --permission repository:delete --permission artifact:delete",
     );
     let robot = hub.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
     let route = "/api/v2.0/mesh/projects/library/repositories/app/tags/latest";

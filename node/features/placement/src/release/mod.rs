@@ -16,6 +16,7 @@ use model::{ModelError, ModelTransaction, StoredItem as _};
 use protocol::placement::{PlacedSite, override_at};
 use protocol::record::governed::TagOverride;
 use protocol::record::{KindValue as _, RecordKind, ScopeId};
+use protocol::release::ReleaseKind;
 use protocol::trust::LevelRefusal;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use registry::PullObstacle;
@@ -121,7 +122,7 @@ impl Placement {
         if !plan.ended.is_empty() && !only_lapses && !self.model.may_govern() {
             return Err(ModelError::NotHere.into());
         }
-        let mut pending = false;
+        let (mut pending, remarks) = (false, self.remarks(command, scope, &plan, &sites).await?);
         if let Some(to) = plan.to.filter(|_| at.is_none() && plan.to != plan.from) {
             pending = self.gates.would_hold(name, &to).await?;
             if !command.dry_run {
@@ -153,6 +154,7 @@ impl Placement {
                 if saved.hold { "This is a hold: it stays until it is ended." } else { "This is a canary." }.into(),
             );
         }
+        notes.extend(remarks);
         let mut canaries = Vec::new();
         let winners: Vec<_> = sites.iter().map(|site| override_at(&overrides, site)).collect();
         for other in overrides.iter().filter(|it| Some(*it) != plan.saved.as_ref() && winners.contains(&Some(*it))) {
@@ -191,6 +193,36 @@ impl Placement {
             notes,
             canaries,
         })
+    }
+
+    /// The effects of a command that its caller may not expect.
+    async fn remarks(
+        &self,
+        command: &TagCommand,
+        scope: ScopeId,
+        plan: &Plan,
+        sites: &[PlacedSite],
+    ) -> Result<Vec<String>, ArtifactError> {
+        let (TagCommand { name, tag, at, .. }, mut remarks) = (command, Vec::new());
+        if command.is_rollback && at.is_none() && plan.from != plan.to {
+            remarks.push("The version that the tag leaves is withdrawn.".into());
+        }
+        let Some(to) = plan.to.filter(|_| command.to.is_some()) else { return Ok(remarks) };
+        if self.store.meta().tag_line(name, tag)?.withdrawn_at(&to).is_some() {
+            remarks.push("A rollback had withdrawn the new version.".into());
+        }
+        let found = self.read_inventory(scope, name, Some(&[to][..])).await?;
+        if found.images.iter().any(|it| it.digest == to && it.release.kind == ReleaseKind::BuildCache) {
+            remarks.push("The new version is a build cache, which no machine can run.".into());
+        }
+        for part in at.iter().flat_map(|at| at.split(',')) {
+            if kind::parse_selector(part.trim())
+                .is_ok_and(|it| !sites.iter().any(|site| it.selects(&site.name, &site.labels)))
+            {
+                remarks.push(format!("{part} matches no site that carries {name}."));
+            }
+        }
+        Ok(remarks)
     }
 
     async fn plan_tag(&self, command: &TagCommand, overrides: &[TagOverride]) -> Result<Plan, ArtifactError> {

@@ -121,7 +121,9 @@ impl Placement {
             };
             let only = self.newest_selected(name);
             let mut releases = self.releases(&view, &project, name, only.as_deref()).await?;
-            releases.retain(|it| !it.rules.is_empty() && it.image.release.kind != ReleaseKind::BuildCache);
+            releases.retain(|it| !it.rules.is_empty());
+            let has_others = releases.iter().any(|it| it.image.release.kind != ReleaseKind::BuildCache);
+            releases.retain(|it| !has_others || it.image.release.kind != ReleaseKind::BuildCache);
             let sent = BTreeSet::from_iter(releases.iter().map(|it| it.image.digest));
             releases.retain(|it| !it.image.release.part_of.iter().any(|index| sent.contains(index)));
             newest.extend(releases.into_iter().map(|it| (project.clone(), it)));
