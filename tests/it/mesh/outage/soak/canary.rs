@@ -36,5 +36,10 @@ pub(super) fn rollback(fleet: &mut Soak) {
     tag(fleet, &format!("move --to {} {site}", bad.tag));
     run(fleet.hq(), &format!("artifact block {} --reason crashes", bad.digest));
     fleet.live.last_mut().unwrap().is_blocked = true;
+    // An image is as new as its newest tag.
+    fleet.live.last_chunk_mut::<2>().unwrap().reverse();
     assert_eq!(fleet.check_offline(at)["stable"], Ok(good.digest));
+    // Once the tag moves on, the image has its old place again.
+    fleet.live.last_chunk_mut::<2>().unwrap().reverse();
+    actions::release(fleet);
 }
