@@ -42,12 +42,7 @@ fn answers_as_recorded(data: PathBuf, recorded: &Value) {
     }
     for row in recorded["answers"].as_array().unwrap() {
         let answer = client(row["user"].as_str()).get(row["path"].as_str().unwrap());
-        let mut body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        if row["path"] == "/api/v2.0/permissions" {
-            // Later versions have more permissions.
-            let known = row["answer"]["body"]["project"].as_array().unwrap();
-            body["project"].as_array_mut().unwrap().retain(|it| known.iter().any(|one| includes(it, one)));
-        }
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let today = json!({"status": answer.status, "digest": digest_of(&answer.body), "body": body});
         assert!(includes(&today, &row["answer"]), "recorded: {row}\ntoday: {today}");
     }

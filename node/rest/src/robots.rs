@@ -358,7 +358,9 @@ pub(super) fn vocabulary(req: &ApiRequest<'_>) -> Result<Response, Error> {
     }
     let pairs = |known: &[Permission]| known.iter().map(pair).collect();
     let system = if of_system { pairs(SYSTEM_VOCABULARY) } else { Vec::new() };
-    ApiRequest::json(&Permissions { system, project: pairs(PROJECT_VOCABULARY) })
+    // Scripts grant all that this route lists, so it keeps to Harbor's permissions.
+    let harbors = Vec::from_iter(PROJECT_VOCABULARY.iter().copied().filter(|it| *it != model::permission::RELEASE));
+    ApiRequest::json(&Permissions { system, project: pairs(&harbors) })
 }
 
 fn pair(permission: &Permission) -> PermissionPair {
