@@ -14,7 +14,7 @@ const BUILD_CACHE: &str = "application/vnd.buildkit.cacheconfig.v0";
 /// The most indexes with which one index is compared.
 const MAX_COMPARED: usize = 64;
 
-/// What a release consists of. Each kind has a count of its own.
+/// The kind of a release. Each kind has a count of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReleaseKind {
     /// A container image.

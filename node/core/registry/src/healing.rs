@@ -77,7 +77,7 @@ struct Pushes {
     tags: BTreeMap<Tag, (Digest, Timestamp)>,
 }
 
-/// What the log has after the snapshot.
+/// The audit log's changes after the snapshot.
 #[derive(Debug)]
 struct Logged {
     lacking: BTreeMap<(ScopeId, RepositoryName), Pushes>,
