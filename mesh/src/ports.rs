@@ -13,8 +13,9 @@ use bytes::Bytes;
 use protocol::broadcast::{EncodedRecord, Notice};
 use protocol::identity::NodeKey;
 use protocol::overlay::RememberedPeer;
-use protocol::record::{self, HybridTime, RecordId, ScopeId};
+use protocol::record::{self, HybridTime, KindValue as _, RecordId, ScopeId};
 use protocol::roster::Roster;
+use protocol::trust::Grant;
 use protocol::{ContentRoot, Digest, presence};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -98,7 +99,7 @@ pub struct RecordInfo {
     pub time: HybridTime,
     /// Its author.
     pub author: NodeKey,
-    /// Whether the other records of its scope are evaluated against it.
+    /// Whether the other records of its scope are evaluated against it: a project's settings, or an authority's grant.
     pub leads: bool,
     /// Whether it is an endorsement, which bears on trust in any scope.
     pub endorses: bool,
@@ -119,8 +120,12 @@ impl RecordInfo {
             bytes: u32::try_from(size).unwrap_or(u32::MAX),
             urgent: kind.is_some_and(record::RecordKind::is_urgent),
         };
-        let [leads, endorses] =
-            [record::RecordKind::PROJECT, record::RecordKind::ENDORSEMENT].map(|is| kind == Some(is));
+        let [is_project, is_grant, endorses] =
+            [record::RecordKind::PROJECT, record::RecordKind::GRANT, record::RecordKind::ENDORSEMENT]
+                .map(|is| kind == Some(is));
+        // A new site discards the records of an authority whose grant it lacks, and would fetch them all again.
+        let admits = |value: &[u8]| Grant::from_bytes(value).is_ok_and(|grant| grant.admits());
+        let leads = is_project || is_grant && held.value.as_deref().is_some_and(admits);
         Self { notice, time: record.time(), author: record.author(), leads, endorses }
     }
 }
@@ -212,4 +217,24 @@ pub trait Services: Debug + Send + Sync + 'static {
 
     /// Returns whether each of these blobs is stored complete, in order, for a peer that may hold the scope.
     fn has<'a>(&'a self, scope: &'a ScopeId, digests: &'a [Digest]) -> PortFuture<'a, Vec<bool>>;
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::Timestamp;
+    use protocol::identity::NodeSecret;
+    use protocol::record::{GrantAction, Incarnation};
+
+    use super::*;
+
+    #[test]
+    fn only_grants_of_authorities_are_sent_first() {
+        let (root, site) = (NodeSecret::from_seed([1; 32]), NodeSecret::from_seed([2; 32]).key());
+        for is_authority in [true, false] {
+            let mut grant = Grant::of_first_site(site, "site".into(), Timestamp(1000));
+            grant.rights.retain(|right| is_authority || right.action != GrantAction::Issue);
+            let stored = grant.by_root(&root, Incarnation(1), Timestamp(1000), Vec::new()).unwrap();
+            assert_eq!(RecordInfo::of(&stored).leads, is_authority);
+        }
+    }
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use protocol::reconcile::{DayHashes, Item, Root};
 use protocol::site::ScopeSnapshot;
 
-/// The maximum number of a scope's records that are sent to a newcomer first. If a project changed more often, the rest
-/// follow in normal order.
-const MAX_AHEAD: usize = 64;
+/// The maximum number of a scope's records that are sent to a newcomer first; the rest follow in normal order. Each
+/// authority adds about three grants a year.
+const MAX_AHEAD: usize = 1024;
 
 /// The share of a rack that may be unmerged or spare capacity: one item in so many.
 const SLACK: usize = 32;
