@@ -165,7 +165,7 @@ impl Registry {
     ) -> Result<WhyPull, ManifestError> {
         let own = self.store.meta().artifact(repository, &Reference::Tag(tag.clone()))?;
         let Some(proxied) = self.cache.proxied(repository).filter(|_| own.is_none()) else {
-            return (own.is_some() || self.override_here(repository, tag).is_some())
+            return (own.is_some() || self.override_here(repository, tag)?.is_some())
                 .then(|| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
                 .ok_or(ManifestError::Unknown);
         };

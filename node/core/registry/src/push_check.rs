@@ -65,7 +65,7 @@ impl Registry {
         reference: &Reference,
     ) -> Result<bool, ManifestError> {
         let Some(stored) = self.whole_manifest(permit, reference, false).await? else { return Ok(false) };
-        Ok(!matches!(reference, Reference::Tag(tag) if self.override_here(permit.repository(), tag).is_some())
+        Ok(!matches!(reference, Reference::Tag(tag) if self.override_here(permit.repository(), tag)?.is_some())
             && !self.gates.objects_to(permit, &stored.digest).await?)
     }
 

@@ -72,7 +72,7 @@ impl Registry {
             let served =
                 pull.versions.last().filter(|version| version.refusal.is_none() && version.parts.unmatched.is_empty());
             notes.extend(served.and_then(|version| version.parts.client_warning()));
-            notes.extend(this.override_here(&name, &tag).and_then(|it| it.digest).map(|wanted| {
+            notes.extend(this.override_here(&name, &tag)?.and_then(|it| it.digest).map(|wanted| {
                 let when = if wanted == newest { "" } else { " once that can be pulled without the uplink" };
                 format!("a tag override makes this site serve {wanted}{when}")
             }));

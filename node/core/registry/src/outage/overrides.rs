@@ -42,6 +42,9 @@ pub struct Changeover {
     pub served: Option<Digest>,
     /// The one that they got before.
     pub before: Option<Digest>,
+    /// The version that replaces a withdrawn one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replacement: Option<Digest>,
     /// The time at which the override ceased to apply here.
     pub ended: Option<Timestamp>,
 }
@@ -58,17 +61,20 @@ impl Registry {
         })
     }
 
-    /// The overrides of a tag that are in force. An immutable tag has one version everywhere.
-    #[must_use]
-    pub fn overrides_of(&self, name: &RepositoryName, tag: &Tag) -> Vec<TagOverride> {
-        let mut all: Vec<_> =
+    /// The overrides of a tag, lapsed ones included. An immutable tag has one version everywhere.
+    fn recorded_overrides(&self, name: &RepositoryName, tag: &Tag) -> Vec<TagOverride> {
+        let all: Vec<_> =
             self.overrides_in(name, |all| all.iter().filter(|it| it.tag == tag.as_str()).cloned().collect());
-        all.retain(|it| !self.has_lapsed(name, it));
         if all.is_empty() || self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_some() {
             Vec::new()
         } else {
             all
         }
+    }
+
+    /// The overrides of a tag that are in force.
+    pub fn overrides_of(&self, name: &RepositoryName, tag: &Tag) -> Result<Vec<TagOverride>, MetaError> {
+        self.without_lapsed(name, self.recorded_overrides(name, tag))
     }
 
     /// Whether [`content::KeepReason::TagOverride`] applies to an image with these tags.
@@ -77,11 +83,14 @@ impl Registry {
         self.overrides_in(name, |all| all.iter().any(|it| it.digest == Some(*digest) || tags.contains(&it.tag)))
     }
 
-    /// The override that applies to a tag at this site.
-    #[must_use]
-    pub fn override_here(&self, name: &RepositoryName, tag: &Tag) -> Option<TagOverride> {
-        let all = Some(self.overrides_of(name, tag)).filter(|all| !all.is_empty())?;
-        override_at(&all, &self.content.own_site()).cloned()
+    /// The override that applies to a tag at this site. Pulls ask it, so the canaries of other sites cost no read.
+    pub fn override_here(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<TagOverride>, MetaError> {
+        let Some(mut all) = Some(self.recorded_overrides(name, tag)).filter(|all| !all.is_empty()) else {
+            return Ok(None);
+        };
+        let site = self.content.own_site();
+        all.retain(|it| override_at(std::slice::from_ref(it), &site).is_some());
+        Ok(override_at(&self.without_lapsed(name, all)?, &site).cloned())
     }
 
     /// The reason why this site's machines can't pull an image without the uplink.
@@ -109,7 +118,7 @@ impl Registry {
     /// The version that a pull gets because of an override; `None` if the tag is served as usual.
     #[base::boxed]
     pub async fn overridden_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
-        let Some(TagOverride { digest: Some(wanted), hold, .. }) = self.override_here(name, tag) else {
+        let Some(TagOverride { digest: Some(wanted), hold, .. }) = self.override_here(name, tag)? else {
             return Ok(None);
         };
         let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
@@ -119,7 +128,8 @@ impl Registry {
         if last == Some(wanted) || self.runs_here(name, wanted, Purpose::Attested).await? {
             return Ok(Some(wanted));
         }
-        let kept = last.filter(|it| self.withdrawn_at(name, tag, it).is_none());
+        let line = self.store.meta().tag_line(name, tag)?;
+        let kept = last.filter(|it| line.withdrawn_at(it).is_none());
         let current = if kept.is_some() { kept } else { self.ordinary_version(name, tag).await? };
         Ok(match current {
             Some(current) if self.runs_here(name, current, Purpose::Run).await? => Some(current),
@@ -148,7 +158,7 @@ impl Registry {
     #[base::boxed]
     pub async fn replace_withdrawn(&self, name: &RepositoryName, tag: &Tag) -> Result<bool, ArtifactError> {
         let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
-        let Some(scope) = scope.filter(|_| self.override_here(name, tag).is_none()) else { return Ok(false) };
+        let (Some(scope), None) = (scope, self.override_here(name, tag)?) else { return Ok(false) };
         if !self.lacks_replacement(name, tag).await? {
             return Ok(false);
         }
@@ -156,8 +166,9 @@ impl Registry {
         let (meta, key, awaited) = (self.store.meta(), key(scope, name, tag), self.newest_version(name, tag)?);
         let last = CHANGEOVERS.get(meta, &key)?;
         if last.as_ref().is_none_or(|it| it.awaited != awaited) {
-            let (repository, before, ended) = (name.clone(), last.and_then(|it| it.before), Some(self.clock.now()));
-            let next = Changeover { scope, repository, tag: tag.clone(), awaited, served: awaited, before, ended };
+            let (served, before) = last.map(|it| (it.served, it.before)).unwrap_or_default();
+            let (repository, tag, ended) = (name.clone(), tag.clone(), Some(self.clock.now()));
+            let next = Changeover { scope, repository, tag, awaited, served, before, replacement: awaited, ended };
             report("a rollback's version can't be queued", CHANGEOVERS.put(meta, &key, &next).await);
         }
         Ok(true)
@@ -203,7 +214,7 @@ impl Registry {
         last: Option<&Changeover>,
     ) -> Result<Option<Changeover>, ArtifactError> {
         let (now, active) = (self.clock.now(), last.filter(|it| it.ended.is_none()));
-        let mut next = match (self.override_here(name, tag), last) {
+        let mut next = match (self.override_here(name, tag)?, last) {
             _ if self.model.read(|snapshot| snapshot.project_of(&scope).is_none()) => return Ok(None),
             (Some(wanted), _) => {
                 let served = self.overridden_version(name, tag).await?;
@@ -219,6 +230,7 @@ impl Registry {
                     awaited: wanted.digest,
                     served,
                     before,
+                    replacement: None,
                     ended: None,
                 }
             }

@@ -5,9 +5,8 @@ use auth::policy::{AccessTarget, rights};
 use content::{ArtifactError, Purpose};
 use model::permission::RELEASE;
 use protocol::record::governed::TagOverride;
-use protocol::view::Topic;
-use protocol::{Digest, RepositoryName, Tag, Timestamp};
-use storage::meta::{MetaError, TagVersion};
+use protocol::{Digest, RepositoryName, Tag};
+use storage::meta::MetaError;
 
 use crate::Registry;
 
@@ -15,23 +14,23 @@ use crate::Registry;
 const MAX_SEARCHED: usize = 32;
 
 impl Registry {
-    /// The time at which a rollback withdrew a version. Pulls ask it, so it reads only the tag's newest records.
-    pub(super) fn withdrawn_at(&self, name: &RepositoryName, tag: &Tag, digest: &Digest) -> Option<Timestamp> {
-        let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope))?;
-        let heads = self.store.meta().heads(&Topic::tag(scope, name, tag)).ok()?;
-        let versions = heads.iter().filter_map(|head| TagVersion::read(head).ok());
-        // Sites check the time of a record, but not those in its line.
-        versions.filter_map(|it| Some(it.line.withdrawn_at(digest)?.min(it.at))).max()
-    }
-
     /// Whether a canary is over: its version is blocked, deleted, or was withdrawn after the canary was ordered. Each
     /// site decides that by itself, also before an authority has removed the override.
-    #[must_use]
-    pub fn has_lapsed(&self, name: &RepositoryName, canary: &TagOverride) -> bool {
-        let (Some(digest), Ok(tag), false) = (canary.digest, canary.tag.parse(), canary.hold) else { return false };
-        self.gates.is_denied(&digest)
-            || self.withdrawn_at(name, &tag, &digest) >= Some(canary.updated)
-            || matches!(self.store.meta().deleted_manifest(name, &digest), Ok(Some(_)))
+    pub fn has_lapsed(&self, name: &RepositoryName, canary: &TagOverride) -> Result<bool, MetaError> {
+        let (Some(digest), Ok(tag), false) = (canary.digest, canary.tag.parse(), canary.hold) else { return Ok(false) };
+        Ok(self.gates.is_denied(&digest)
+            || self.store.meta().tag_line(name, &tag)?.withdrawn_at(&digest) >= Some(canary.updated)
+            || self.store.meta().deleted_manifest(name, &digest)?.is_some())
+    }
+
+    /// Removes the canaries that are over.
+    pub(super) fn without_lapsed(
+        &self,
+        name: &RepositoryName,
+        overrides: Vec<TagOverride>,
+    ) -> Result<Vec<TagOverride>, MetaError> {
+        let in_force = |it| self.has_lapsed(name, &it).map(|has_lapsed| (!has_lapsed).then_some(it)).transpose();
+        overrides.into_iter().filter_map(in_force).collect()
     }
 
     /// Whether the last version of a tag that this site stores is withdrawn.
@@ -63,9 +62,9 @@ impl Registry {
                     || !it.hold && rights::allows(snapshot, caller, RELEASE, AccessTarget::Repository(name))
             })
         };
-        let mut all = self.overrides_in(name, <[_]>::to_vec).into_iter();
-        let needs = |it: &TagOverride| digest.is_none_or(|digest| it.digest == Some(*digest));
-        let Some(it) = all.find(|it| needs(it) && !may_end(it) && !self.has_lapsed(name, it)) else { return Ok(()) };
+        let mut all = self.overrides_in(name, <[_]>::to_vec);
+        all.retain(|it| digest.is_none_or(|digest| it.digest == Some(*digest)) && !may_end(it));
+        let Some(it) = self.without_lapsed(name, all)?.into_iter().next() else { return Ok(()) };
         let (kind, who) =
             if it.hold { ("hold", "a system administrator") } else { ("canary", "an account with release:create") };
         let version = it.digest.map(|it| it.to_string()).unwrap_or_default();

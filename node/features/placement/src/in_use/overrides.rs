@@ -23,7 +23,7 @@ impl Placement {
         loop {
             let began = self.clock.monotonic();
             report("rollbacks can't be followed", self.follow_rollbacks(&mut cursor).await);
-            report("a canary that is over can't be removed", self.remove_lapsed_canaries().await);
+            self.remove_lapsed_canaries().await;
             report("tag overrides can't be followed", self.review_overrides(&mut kept).await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 20).min(REVIEW)).await;
             tokio::select! {
@@ -73,7 +73,7 @@ impl Placement {
 
     pub(super) fn kept_for_overrides(&self) -> Result<Vec<KeptVersion>, MetaError> {
         let kept = self.registry.changeovers()?.into_iter().flat_map(|it| {
-            let versions = it.served.into_iter().chain(it.before);
+            let versions = [it.served, it.before, it.replacement].into_iter().flatten();
             versions.map(move |digest| KeptVersion {
                 scope: it.scope,
                 repository: it.repository.clone(),

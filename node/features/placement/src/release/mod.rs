@@ -9,6 +9,7 @@ use std::sync::Arc;
 use api_types::release::{RunningCanary, TagChange};
 use artifacts::{Artifacts, TagWrite};
 use auth::policy::{AdminPermit, Permission, ProjectPermit, Resource, Verb, recheck_admin_permit, recheck_permit};
+use base::workers::report;
 use content::{ArtifactError, proven};
 use gates::{EvidenceSource, RefusalKind};
 use model::permission::RELEASE;
@@ -107,7 +108,7 @@ impl Placement {
         if let Some(at) = at.as_ref().filter(|_| sites.is_empty() && command.to.is_some()) {
             return Err(invalid(format!("{at} matches no site that carries {name}")).into());
         }
-        let mut overrides = self.registry.overrides_of(name, tag);
+        let mut overrides = self.registry.overrides_of(name, tag)?;
         let mut plan = self.plan_tag(command, &overrides).await?;
         if at.is_some() {
             // The sites may be under overrides with other selectors.
@@ -335,30 +336,38 @@ impl Placement {
     }
 
     /// Removes the canaries that are over, so that they don't return with an unblock, and older sites leave them too.
-    pub(crate) async fn remove_lapsed_canaries(&self) -> Result<(), ArtifactError> {
+    pub(crate) async fn remove_lapsed_canaries(&self) {
         let canaries: Vec<(_, RepositoryName, _)> = self.model.read(|snapshot| {
             let named = snapshot.tag_overrides().all().filter(|(_, it)| !it.hold).filter_map(|(scope, it)| {
                 let project = snapshot.project_of(scope).filter(|it| !snapshot.is_behind(it))?;
-                Some((Some(*scope), format!("{}/{}", project.name, it.repository).parse().ok()?, it.clone()))
+                Some((*scope, format!("{}/{}", project.name, it.repository).parse().ok()?, it.clone()))
             });
             named.collect()
         });
         for (scope, name, canary) in canaries {
-            let Some(digest) = canary.digest.filter(|_| self.model.may_govern()) else { continue };
-            // A block may name one of its platforms.
-            let pull = self.registry.availability(&name, &Reference::Digest(digest), &BTreeSet::new()).await?;
-            if self.registry.has_lapsed(&name, &canary) || matches!(pull.refusal(), Some(PullObstacle::Blocked)) {
-                let decide = |draft: &mut ModelTransaction<'_>| {
-                    if TagOverride::get(draft.snapshot, scope, canary.id).as_ref() == Some(&canary) {
-                        draft.remove_item(scope, &canary);
-                    }
-                    Ok::<_, ModelError>(())
-                };
-                let (actor, request, at) = ("portolan".into(), "canary".into(), self.clock.now());
-                self.model
-                    .change(&AuditContext { actor, at, request, via: storage::meta::ActorOrigin::default() }, decide)
-                    .await?;
-            }
+            report("a canary that is over can't be removed", self.remove_if_lapsed(scope, &name, &canary).await);
+        }
+    }
+
+    async fn remove_if_lapsed(
+        &self,
+        scope: ScopeId,
+        name: &RepositoryName,
+        canary: &TagOverride,
+    ) -> Result<(), ArtifactError> {
+        let Some(digest) = canary.digest.filter(|_| self.model.may_govern()) else { return Ok(()) };
+        // A block may name one of its platforms.
+        let pull = self.registry.availability(name, &Reference::Digest(digest), &BTreeSet::new()).await?;
+        if self.registry.has_lapsed(name, canary)? || matches!(pull.refusal(), Some(PullObstacle::Blocked)) {
+            let decide = |draft: &mut ModelTransaction<'_>| {
+                if TagOverride::get(draft.snapshot, Some(scope), canary.id).as_ref() == Some(canary) {
+                    draft.remove_item(Some(scope), canary);
+                }
+                Ok::<_, ModelError>(())
+            };
+            let (actor, request, at) = ("portolan".into(), "canary".into(), self.clock.now());
+            let act = AuditContext { actor, at, request, via: storage::meta::ActorOrigin::default() };
+            self.model.change(&act, decide).await?;
         }
         Ok(())
     }

@@ -80,11 +80,11 @@ impl Placement {
     async fn served_here(&self, name: &RepositoryName, tag: &Tag) -> Result<ServedTag, ArtifactError> {
         let registry = &self.registry;
         // What a site reports as served has to outlast a restart, and a later block.
-        if registry.override_here(name, tag).is_some() {
+        if registry.override_here(name, tag)?.is_some() {
             registry.review_changeovers(Some(name)).await.ok();
         }
         let expected =
-            registry.override_here(name, tag).and_then(|it| it.digest).or(registry.newest_version(name, tag)?);
+            registry.override_here(name, tag)?.and_then(|it| it.digest).or(registry.newest_version(name, tag)?);
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
         let is_download = |it: &PullObstacle| matches!(it, PullObstacle::NotStored | PullObstacle::PartlyStored);
@@ -120,7 +120,7 @@ impl Placement {
         metered: bool,
         filter: Option<&SiteFilter>,
     ) -> Result<Vec<TagSite>, ArtifactError> {
-        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag));
+        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
         let (mut sites, shown) = (self.serving_sites(project, name).await, self.site.shown().await.sites);
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
         let overviews: BTreeMap<NodeKey, SiteOverview> =
@@ -178,7 +178,7 @@ impl Placement {
                 resources::invalid("the tags of a proxy cache follow its upstream: see `portolan rollout`").into()
             );
         }
-        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag));
+        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
         if digest.is_none() && overrides.is_empty() {
             return Err(ArtifactError::UnknownArtifact);
         }

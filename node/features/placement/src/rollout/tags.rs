@@ -28,7 +28,7 @@ impl Placement {
         tag: &Tag,
     ) -> Result<Option<Timestamp>, InternalError> {
         let (meta, kind) = (self.store.meta(), RecordKind::TAG_OVERRIDE);
-        let mut last = self.registry.overrides_of(name, tag).iter().map(|it| it.updated).max();
+        let mut last = self.registry.overrides_of(name, tag)?.iter().map(|it| it.updated).max();
         for id in self.model.read(|snapshot| snapshot.tag_overrides().ended(&scope)) {
             for end in meta.heads(&Topic { scope, kind, key: RecordKey::named(&id.to_string()) })? {
                 let follows = end.record.body().into_iter().flat_map(|body| &body.prev).copied().collect();
@@ -118,11 +118,12 @@ impl Placement {
                     .pop(),
                 None => None,
             };
+            let overrides = tag.name.parse().map_or(Ok(Vec::new()), |tag| self.registry.overrides_of(name, &tag))?;
             tag.status = Some(TagStatus {
                 blocked: version.as_ref().is_some_and(|it| matches!(it.obstacle, Some(PullObstacle::Blocked))),
                 refusal: version.and_then(|it| it.refusal).map(|it| it.reason),
                 immutable: immutable.rule_for(name, &tag.name).is_some(),
-                overrides: tag.name.parse().map_or(0, |tag| self.registry.overrides_of(name, &tag).len() as u64),
+                overrides: overrides.len() as u64,
                 scan_overview: None,
                 reach: reach.get(&tag.digest).copied(),
             });

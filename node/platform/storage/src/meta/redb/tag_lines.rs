@@ -24,7 +24,10 @@ type TagName<'a> = (ScopeId, &'a RepositoryName, &'a Tag);
 /// The version and the line of a record that sets a tag.
 fn recorded(stored: &StoredRecord) -> Option<(Digest, TagLine)> {
     let tag = TagValue::from_bytes(stored.value.as_deref()?).ok()?;
-    Some((tag.digest?, tag.line.bounded()))
+    let mut line = tag.line.bounded();
+    // Sites check the time of a record, but not those in its line.
+    line.withdrawn.iter_mut().for_each(|(_, at)| *at = stored.record.time().moment().min(*at));
+    Some((tag.digest?, line))
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
