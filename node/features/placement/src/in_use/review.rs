@@ -10,7 +10,7 @@ use std::time::Duration;
 use api_types::in_use::{ImageInUse, InUseState, MAX_IMAGES};
 use content::{ArtifactError, ImageParts, ManifestError};
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use registry::{Availability, PullObstacle};
 
 use super::KeptVersion;
@@ -20,6 +20,9 @@ use crate::Placement;
 
 /// The time for which a version stays after it has left its set.
 const ROLLBACK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The versions of a tag that are searched for the last one pulled.
+const MAX_EARLIER: usize = 16;
 
 /// An image as the machines of a set pull it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,10 +96,12 @@ impl Placement {
         }
         let (images, used, to_fetch) = Default::default();
         let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
+        let before = set.stored.last_pulled.clone();
+        set.stored.last_pulled.retain(|full, _| named.get(full).is_some_and(|(_, running)| running.is_empty()));
         for (full, (image, running)) in named {
             let (repository, (state, reason, warning)) = match self.target_of(&image, &set.stored) {
                 Ok(target) => {
-                    let outcome = self.review_image(&target, &running, &mut set, &mut in_use).await;
+                    let outcome = self.review_image((&full, &target), running, &mut set, &mut in_use).await;
                     (Some(target.repository.to_string()), outcome)
                 }
                 Err(reason) => {
@@ -112,7 +117,7 @@ impl Placement {
             tokio::task::coop::consume_budget().await;
         }
         let kept = with_rollbacks(in_use, &set.stored.kept, self.clock.now());
-        if kept != set.stored.kept {
+        if kept != set.stored.kept || before != set.stored.last_pulled {
             (set.stored.kept, set.stored.saved) = (kept, None);
         }
         set
@@ -131,8 +136,8 @@ impl Placement {
     /// Adds the versions of one name to the set and to `in_use`. Returns its state, with the reason and a warning.
     async fn review_image(
         &self,
-        target: &Target,
-        running: &BTreeSet<Digest>,
+        (full, target): (&str, &Target),
+        mut running: BTreeSet<Digest>,
         set: &mut ReviewedSet,
         in_use: &mut BTreeSet<KeptVersion>,
     ) -> (InUseState, Option<String>, Option<String>) {
@@ -141,7 +146,12 @@ impl Placement {
         let Verdict { mut versions, obstacle, needs_fetch } = self.judge(target).await;
         let warning = versions.last().filter(|_| obstacle.is_none()).and_then(|(_, parts)| parts.client_warning());
         set.to_fetch.extend(needs_fetch.then(|| target.clone()));
-        for digest in running {
+        if let (Version::Tag(tag), true) = (&target.version, running.is_empty()) {
+            let known = set.stored.last_pulled.get(full).copied();
+            running.extend(self.last_pulled(&target.repository, tag, known, &versions));
+            set.stored.last_pulled.extend(running.first().map(|digest| (full.to_owned(), *digest)));
+        }
+        for digest in &running {
             if versions.iter().all(|(known, _)| known != digest) {
                 let target = Target { version: Version::Digest(*digest), ..target.clone() };
                 let mut verdict = self.judge(&target).await;
@@ -174,6 +184,32 @@ impl Placement {
             (obstacle, _) => (InUseState::Unavailable, obstacle),
         };
         (state, reason, warning)
+    }
+
+    /// The version that runs under a tag without a digest. Moving a tag restarts no container, so `known` stays until
+    /// another version is pulled here. Before any pull it is the version that is served.
+    fn last_pulled(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        known: Option<Digest>,
+        versions: &[(Digest, ImageParts)],
+    ) -> Option<Digest> {
+        if versions.len() == 1 && versions.first().map(|(digest, _)| *digest) == known {
+            return known;
+        }
+        let pulled = |digest: Digest| {
+            let reference = Reference::Digest(digest);
+            let at = match self.store.meta().artifact(name, &reference).ok()? {
+                Some(pushed) => pushed.pulled,
+                None => self.cache.image(name, &reference).filter(|it| it.uses > 0).map(|it| it.used),
+            };
+            Some((at?, digest))
+        };
+        let earlier = self.registry.valid_versions(name, tag).unwrap_or_default().into_iter().take(MAX_EARLIER);
+        let all = earlier.map(|(digest, _)| digest).chain(versions.iter().map(|(digest, _)| *digest)).chain(known);
+        let served = versions.last().filter(|(_, parts)| parts.is_whole()).map(|(digest, _)| *digest);
+        all.filter_map(pulled).max().map(|(_, digest)| digest).or(known).or(served)
     }
 
     pub(super) async fn availability(&self, target: &Target) -> Result<Availability, ArtifactError> {

@@ -50,6 +50,9 @@ pub(super) struct StoredSet {
     reported: Timestamp,
     pub(super) report: ImageSetReq,
     pub(super) kept: Vec<KeptVersion>,
+    /// The version that was last pulled here, for each tag that is reported without a digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) last_pulled: BTreeMap<String, Digest>,
     /// The time of the report on the disk; `None` if the set has changed since.
     #[serde(skip)]
     pub(super) saved: Option<Timestamp>,
@@ -185,9 +188,10 @@ impl Placement {
         }
         let saved = old.filter(|old| old.robot == robot && old.report == report).and_then(|old| old.saved);
         let saved = saved.filter(|at| now.since(*at) < SAVE_EVERY);
-        let (reporter, kept) = (permit.actor().name.to_string(), old.map(|old| old.kept.clone()).unwrap_or_default());
-        let mut set =
-            self.review(StoredSet { robot, reporter, reported: now, report, kept, saved, is_damaged: false }).await;
+        let (kept, last_pulled) = old.map(|old| (old.kept.clone(), old.last_pulled.clone())).unwrap_or_default();
+        let reporter = permit.actor().name.to_string();
+        let stored = StoredSet { robot, reporter, reported: now, report, kept, last_pulled, saved, is_damaged: false };
+        let mut set = self.review(stored).await;
         self.save_set(name, &mut set.stored).await?;
         if old.is_none_or(|old| old.robot != robot) {
             self.log_set(permit, Operation::Create, name, request);
