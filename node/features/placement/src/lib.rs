@@ -130,6 +130,7 @@ impl Placement {
         node.job::<rebuild::RebuildJob>(self);
         node.job::<copies::hand_over::HandOverJob>(self);
         self.register_reports(&mut node.protocols);
+        self.register_delivery(node);
         node.protocols
             .add(&keep::KEEP, self, async |this, peer, request| keep::serve(&*this, &this.site, peer, request).await);
         node.protocols.add_streaming(&hand_over::HAND_OVER, self, async |this, peer, request, responder| {

@@ -196,6 +196,26 @@ fn a_site_with_a_withdrawn_version_counts_once_it_has_the_replacement() {
 }
 
 #[test]
+fn a_metered_site_reports_without_being_asked() {
+    let sites = Sites::with(&["--label", "metered=true"]);
+    let hub = &sites.hub;
+    let get = |path: &str| hub.admin().get(&format!("/api/v2.0/mesh/{path}")).expect(200).json();
+    let until_listed = |state: &str| {
+        let is_listed = || get("site-list?site=shop")["sites"][0]["replication"]["state"] == state;
+        wait::until(state, SOON, || is_listed().then_some(()));
+    };
+    image(hub, APP, "v1", &["v1"]);
+    run(hub, &format!("replication policy create night --project library --to shop --window {}", closed_window(hub)));
+    until_listed("behind");
+    for reason in [&get("missing?site=shop")["images"][0], &get("rollouts")["rollouts"][0]["sites"][0]] {
+        assert!(reason["reason"].as_str().is_some_and(|it| it.contains("window")), "{reason}");
+    }
+    run(hub, "replication policy delete night --project library");
+    run(hub, "replication policy create day --project library --to shop");
+    until_listed("complete");
+}
+
+#[test]
 fn blocks_gates_and_immutability_hold() {
     let node = &TestNode::with(setup(None));
     let all = versions(node);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use api_types::overview::{MissingImage, MissingImages, MissingState};
 use api_types::sites::SiteOverview;
 use auth::policy::{AdminPermit, ProjectPermit};
+use content::ArtifactError;
 use placement::{Lack, Parts};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Timestamp};
 use site::{MeshError, before, period};
-use storage::error::InternalError;
 use storage::meta::MetaError;
 
 use super::newest::{NewestImages, TaggedImage};
@@ -44,7 +44,7 @@ impl Admin {
     }
 
     /// Returns those of the images that a site lacks. The site is queried unless it is offline.
-    pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalError> {
+    pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, ArtifactError> {
         let (mesh, now, roster) = (self.site.shown().await, self.clock.now(), self.site.records().present());
         let key = node.to_string();
         let site = mesh.sites.iter().find(|site| site.node == key).cloned();
@@ -94,6 +94,14 @@ impl Admin {
                 state,
                 reason,
             }));
+        }
+        let is_lacking = |it: &&mut MissingImage| matches!(it.state, MissingState::NotPulled | MissingState::Partly);
+        let lacking = Vec::from_iter(images.iter_mut().filter(is_lacking));
+        let names = lacking.iter().map(|it| (it.repository.clone(), it.digest)).collect();
+        for (image, reason) in lacking.into_iter().zip(self.placement.reasons_at(node, names).await?) {
+            if let Some(reason) = reason {
+                image.reason = format!("A policy sends it there: {reason}.");
+            }
         }
         let checked = newest.images.len() as u64;
         Ok(MissingImages { site: site.site, reachable: held.is_some(), images, checked, more: newest.more })

@@ -322,7 +322,7 @@ impl Placement {
     }
 
     /// Those of the other sites that are not known to be offline.
-    async fn reachable(&self, mut sites: Vec<NodeKey>) -> Vec<NodeKey> {
+    pub(crate) async fn reachable(&self, mut sites: Vec<NodeKey>) -> Vec<NodeKey> {
         let shown = if sites.is_empty() { Vec::new() } else { self.site.site_states().await.sites };
         let reachable: BTreeSet<String> =
             shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();

@@ -48,6 +48,7 @@ impl Evidence {
     fn shortfall(&self, site: &SiteOverview) -> (State, &str) {
         let has_answered = matches!(self.answer, Answer::Incomplete(_));
         let activity = self.report.as_ref().and_then(|report| Some((report.activity?, report.error.as_deref())));
+        let has_news = activity.is_some() && self.report.as_ref().is_some_and(|report| report.is_current);
         if let Some(obstacle) = &self.obstacle {
             return (State::Failing, obstacle);
         } else if let Some(Refusal { kind, reason }) = &self.refusal {
@@ -60,7 +61,7 @@ impl Evidence {
                 (State::Offline, if was_stopped { "its node was shut down" } else { "it can't be reached" })
             }
             _ if self.answer == Answer::TimedOut => (State::Unknown, "it did not answer"),
-            _ if !has_answered && site.metered => (State::Unknown, "it is metered, and was not asked"),
+            _ if !has_answered && site.metered && !has_news => (State::Unknown, "it is metered, and was not asked"),
             Some((state, error)) if state.is_failure() => (State::Failing, error.unwrap_or(state.words())),
             Some((ReplicationState::Copying, error)) => (State::Copying, error.unwrap_or("downloading")),
             Some((state, _)) => (State::Waiting, state.words()),
@@ -116,6 +117,8 @@ mod tests {
         let distant = SiteOverview { hearsay: Some(SiteHearsay::default()), ..offline.clone() };
         let absence = Some(SiteAbsence { unreported: true, ..SiteAbsence::default() });
         let unheard = SiteOverview { absence, ..offline.clone() };
+        let metered = SiteOverview { metered: true, ..distant.clone() };
+        let current = |report: Option<ImageReport>| report.map(|it| ImageReport { is_current: true, ..it });
         let report = |is_stored, activity| Some(ImageReport { is_stored, activity, ..ImageReport::default() });
         let lacks = |activity| report(Some(false), Some(activity));
         for (site, answer, report, expected) in [
@@ -127,6 +130,8 @@ mod tests {
             (&distant, Answer::NotAsked, report(Some(false), None), (State::Unknown, None)),
             (&distant, Answer::TimedOut, lacks(ReplicationState::Copying), (State::Unknown, None)),
             (&distant, Answer::NotAsked, lacks(ReplicationState::DiskFull), (State::Failing, Some(9))),
+            (&metered, Answer::NotAsked, lacks(ReplicationState::DiskFull), (State::Unknown, None)),
+            (&metered, Answer::NotAsked, current(lacks(ReplicationState::DiskFull)), (State::Failing, Some(9))),
             (&distant, Answer::Incomplete(Some(4)), report(Some(true), None), (State::Waiting, Some(4))),
             (&distant, Answer::Incomplete(Some(0)), None, (State::Waiting, None)),
             (&distant, Answer::Stored, lacks(ReplicationState::Failing), (State::Stored, Some(0))),

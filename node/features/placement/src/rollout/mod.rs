@@ -11,6 +11,7 @@ use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
+use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::release::ReleaseKind;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
@@ -138,6 +139,29 @@ impl Placement {
             rollouts.extend(rollout.targeted.then_some(rollout));
         }
         Ok(RecentRollouts { rollouts })
+    }
+
+    /// The reasons, as a rollout gives them, why a site lacks these images. Those that no policy sends there have none.
+    #[base::boxed]
+    pub async fn reasons_at(
+        &self,
+        site: NodeKey,
+        images: Vec<(RepositoryName, Digest)>,
+    ) -> Result<Vec<Option<String>>, ArtifactError> {
+        let (view, mut reasons) = (self.content.placement_view().await, Vec::new());
+        if view.is_empty() || images.is_empty() {
+            return Ok(vec![None; images.len()]);
+        }
+        self.refresh_reports().await;
+        let survey = Survey::new(self, &view, Reach::Here, None).await;
+        for (name, digest) in images {
+            let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
+            let project = project.ok_or(ArtifactError::UnknownRepository)?;
+            let releases = self.releases(&view, &project, &name, Some(std::slice::from_ref(&digest))).await?;
+            let release = releases.iter().find(|it| it.image.digest == digest);
+            reasons.push(release.and_then(|it| survey.reason_at(&site, &project, it)));
+        }
+        Ok(reasons)
     }
 
     /// The images of a repository, if any rule sends some of it. `only` is as in [`Placement::inventory_for`].

@@ -169,6 +169,13 @@ impl<'a> Survey<'a> {
         }))
     }
 
+    /// The reason why a site that is known to lack an image lacks it; `None` if no rule sends it there.
+    pub(super) fn reason_at(&self, site: &NodeKey, project: &ProjectEntry, release: &Release<'_>) -> Option<String> {
+        let reported = self.reported(site, project, release, self.wanted(project, release).get(site)?);
+        let overview = self.overview(self.view.sites().iter().find(|it| it.key == *site)?);
+        Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview).reason
+    }
+
     /// The sites to which rules send the image, each with those rules.
     fn wanted<'r>(&self, project: &ProjectEntry, release: &Release<'r>) -> BTreeMap<NodeKey, Vec<&'r PlacementRule>> {
         let (placement, now) = (self.view.for_project(project), self.placement.clock.now());

@@ -290,22 +290,28 @@ impl Placement {
         reports
     }
 
-    /// Stores the reports that have changed, without those on deleted policies.
-    pub(super) async fn save_reports(&self, view: &PlacementView, reports: &LastReports) {
+    /// Stores the reports that have changed, without those on deleted policies. Returns whether that worked.
+    pub(super) async fn save_reports(&self, view: &PlacementView, reports: &LastReports) -> bool {
         if reports.changed.is_empty() {
-            return;
+            return true;
         }
         let alive: BTreeSet<PolicyKey> = view.rules().all().map(|(scope, rule)| (scope, rule.policy().id)).collect();
-        let mut rows = Vec::new();
+        let (mut rows, now) = (Vec::new(), self.clock.now());
         for (site, all) in reports.sites.iter().filter(|(site, _)| reports.changed.contains(*site)) {
-            let kept: Vec<_> =
-                all.iter().filter(|(key, _)| alive.contains(*key)).map(|(key, it)| (*key, it.clone())).collect();
-            rows.push(REPORTS.row(site, &kept));
+            // The site may have sent a newer report during a poll.
+            let stored = REPORTS.get(self.store.meta(), &site.to_string()).ok().flatten().unwrap_or_default();
+            let mut kept = all.clone();
+            let is_newer = |(key, it): &(_, LastReport)| it.at <= now && all.get(key).is_none_or(|own| own.at < it.at);
+            kept.extend(stored.into_iter().filter(is_newer));
+            kept.retain(|key, _| alive.contains(key));
+            rows.push(REPORTS.row(site, &Vec::from_iter(kept)));
         }
         if let Err(error) = self.store.meta().put_locals(rows).await {
             tracing::debug!(%error, "the reports of other sites could not be stored");
+            return false;
         }
         self.audit.announce(ChangeTopic::Replication);
+        true
     }
 
     /// Returns the figures of unresponsive sites: their last reports, plus the images pushed for them since.

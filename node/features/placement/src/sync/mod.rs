@@ -3,16 +3,18 @@
 //! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
 //! changed repository (`compare`). The result goes into the `work_queue`. While a policy has work, a
 //! `job` claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
-//! budget (`meter`). `status` reports on this site, `sites` polls the others, and `last_known` stores their responses,
-//! which `collect` keeps current and `totals` sums up. `cached` adapts all this to proxy caches.
+//! budget (`meter`). `status` reports on this site, and `delivery` sends that to the authorities. `last_known` stores
+//! the reports of others, and `totals` sums them up. `sites` polls for reports, and `collect` does so for those that are
+//! missing. `cached` adapts all this to proxy caches.
 //!
-//! Only those responses, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
+//! Only those reports, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
 pub(crate) mod cached;
 mod changes;
 pub(crate) mod collect;
 mod compare;
+mod delivery;
 mod follow;
 mod image;
 pub(crate) mod job;
@@ -63,6 +65,8 @@ pub(super) struct SyncState {
     /// Repositories that were pulled, or checked at their upstream, since the last comparison.
     touched: Mutex<BTreeSet<RepositoryName>>,
     tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
+    /// Signals that this site's reports may have changed.
+    progressed: Notify,
     /// Orders a round of reports.
     collect: Notify,
     /// The end of the last such round.

@@ -1,4 +1,4 @@
-//! The progress of policies at all sites. Sites are polled on request, and by an authority after a change.
+//! The progress of policies at all sites. Sites are polled on request, and by an authority that lacks their reports.
 //!
 //! A site reports only on scopes that the requesting site may hold. With each policy it sends a fingerprint of its
 //! state, so that a response which predates a push or an edit is recognised.
@@ -85,6 +85,15 @@ pub(super) struct Report {
     pub(super) stored: Option<StoredImages>,
     /// The version of the site. Only 0.3.0 answers without it.
     version: Option<String>,
+}
+
+impl Report {
+    /// Another site's report, within the limits that an honest one keeps.
+    pub(super) fn bounded(mut self) -> Self {
+        self.figures.lagging.truncate(MAX_LAGGING);
+        self.figures.held = self.figures.held.min(self.figures.wanted);
+        self
+    }
 }
 
 impl WorkQueue {
@@ -349,10 +358,7 @@ impl Placement {
             let request = Question { policies: policies.to_vec(), start: question.start };
             let mut call = self.site.call_stream(&PLACEMENT, site, &request).await?;
             for (key, _) in policies {
-                let mut report = call.reply().await?;
-                report.figures.lagging.truncate(MAX_LAGGING);
-                report.figures.held = report.figures.held.min(report.figures.wanted);
-                reports.insert(*key, report);
+                reports.insert(*key, call.reply().await?.bounded());
             }
         }
         Ok(reports)

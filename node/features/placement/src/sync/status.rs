@@ -34,6 +34,8 @@ const PERIOD: Duration = Duration::from_millis(900);
 pub(super) struct Published {
     at: Duration,
     has_jobs: bool,
+    /// The serial of the last comparison.
+    serial: u64,
     figures: Vec<(State, u64, u64, u64)>,
 }
 
@@ -180,6 +182,7 @@ impl Placement {
         levels.troubled.set(troubles.len() as u64);
         levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
         let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();
+        let serial = work_queue.serial;
         drop(work_queue);
         let count = troubles.len().min(MAX_TROUBLES);
         if self.troubles.send_replace(troubles.into_iter().take(count).collect()).len() != count {
@@ -188,7 +191,10 @@ impl Placement {
         if figures != published.figures {
             self.audit.announce(ChangeTopic::Replication);
         }
-        *published = Published { at: now, has_jobs, figures };
+        if figures != published.figures || serial != published.serial {
+            self.sync.progressed.notify_one();
+        }
+        *published = Published { at: now, has_jobs, serial, figures };
     }
 }
 
