@@ -138,4 +138,10 @@ async fn the_hot_requests_cost_no_more_than_is_noted() {
         }
     }
     assert!(dearer.is_empty(), "{dearer:#?}");
+
+    let canary = json!({ "name": "y", "repository": "app", "tag": "1", "sites": "wave=1", "digest": names[3].1 });
+    assert_eq!(edge.order("POST", "/mesh/projects/open/tag-overrides", canary).await.status, 201);
+    let request = || http::Request::get(HOT[5].3).header("host", "registry.example").body(Source::Memory(Bytes::new()));
+    let reads = (0..4).map(|_| measure(&edge, request().unwrap(), 200).0[3]).min();
+    assert_eq!(reads, Some(0), "store reads for a tag with a canary at other sites");
 }
