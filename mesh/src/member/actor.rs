@@ -499,7 +499,9 @@ impl Actor {
         let is_alone = alone.is_some_and(|time| time >= ALONE);
         let is_there =
             |key: &NodeKey| !is_alone && self.site.presence.is_fresh(key, now) && !self.site.presence.is_lost(key);
+        let liveness = self.site.presence.liveness(now);
         let site = |key: NodeKey| SitePresence {
+            liveness: if is_alone && key != self.me { presence::Liveness::Offline } else { liveness(&key) },
             seen: self.site.presence.seen(&key, now),
             status: self.site.presence.status(&key).cloned().map(Box::new),
             fresh: key == self.me || is_there(&key),

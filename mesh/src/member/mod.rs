@@ -265,6 +265,8 @@ pub struct SitePresence {
     pub key: NodeKey,
     /// The time it was last seen, by each kind of evidence; `None` if never, as far as this site knows.
     pub seen: Option<presence::SiteSightings>,
+    /// The verdict on whether it can be reached.
+    pub liveness: presence::Liveness,
     /// Its last reported status, and whether there is recent proof that it is up.
     pub status: Option<Box<presence::PresenceStatus>>,
     /// Whether that status is recent, and nobody has since found the site unreachable.

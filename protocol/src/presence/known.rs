@@ -184,6 +184,7 @@ impl Known {
             let (old_ago, new_ago) = (old.at.ago(now), at.ago(now));
             // Rounding of the age must not favour a report that is further from the source.
             old.by == by
+                || self.hubs.contains(&by)
                 || old.expiry.is_some()
                 || new_ago < old_ago.saturating_sub(UNIT)
                 || (new_ago <= old_ago + UNIT && entry.depth < old.depth)
@@ -204,6 +205,25 @@ impl Known {
 
     fn report(&self, now: Duration) -> Option<Told> {
         self.told.filter(|told| self.is_lost() || told.expiry.is_none_or(|expiry| now < expiry))
+    }
+
+    /// Whether a report is the latest evidence that the site runs.
+    pub(super) fn is_known_by_report(&self, now: Duration) -> bool {
+        !self.is_lost() && matches!(self.seen(now).latest(), Some((_, How::Hearsay(_))))
+    }
+
+    /// The problems that its hub has reported since its stored status, if they differ from that.
+    pub(super) fn correction(&self) -> Option<Ills> {
+        let told = self.told.filter(|told| !self.is_own_leaf && self.hubs.contains(&told.by))?;
+        let is_later = self.signed.is_none_or(|signed| signed.learned < told.at.learned);
+        let stated = self.status().map_or(Ills::default(), |status| status.said.ills());
+        (is_later && told.ills.differs_noticeably(stated)).then_some(told.ills)
+    }
+
+    /// The site's problems, by its hub, its own status or any report.
+    pub(super) fn ills(&self) -> Ills {
+        let stated = || self.status().map(|status| status.said.ills());
+        self.correction().or_else(stated).or(self.told.map(|told| told.ills)).unwrap_or_default()
     }
 
     /// Drops the report that the site is running, and the result of the last headcount.
@@ -233,11 +253,9 @@ impl Known {
         let proven = if self.is_own_leaf { Some(Duration::ZERO) } else { self.seen(now).proven() };
         let is_leaf = self.is_own_leaf || self.is_leaf && self.is_lost();
         let flagged = |ills: Ills| ills.with(Ills::LOST, self.is_lost()).with(Ills::LEAF, is_leaf);
-        let ills = self.status().map_or(Ills::default(), |status| status.said.ills());
         match (proven, told) {
             (Some(ago), told) if told.is_none_or(|told| ago <= told.at.ago(now) + UNIT) => {
-                let ills = if self.status.is_some() { ills } else { self.told.map_or(ills, |told| told.ills) };
-                Some(Entry { site, age: Entry::units(ago), ills: flagged(ills), depth: 0 })
+                Some(Entry { site, age: Entry::units(ago), ills: flagged(self.ills()), depth: 0 })
             }
             (_, Some(told)) => {
                 let (age, ills) = (Entry::units(told.at.ago(now)), flagged(told.ills));

@@ -247,13 +247,17 @@ impl Link {
 
 impl Presence {
     /// Announces a running site to some neighbours before the next summary, unless they receive its statuses.
-    pub(super) fn introduce(&mut self, site: NodeKey, is_for: impl Fn(&NodeKey) -> bool, roster: &dyn Roster) {
+    pub(super) fn introduce(
+        &mut self,
+        site: NodeKey,
+        is_for: impl Fn(&NodeKey) -> bool,
+        now: Duration,
+        roster: &dyn Roster,
+    ) {
         let (Some(here), Some(there)) = (roster.place(&self.me), roster.place(&site)) else { return };
         // A site that was cut off has lost all others, and must not spread that when it returns.
-        if site == self.me || self.known.get(&site).is_none_or(Known::is_lost) {
-            return;
-        }
-        let is_flooded = there.region == here.region && !there.is_metered;
+        let Some(about) = self.known.get(&site).filter(|about| site != self.me && !about.is_lost()) else { return };
+        let is_flooded = there.region == here.region && !there.is_metered && !about.is_known_by_report(now);
         for (peer, link) in &mut self.links {
             let is_due = link.introductions > 0 && *peer != site && !(is_flooded && link.takes_statuses());
             if is_due && is_for(peer) && link.news.insert(site) {
@@ -287,6 +291,7 @@ impl Presence {
         if is_summary_due {
             let speaks_here = |site: &NodeKey| {
                 roster.place(site).is_some_and(|other| other.region == place.region && !other.is_metered)
+                    && !self.known.get(site).is_some_and(|about| about.is_known_by_report(now))
             };
             let statuses_go = link.takes_statuses();
             // Leave out sites whose statuses are flooded anyway.

@@ -98,14 +98,29 @@ impl Presence {
         let (is_lost, is_leaf) = (entry.ills.has(Ills::LOST), entry.ills.has(Ills::LEAF));
         let was_fresh = is_lost && self.is_fresh(&entry.site, now);
         let about = self.known.entry(entry.site).or_default();
+        let ills = about.ills();
         about.hubs.retain(|hub| *hub != by && (!is_leaf || self.links.contains_key(hub)));
         about.is_leaf |= is_leaf;
         if is_leaf && !is_lost && entry.depth == 0 {
             about.hubs.push(by);
             self.reported_leaves.insert(entry.site);
         }
+        let is_from_hub = about.hubs.contains(&by);
         if about.told(entry, by, now) {
             self.changed(entry.site, Some(by), was_fresh, now);
+        }
+        if is_from_hub {
+            self.spread_ills(entry.site, ills, by);
+        }
+    }
+
+    /// Queues a leaf's problems for the unmetered neighbours, if they have changed from `before`.
+    pub(super) fn spread_ills(&mut self, leaf: NodeKey, before: Ills, by: NodeKey) {
+        if self.known.get(&leaf).is_some_and(|about| !about.is_lost() && about.ills().differs_noticeably(before)) {
+            for (_, link) in self.links.iter_mut().filter(|(peer, link)| ![leaf, by].contains(peer) && !link.is_metered)
+            {
+                link.leaf_news.insert(leaf);
+            }
         }
     }
 

@@ -8,6 +8,7 @@
 //!
 //! - A site whose links ended and which is unreachable is reported at once ([`Presence::lost`]), and again when it is
 //!   back, within the summary budget. A site that is reported lost refutes it by signing a new status.
+//! - A hub reports a change of a leaf's problems at once too, and its neighbours pass that on.
 //! - Within the same budget, the running sites are announced at once to a new neighbour, and a new site to all
 //!   neighbours.
 //! - A site receives less than [`PresencePlan::budget`] bytes a second, whatever the size of its region: the status
@@ -28,6 +29,7 @@ mod hostile;
 mod intervals;
 mod known;
 mod link;
+mod liveness;
 mod losses;
 mod message;
 mod receive;
@@ -50,6 +52,7 @@ use link::Link;
 
 pub use intervals::PresencePlan;
 pub use known::{How, MAX_DEPTH, ReportedStatus, SiteSightings};
+pub use liveness::Liveness;
 pub use message::{Entry, Fault, Message};
 pub use status::{Ills, PresenceCounts, PresenceFields, PresenceStatus, ProcessLife, TooLong};
 
@@ -222,10 +225,10 @@ impl Presence {
         }
         self.links.insert(peer, link);
         if is_first_contact {
-            self.introduce(peer, |_| true, roster);
+            self.introduce(peer, |_| true, now, roster);
         }
         for site in self.known.keys().copied().take(MAX_SUMMARY).collect::<Vec<_>>() {
-            self.introduce(site, |to| *to == peer, roster);
+            self.introduce(site, |to| *to == peer, now, roster);
         }
     }
 

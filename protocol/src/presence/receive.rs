@@ -58,7 +58,7 @@ impl Presence {
             }
         }
         for site in unheard {
-            self.introduce(site, |to| *to != peer, roster);
+            self.introduce(site, |to| *to != peer, now, roster);
         }
         if message.wants {
             self.grant_update(&peer, now);
@@ -123,11 +123,16 @@ impl Presence {
         self.census.holds(&status, held);
         let hold = self.plan.quick.max(self.census.floor(&self.plan)) / 2;
         let about = self.known.entry(site).or_default();
+        let ills = about.ills();
         let is_found = about.signs(status, now, age);
         about.is_beyond = !is_of_region;
+        if about.is_own_leaf {
+            self.spread_ills(site, ills, peer);
+        }
         if is_routine && !is_found {
             return Ok(None);
         }
+        let about = self.known.entry(site).or_default();
         about.relayed = Some(now);
         if about.relay_from.is_none_or(|from| from <= now) {
             about.relay_from = Some(about.relay_from.map_or(now, |from| now.max(from + hold)));

@@ -290,6 +290,83 @@ fn leaves_are_lost_with_their_hub_and_back_with_it() {
     }
 }
 
+/// A chain of four sites in the north, but for 2. That is the hub of 3.
+fn stray_leaf() -> Group {
+    let mut group = Group::new(&["north", "north", "south", "north"].map(|region| (region, false)));
+    (0..4).for_each(|site| group.publish(site, fields(site as u64)));
+    (1..3).for_each(|site| attach(&mut group, site - 1, site, [Role::Peer; 2]));
+    attach(&mut group, 2, 3, [Role::Hub, Role::Leaf]);
+    group.run(secs(120));
+    group
+}
+
+#[test]
+fn leaf_is_online_while_a_reachable_hub_says_so() {
+    fn fail(group: &mut Group) {
+        group.publish(3, PresenceFields { last_error: "no space left".into(), ..fields(3) });
+    }
+    fn recover(group: &mut Group) {
+        fail(group);
+        group.run(secs(70));
+        group.publish(3, fields(3));
+    }
+    fn restart(group: &mut Group) {
+        group.lose(1);
+        (group.sites[1], group.asleep[1]) = (Presence::new(secret(1), PresencePlan::default(), [201; 32]), false);
+        group.publish(1, fields(1));
+        [0, 2].into_iter().for_each(|other| attach(group, 1, other, [Role::Peer; 2]));
+    }
+    fn visit(group: &mut Group) {
+        attach(group, 1, 3, [Role::Hub, Role::Leaf]);
+        group.run(secs(30));
+        group.unlink(1, 3);
+    }
+    fn fail_after_visit(group: &mut Group) {
+        visit(group);
+        fail(group);
+    }
+    let (well, ailing) = (Some(false), Some(true));
+    for (name, event, seconds, expected) in [
+        ("start", (|_| {}) as fn(&mut Group), 0, [well; 2]),
+        ("idle", |_| {}, 5 * 3600, [well; 2]),
+        ("restart", restart, 30, [well; 2]),
+        ("error", fail, 30, [ailing; 2]),
+        ("recovery", recover, 30, [well; 2]),
+        ("ceased statuses", visit, 3600, [well; 2]),
+        ("error after a status", fail_after_visit, 30, [well, ailing]),
+        ("lost leaf", |group| group.lose(3), 30, [None; 2]),
+        ("lost hub", |group| group.lose(2), 30, [None; 2]),
+    ] {
+        let mut group = stray_leaf();
+        event(&mut group);
+        group.run(secs(seconds));
+        let has_error = [0, 1].map(|at| match group.sites[at].liveness(group.now)(&group.keys[3]) {
+            Liveness::Online => well,
+            Liveness::Reported(ills) => Some(ills.has(Ills::ERROR)),
+            Liveness::Offline => None,
+            Liveness::Unknown => panic!("{name}: unknown at {at}"),
+        });
+        assert_eq!(has_error, expected, "{name}");
+    }
+}
+
+#[test]
+fn silent_site_is_unknown_only_where_reports_are_awaited() {
+    for (regions, expected) in [
+        (["north", "north", "north", "south"], Liveness::Offline),
+        (["north", "south", "south", "north"], Liveness::Unknown),
+        (["north", "north", "south", "north"], Liveness::Unknown),
+    ] {
+        let mut group = Group::new(&regions.map(|region| (region, false)));
+        (0..3).for_each(|site| group.publish(site, fields(site as u64)));
+        (1..3).for_each(|site| group.link(site - 1, site));
+        group.run(secs(60));
+        assert_eq!(group.sites[0].liveness(group.now)(&group.keys[3]), expected, "{regions:?}");
+        group.unlink(0, 1);
+        assert_eq!(group.sites[0].liveness(group.now)(&group.keys[3]), Liveness::Offline, "{regions:?}");
+    }
+}
+
 #[test]
 fn leaf_that_changed_its_hub_is_not_lost() {
     let mut group = two_hubs(["north", "south"], 3, true);

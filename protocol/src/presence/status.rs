@@ -132,6 +132,11 @@ impl Ills {
         self.0 & other.0 == other.0
     }
 
+    /// Whether the two differ in a problem that needs an operator.
+    pub(super) const fn differs_noticeably(self, from: Self) -> bool {
+        (self.0 ^ from.0) & (Self::ERROR.0 | Self::DISK.0) != 0
+    }
+
     /// Returns the flags with one of them set or cleared.
     pub(super) const fn with(self, flag: Self, is_set: bool) -> Self {
         Self(if is_set { self.0 | flag.0 } else { self.0 & !flag.0 })

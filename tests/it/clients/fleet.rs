@@ -2,7 +2,7 @@
 
 use tests::containerd::Containerd;
 use tests::dockerd::Dockerd;
-use tests::fleet::{Fleet, HQ, SHOP, Site};
+use tests::fleet::{Fleet, HQ, SHOP, STRAY, Site};
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::{replay, wait};
 
@@ -58,6 +58,10 @@ fn release_runs_at_a_shop_at_once_and_after_a_restart_offline() {
     images.push((cached, Dockerd::start(&upstream, None).docker(&upstream).build("tools/base:1", cached)));
     till.run(&format!("{cached}:1"), cached);
     drop(till);
+    wait::until("all sites to be online", SOON, || {
+        fleet.sites[HQ].run("mesh sites").as_array()?.iter().all(|site| site["state"] == "online").then_some(())
+    });
+    assert_eq!(replay::pull(&fleet.sites[STRAY].node.web(), cached, "1", "amd64").as_ref(), Ok(&images[2].1));
 
     let shop = &mut fleet.sites[SHOP];
     wait::until("pulled images to be whole", SOON, || {

@@ -8,6 +8,7 @@ use base::backoff::Backoff;
 use client::{Stage, UpstreamClient, UpstreamError};
 use model::UpstreamEntry;
 use protocol::identity::NodeKey;
+use protocol::presence::Liveness;
 
 use crate::{CacheError, Inner, PATIENCE, ProxiedRepository, ProxyCache};
 
@@ -95,17 +96,16 @@ impl Inner {
         Err(UpstreamError::Unreachable { host: format!("{} (fetched by {sites})", upstream.name).into(), source })
     }
 
-    /// The sites that are online and may hold the repository, the connected ones first.
+    /// The sites that may hold the repository and are not offline, the connected ones first. A named site is always tried.
     pub(super) async fn online_sites(&self, proxied: &ProxiedRepository) -> Vec<NodeKey> {
         let (fetch, me) = (&self.parts.fetch, self.parts.store.meta().author());
         let Some(member) = fetch.site().member() else { return Vec::new() };
         let mut sites = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
-        // A leaf gets no statuses of most sites.
-        sites.retain(|it| it.key != me && (it.fresh || it.link.is_some() || self.is_named(proxied, &it.key)));
+        sites.retain(|it| it.key != me && (it.liveness != Liveness::Offline || self.is_named(proxied, &it.key)));
         if sites.iter().all(|it| it.link.is_none()) {
             return Vec::new();
         }
-        sites.sort_by_key(|it| (it.link.is_none(), !it.fresh, it.key));
+        sites.sort_by_key(|it| (it.link.is_none(), !it.fresh, !it.liveness.is_online(), it.key));
         sites
             .into_iter()
             .map(|it| it.key)

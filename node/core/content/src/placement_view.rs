@@ -185,7 +185,7 @@ impl Content {
         let (now, roster) = (self.clock.monotonic(), self.site.records().present());
         let mut unseen = self.unseen_sites.0.lock();
         let (before, mut absent) = (std::mem::take(&mut *unseen), BTreeSet::new());
-        for site in picture.sites.iter().filter(|site| site.key != *me && site.link.is_none() && !site.fresh) {
+        for site in picture.sites.iter().filter(|site| site.key != *me && !site.liveness.is_online()) {
             let away = match site.seen.and_then(|seen| seen.latest()) {
                 Some((ago, _)) => ago,
                 None => {

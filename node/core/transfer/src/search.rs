@@ -8,6 +8,7 @@ use mesh::exchange::{PeerBlobAnswer, PeerBlobRequest, Supply};
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::overlay::Role;
+use protocol::presence::Liveness;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::transfer::SMALL_BLOB;
@@ -38,7 +39,7 @@ pub(super) type Answer = (NodeKey, Result<Found, SourceError>);
 #[derive(Default)]
 pub(super) struct Unseen {
     offline: Vec<NodeKey>,
-    /// Those whose statuses never come here: they are in another region, or either site is metered.
+    /// Those that others report as online, or may yet.
     pub(super) distant: Vec<NodeKey>,
     /// Whether a site counts as offline without a report of its loss. Its status may be on its way.
     is_uncertain: bool,
@@ -56,12 +57,9 @@ impl Transfers {
         let Some(member) = site.member() else { return unseen };
         let Some(picture) = member.picture().await else { return unseen };
         let roster = site.records().present();
-        for seen in picture.sites.iter().filter(|it| !it.fresh && it.link.is_none() && roster.may_hold(&it.key, scope))
+        for seen in picture.sites.iter().filter(|it| it.liveness != Liveness::Online && roster.may_hold(&it.key, scope))
         {
-            let places = roster.place(&roster.me()).zip(roster.place(&seen.key));
-            let is_distant =
-                places.is_some_and(|(here, it)| here.region != it.region || here.is_metered || it.is_metered);
-            let is_offline = !is_distant || seen.is_lost || picture.alone.is_some();
+            let is_offline = seen.liveness == Liveness::Offline;
             unseen.is_uncertain |= is_offline && !seen.is_lost;
             if is_offline { &mut unseen.offline } else { &mut unseen.distant }.push(seen.key);
         }

@@ -10,7 +10,6 @@ use mesh::link::LinkTransport;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::overlay::Role;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::trust::{Handshake, MeshTrust, RightExtent};
@@ -152,17 +151,11 @@ impl Site {
         let all = picture.as_ref().map_or(&[][..], |picture| &picture.sites);
         let seen = |node: &NodeKey| all.get(all.binary_search_by_key(node, |site| site.key).ok()?);
         let limited = |node: &NodeKey| picture.as_ref()?.limited.get(node).copied();
-        let has_links = picture.as_ref().is_some_and(|picture| picture.alone.is_none());
-        let roster = self.records.present();
-        let hubs = all.iter().filter(|site| site.role == Some(Role::Hub));
-        let (hubs, here) = (Vec::from_iter(hubs.filter_map(|hub| roster.place(&hub.key))), roster.place(&roster.me()));
-        let by_report = |node: &NodeKey| {
-            let places = roster.place(node).zip(here.as_ref());
-            has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(&there, here, &hubs))
-        };
-        let mut sites = Vec::from_iter(trust.nodes().filter_map(|node| {
-            self.site_shown(trust, node, now, seen(&node), limited(&node), by_report(&node)).filter(&is_listed)
-        }));
+        let mut sites = Vec::from_iter(
+            trust
+                .nodes()
+                .filter_map(|node| self.site_shown(trust, node, now, seen(&node), limited(&node)).filter(&is_listed)),
+        );
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         if let Some(member) = self.member.get() {
             // A relayed link carries no records, so only the figures have it, and only while blobs move.
@@ -238,7 +231,6 @@ impl Site {
         now: Timestamp,
         seen: Option<&SitePresence>,
         limited: Option<RecordLimitState>,
-        by_report: bool,
     ) -> Option<SiteOverview> {
         let grant = newest(trust, &node)?;
         let standing = match trust.handshake(&node, now, false) {
@@ -283,11 +275,11 @@ impl Site {
             blamed: seen.and_then(|seen| seen.blamed).map(|(times, why)| (times, why.into())),
             record_limit: limited.and_then(|state| limits::warning(trust, &node, &grant.site, state)),
             metered: place.as_ref().is_some_and(|place| place.is_metered),
-            hearsay: seen.and_then(|seen| absence::hearsay(seen, by_report)),
+            hearsay: seen.and_then(absence::hearsay),
             absence: None,
         };
         if shown.is_offline() {
-            shown.absence = Some(seen.map(|seen| absence::explained(seen, by_report, now)).unwrap_or_default());
+            shown.absence = Some(seen.map(|seen| absence::explained(seen, now)).unwrap_or_default());
         }
         let last_seen = if here || link.is_some() { Some(0) } else { shown.last_seen };
         let lost = shown.absence.as_ref().and_then(|absence| absence.since);

@@ -184,7 +184,7 @@ fn hash_of_links(picture: &MeshSnapshot) -> u64 {
     for site in &picture.sites {
         let status = site.status.as_ref().map(|status| (&status.fields.version, &status.fields.last_error));
         let link = site.link.map(|(transport, remote)| (std::mem::discriminant(&transport), remote));
-        (site.key.0, site.fresh, link, site.blamed, status).hash(&mut hasher);
+        (site.key.0, site.fresh, site.liveness.is_online(), link, site.blamed, status).hash(&mut hasher);
     }
     (picture.refused_by.len(), picture.limited.len()).hash(&mut hasher);
     hasher.finish()

@@ -6,9 +6,7 @@ pub(super) const EVERYWHERE: &[usize] = &[HQ, STANDBY, HUB, SHOP, SMALL, METERED
 
 /// An action, and the sites at which it is switched off.
 const SWITCHED_OFF: &[(&str, &[usize])] = &[
-    // Behind a hub that is no authority, a cache does not fetch through the head office.
-    ("failing_upstream", &[METERED, STRAY]),
-    // Behind such a hub, a metered shop does not finish the hand-over of a project that it has lost.
+    // Behind a hub that is no authority, a metered shop does not finish the hand-over of a project that it has lost.
     ("changing_projects", &[METERED]),
 ];
 
