@@ -26,6 +26,8 @@ pub(super) type Request<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub(super) struct Outage {
     proxied: ProxiedRepository,
     is_silent: bool,
+    /// Whether another site gave a current answer to the last request.
+    is_bridged: bool,
     probes: u32,
     next_probe: Duration,
 }
@@ -40,6 +42,12 @@ impl ProxyCache {
     #[must_use]
     pub fn is_trusted(&self, proxied: &ProxiedRepository, site: &NodeKey) -> bool {
         self.0.is_trusted(proxied, site)
+    }
+
+    /// Whether this site gets an upstream's answers through another site, while it can't reach the upstream itself.
+    #[must_use]
+    pub fn is_bridged(&self, upstream: &UpstreamEntry) -> bool {
+        self.0.outages.lock().values().any(|it| it.is_bridged && it.proxied.upstreams.contains(upstream))
     }
 
     /// The sites that a pull asks before the upstreams, by name; `None` if it asks the upstreams first.
@@ -130,10 +138,15 @@ impl Inner {
         let new = || Outage {
             proxied: proxied.clone(),
             is_silent,
+            is_bridged: false,
             probes: 0,
             next_probe: self.parts.clock.monotonic() + PROBES.first,
         };
         self.outages.lock().entry(proxied.scope).or_insert_with(new).is_silent |= is_silent;
+    }
+
+    pub(super) fn set_bridged(&self, proxied: &ProxiedRepository, is_bridged: bool) {
+        self.outages.lock().entry(proxied.scope).and_modify(|outage| outage.is_bridged = is_bridged);
     }
 
     /// Waits briefly for a request, because there is an earlier answer. The request must go on by itself.

@@ -154,7 +154,6 @@ impl Inner {
             }
             match reply.ok() {
                 None | Some(Reply::Unavailable) => {}
-                Some(Reply::Absent) => return Some(Err(CacheError::Absent(proxied.names()))),
                 // The next site may have a login.
                 Some(Reply::Denied) => {
                     second_best
@@ -163,9 +162,14 @@ impl Inner {
                 Some(stale @ Reply::Manifest { is_stale: true, .. }) => {
                     second_best = second_best.filter(Result::is_ok).or(Some(Ok(stale)))
                 }
-                Some(reply) => return Some(Ok(reply)),
+                Some(reply) => {
+                    self.set_bridged(proxied, true);
+                    let is_absent = matches!(reply, Reply::Absent);
+                    return Some(if is_absent { Err(CacheError::Absent(proxied.names())) } else { Ok(reply) });
+                }
             }
         }
+        self.set_bridged(proxied, false);
         second_best
     }
 

@@ -10,7 +10,7 @@ use crate::ping::check_registry;
 use crate::pool::{Answer, Question, Size};
 use crate::request::UpstreamRequest;
 use crate::target::RemoteUrl;
-use crate::{Inner, Login, UpstreamClient, UpstreamError};
+use crate::{Inner, Login, Stage, UpstreamClient, UpstreamError};
 
 /// The time for which an accepted login is not checked again, and a rejected one not sent. Some registries lock an
 /// account after a few failures.
@@ -24,9 +24,17 @@ pub(super) struct LoginCheck {
 }
 
 impl UpstreamClient {
-    /// Checks that a registry answers at the address. Sends no login.
+    /// Checks that a registry answers at the address. Sends no login. An answer ends an earlier failure to connect.
     pub async fn probe(&self) -> Result<(), UpstreamError> {
-        self.0.probe().await
+        use UpstreamError::{Late, Tls, Unreachable};
+        self.0.probe().await?;
+        let is_over = |error: &mut UpstreamError| {
+            matches!(error, Unreachable { .. } | Tls { .. } | Late { stage: Stage::Connect, .. })
+        };
+        if self.0.last_error.lock().take_if(is_over).is_some() {
+            self.0.health.lock().answered();
+        }
+        Ok(())
     }
 }
 

@@ -130,7 +130,8 @@ impl Admin {
         let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), status, now);
         for (upstream, statistics) in self.cache.standings() {
             if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
-                local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
+                let (error, is_bridged) = (self.cache.last_error(&upstream), self.cache.is_bridged(&upstream));
+                local.extend(work::upstream(&upstream.name, &statistics, error.as_ref(), is_bridged));
             }
         }
         local.extend(self.model.read(|snapshot| {

@@ -269,8 +269,11 @@ fn an_upstream_is_unhealthy_or_limited() {
             waits: 0,
             waited: std::time::Duration::ZERO,
         };
-        let found = ranked(Vec::from_iter(work::upstream("hub", &statistics, error.as_ref())));
-        assert_eq!(found.problems.first().map(|problem| problem.kind), kind, "{error:?}");
+        let is_failing = matches!(error, Some(UpstreamError::Failing { .. }));
+        for (is_bridged, kind) in [(false, kind), (true, kind.filter(|_| !is_failing))] {
+            let found = ranked(Vec::from_iter(work::upstream("hub", &statistics, error.as_ref(), is_bridged)));
+            assert_eq!(found.problems.first().map(|problem| problem.kind), kind, "{error:?}");
+        }
     }
 }
 

@@ -85,8 +85,13 @@ pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp)
     failed.collect()
 }
 
-/// `error` is that of the last request.
-pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Option<&UpstreamError>) -> Option<Problem> {
+/// `error` is that of the last request. With `is_bridged`, another site fetches in place of this one.
+pub(super) fn upstream(
+    name: &str,
+    statistics: &UpstreamStatistics,
+    error: Option<&UpstreamError>,
+    is_bridged: bool,
+) -> Option<Problem> {
     let limited = |summary: String| {
         let advice = "Cached images are still served. Give the upstream credentials with a higher limit, or wait.";
         Problem::new(Kind::UpstreamLimited, Warning, summary, advice).command_for("portolan upstream show", name)
@@ -115,7 +120,7 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
         Problem::new(Kind::UpstreamUnhealthy, Warning, summary, advice)
             .because([format!("It redirects them to {host}, with this result: {cause}")])
             .command_for("portolan upstream show", name)
-    } else if failure.is_some() || statistics.resting {
+    } else if !is_bridged && (failure.is_some() || statistics.resting) {
         let advice = "Cached images are still served. Check the upstream's address and this site's connection to it.";
         Problem::new(
             Kind::UpstreamUnhealthy,
