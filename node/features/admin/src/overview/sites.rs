@@ -108,8 +108,10 @@ fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
     let SiteFacts { mesh, now, .. } = *facts;
     let is_explained =
         |site: &&SiteOverview| facts.is_closed(site) || site.absence.as_ref().is_some_and(|absence| absence.shut_down);
-    let (mut listed, unexplained): (Vec<_>, Vec<_>) =
-        mesh.sites.iter().filter(|site| site.is_offline()).partition(is_explained);
+    // An expired admission is a problem of its own, while this site would hear of a renewal.
+    let is_away =
+        |site: &&SiteOverview| site.is_offline() && (site.state() != SiteState::Expired || mesh.alone.is_some());
+    let (mut listed, unexplained): (Vec<_>, Vec<_>) = mesh.sites.iter().filter(is_away).partition(is_explained);
     let mut found = Vec::new();
     if mesh.cut_off().is_some() && unexplained.len() > 1 {
         found.extend(mesh.cut_off().map(|seconds| {

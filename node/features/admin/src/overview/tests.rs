@@ -166,8 +166,9 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
     }
     let failing = of(reporting(|it| it.last_error = "replication lags: failing".into()));
     assert_eq!(failing[0].summary, "shop can't fetch the images of a policy: its downloads fail.");
-    let lapsed = of(SiteOverview { standing: "lapsed".into(), grant_ends: ago(5).0, fresh: false, ..running("shop") });
-    assert_eq!(kinds(&lapsed), [Kind::SiteAway, Kind::Authorities]);
+    let lapsed = SiteOverview { standing: "lapsed".into(), grant_ends: ago(5).0, fresh: false, ..running("shop") };
+    assert_eq!(kinds(&of(lapsed.clone())), [Kind::Authorities]);
+    assert_eq!(kinds(&found(Some(3), [lapsed], &[]).problems), [Kind::SiteAway, Kind::Authorities]);
 }
 
 #[test]
