@@ -57,6 +57,9 @@ const DOUBLED: &str = "another machine runs under this site's key: a copy of its
 /// The time for which a site without links assumes that its peers are still up.
 const ALONE: Duration = Duration::from_secs(10);
 
+/// The time without a reconciliation after which a linked site lags. A metered site has three times as long.
+const RECONCILIATION_OVERDUE: Duration = Duration::from_secs(600);
+
 /// The maximum number of addresses in a response.
 const MAX_TOLD: usize = 4;
 
@@ -288,7 +291,7 @@ impl Actor {
 
     fn report_on_this_site(&mut self, now: Duration) {
         let mut fields = self.carrier.services.fields();
-        fields.lag = now.saturating_sub(self.agreed().unwrap_or(self.born)).as_secs();
+        fields.lag = self.lag(now).unwrap_or(now.saturating_sub(self.born)).as_secs();
         fields.counts.records = self.index.len() as u64;
         for at in self.carrier.nat.mapped().iter().chain(&self.mirror.seen()).map(ToString::to_string) {
             if fields.addresses.len() < presence::MAX_ADDRESSES && !fields.addresses.contains(&at) {
@@ -330,6 +333,16 @@ impl Actor {
     fn agreed(&self) -> Option<Duration> {
         let agreed = self.agreed?;
         Some(self.site.store_failing_since().map_or(agreed, |since| agreed.min(since)))
+    }
+
+    /// The time for which this site may have missed records. A link that was reconciled brings each new one.
+    fn lag(&self, now: Duration) -> Option<Duration> {
+        let since = now.saturating_sub(self.agreed()?);
+        let is_metered = self.roster.place(&self.me).is_some_and(|place| place.is_metered);
+        let is_current = since <= if is_metered { 3 * RECONCILIATION_OVERDUE } else { RECONCILIATION_OVERDUE }
+            && self.site.store_failing_since().is_none()
+            && self.site.neighbours().any(|peer| self.site.agreed_with(&peer).is_some());
+        Some(if is_current { Duration::ZERO } else { since })
     }
 
     fn keep_memory(&mut self, now: Duration) {
@@ -523,6 +536,7 @@ impl Actor {
             records: self.index.len() as u64,
             fingerprint: self.index.fingerprint(),
             agreed: self.agreed().map(|at| now.saturating_sub(at)),
+            lag: self.lag(now),
             place: self.place,
             alone,
             refused_by: self.refused_by.iter().copied().collect(),

@@ -313,6 +313,8 @@ pub struct MeshSnapshot {
     /// The time since this site last agreed with another on all records that both may see; `None` if not since it
     /// started.
     pub agreed: Option<Duration>,
+    /// The same, but zero while a reconciled link brings all new records.
+    pub lag: Option<Duration>,
     /// The cursor into the store's records; all up to it have been read.
     pub place: u64,
     /// The time this site has been without any link; `None` while it has one.

@@ -58,8 +58,10 @@ fn release_runs_at_a_shop_at_once_and_after_a_restart_offline() {
     images.push((cached, Dockerd::start(&upstream, None).docker(&upstream).build("tools/base:1", cached)));
     till.run(&format!("{cached}:1"), cached);
     drop(till);
-    wait::until("all sites to be online", SOON, || {
-        fleet.sites[HQ].run("mesh sites").as_array()?.iter().all(|site| site["state"] == "online").then_some(())
+    wait::until("all sites to be online, without lag", SOON, || {
+        let is_well =
+            |site: &serde_json::Value| site["state"] == "online" && site["lag"].as_u64().is_none_or(|lag| lag == 0);
+        fleet.sites[HQ].run("mesh sites").as_array()?.iter().all(is_well).then_some(())
     });
     assert_eq!(replay::pull(&fleet.sites[STRAY].node.web(), cached, "1", "amd64").as_ref(), Ok(&images[2].1));
 

@@ -82,7 +82,7 @@ fn with_downgraded(mut names: Vec<String>, sites: &[SiteOverview]) -> Vec<String
 /// An online site's lag in seconds. Its first status precedes any reconciliation, and so proves nothing.
 fn lag(seen: &SitePresence) -> Option<u64> {
     let stated = seen.status.as_ref().filter(|status| status.seq > 1).map(|status| status.fields.lag);
-    stated.or(seen.agreed.map(|ago| ago.as_secs()))
+    stated.or(seen.agreed.map(|_| 0))
 }
 
 /// The first of some names, and how many more there are.
@@ -197,7 +197,7 @@ impl Site {
             congestion_control: None,
         };
         // This site's own status may be minutes old, and a site without others has missed nothing.
-        let own_lag = if shown.has_other_sites() { agreed } else { Some(0) };
+        let own_lag = if shown.has_other_sites() { picture.and_then(|it| Some(it.lag?.as_secs())) } else { Some(0) };
         shown.sites.iter_mut().filter(|site| site.here).for_each(|site| site.lag = own_lag.or(site.lag));
         // A site that left knows that it did.
         let me = self.store.meta().author();
