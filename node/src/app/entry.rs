@@ -8,6 +8,7 @@ use protocol::identity::NodeKey;
 use site::invitation::InvitationToken;
 use site::membership::founders::Founders;
 
+use super::sites::Retry;
 use super::*;
 
 /// The outcome of the entry.
@@ -79,7 +80,7 @@ async fn join(
     let tell = &mut |line: &str| tracing::info!("{line}");
     if root.is_none() && !sites::knows_something(config, env)? {
         let token = own_token(tokens, group)?.to_string();
-        let joined = sites::take_up(config, env, &token, tell).await;
+        let joined = sites::take_up_empty(config, env, &token, Retry::Always, tell).await;
         if let Err(ServeError::Mesh(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::NotInvited)))) = &joined {
             return Err(MeshStart::Spent.into());
         }
@@ -96,17 +97,13 @@ async fn join(
             "this node has data of its own. To bring it into that mesh, set mesh.join_with_data; to stay, unset mesh.join"
                 .into()
         }
-        Ok(token) => {
-            // An expired token is shown once, so that the registry does not stay down until someone approves the machine.
-            let token = InvitationToken { expires: protocol::Timestamp(0), ..token }.to_string();
-            match sites::take_up_with_data(config, env, &token, tell).await {
-                Ok(site) => {
-                    tracing::info!(site, "the invitation was accepted; see `portolan mesh migration`");
-                    return Ok(None);
-                }
-                Err(error) => format!("{error}. The next start tries again"),
+        Ok(token) => match sites::take_up_with_data(config, env, &token.to_string(), Retry::Never, tell).await {
+            Ok(site) => {
+                tracing::info!(site, "the invitation was accepted; see `portolan mesh migration`");
+                return Ok(None);
             }
-        }
+            Err(error) => format!("{error}. The next start tries again"),
+        },
     };
     Ok(Some(format!("mesh.join was not followed: {cause}")))
 }

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use base::backoff::Backoff;
 use mesh::certificate::ExpectedPeer;
 use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
 use mesh::hello::{Admission, HELLO_TIME, HandshakeResult, HelloError};
@@ -17,11 +18,33 @@ use storage::meta::MeshMembership;
 
 use super::*;
 
-/// The retry interval of a machine that waits for approval.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+/// The delays of a machine that waits to join. With jitter, the longest is five minutes.
+const BACKOFF: Backoff = Backoff::seconds(4, 200);
 
 /// The timeout for sending a newcomer's close message, which is all that the inviter waits for.
 const LAST_WORDS: Duration = Duration::from_millis(200);
+
+/// The condition for repeating a request to join, unless it was refused for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    /// For a node with data, whose registry must not stay down.
+    Never,
+    /// For a typed command: from the response that the machine needs an approval.
+    ForApproval,
+    /// For an empty node, which has nothing else to do.
+    Always,
+}
+
+impl Retry {
+    fn applies_to(self, error: &MeshStart) -> bool {
+        let MeshStart::NotJoined(MeshJoinError::Refused(refusal)) = error else { return self == Self::Always };
+        match refusal {
+            JoinRefusal::NotInvited | JoinRefusal::Ended | JoinRefusal::TooOld(_) => false,
+            JoinRefusal::Waits => self != Self::Never,
+            JoinRefusal::NotNow => self == Self::Always,
+        }
+    }
+}
 
 /// A failure to join a mesh, or to start the mesh runtime.
 #[derive(Debug, thiserror::Error)]
@@ -110,7 +133,7 @@ pub fn join_mesh(
     let runtime = runtime()?;
     let joined = runtime.block_on(async {
         if with_data && knows_something(config, env)? {
-            take_up_with_data(config, env, token, tell).await
+            take_up_with_data(config, env, token, Retry::ForApproval, tell).await
         } else {
             take_up(config, env, token, tell).await
         }
@@ -133,6 +156,17 @@ pub(super) async fn take_up(
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
+    take_up_empty(config, env, token, Retry::ForApproval, tell).await
+}
+
+/// Accepts an invitation for a node without data.
+pub(super) async fn take_up_empty(
+    config: &Config,
+    env: &Environment,
+    token: &str,
+    retry: Retry,
+    tell: &mut dyn FnMut(&str),
+) -> Result<String, ServeError> {
     let data = &config.storage.data;
     data_directory::make(&*env.fs, data)?;
     let _lock = opened_storage::lock(&*env.fs, data)?;
@@ -141,7 +175,7 @@ pub(super) async fn take_up(
         return Err(MeshStart::Used(data.display().to_string()).into());
     }
     let secret = identity::newcomer(config.storage.key.as_deref(), &*env.fs, data, &env.entropy)?;
-    let (membership, others) = admitted(&secret, &token, config, env, tell).await?;
+    let (membership, others) = admitted(&secret, &token, config, env, retry, tell).await?;
     identity::join(&*env.fs, data, &env.entropy, &membership, &seeds::text(&token, &others))?;
     Ok(membership.site().unwrap_or_default())
 }
@@ -152,6 +186,7 @@ pub(super) async fn take_up_with_data(
     config: &Config,
     env: &Environment,
     token: &str,
+    retry: Retry,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
@@ -170,12 +205,12 @@ pub(super) async fn take_up_with_data(
         // Earlier events are logged under the node's old identity.
         opened.audit.drain(opened.store.meta()).await?;
         let mut another_key = false;
-        let (membership, others) = match admitted(&opened.secret, &token, config, env, tell).await {
+        let (membership, others) = match admitted(&opened.secret, &token, config, env, retry, tell).await {
             // It returns to a mesh that it left, where its key is permanently revoked.
             Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
                 let another = identity::another_key(&*env.fs, data, &env.entropy)?;
-                admitted(&another, &token, config, env, tell).await?
+                admitted(&another, &token, config, env, retry, tell).await?
             }
             outcome => outcome?,
         };
@@ -208,13 +243,41 @@ async fn admitted(
     token: &InvitationToken,
     config: &Config,
     env: &Environment,
+    mut retry: Retry,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(MeshMembership, FallbackSites), MeshStart> {
-    let (chain, others) = ask(secret, token, config, env, tell).await?;
+    let (marker, mut marked) = (config.storage.data.join(cli::WAITING), None);
+    let mut failures = 0_u32;
+    // The inviting site judges the token's expiry: the clock of a new machine may be wrong.
+    let outcome = loop {
+        let error = match ask(secret, token, config, env, tell).await {
+            Err(error) if retry.applies_to(&error) => error,
+            outcome => break outcome,
+        };
+        (retry, failures) = (Retry::Always, failures.saturating_add(1));
+        let delay = BACKOFF.jittered(failures, secret.key().0[1]);
+        if !matches!(error, MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Waits))) {
+            tell(&format!("{error}. The next attempt is in {} s", delay.as_secs()));
+        } else if marked.is_none() {
+            let fingerprint = fingerprint(&secret.key());
+            // For `status` and `doctor`. Joining works without it.
+            let written = write_address(&*env.fs, &marker, Some(&fingerprint));
+            marked = Some(written.ok().and_then(|()| env.fs.lock(&marker).ok()));
+            tell(&format!(
+                "this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` at the inviting site"
+            ));
+        }
+        env.clock.sleep(delay).await;
+    };
+    if marked.is_some() {
+        let _ = env.fs.remove_file(&marker);
+    }
+    let (chain, others) = outcome?;
     let membership = MeshMembership::by(token.root, chain);
     Ok((membership.ok_or(MeshStart::NotJoined(MeshJoinError::Malformed("no grant")))?, others))
 }
 
+/// Makes one attempt. It has its own endpoint, because the addresses may have changed their family since the last.
 async fn ask(
     secret: &NodeSecret,
     token: &InvitationToken,
@@ -222,7 +285,7 @@ async fn ask(
     env: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
-    let mut addresses = current_addresses(token, env).await;
+    let addresses = current_addresses(token, env).await;
     let any: IpAddr = if addresses.iter().all(|address| socket(address).is_ipv6()) {
         Ipv6Addr::UNSPECIFIED.into()
     } else {
@@ -232,32 +295,9 @@ async fn ask(
     let admission = Arc::new(Shut(MeshId::of(&token.root)));
     let endpoint = Endpoint::open(at, secret, admission, Arc::clone(&env.clock), &*env.entropy)?;
     let tunnels = tunnels::ProxyTunnels::install(&endpoint, config, &env.clock);
-    let mut told = false;
-    let (marker, mut marked) = (config.storage.data.join(cli::WAITING), None);
-    let outcome = loop {
-        let outcome = ask_once(&endpoint, secret.key(), token, &addresses, env).await;
-        if !is_to_wait(&outcome, told) || token.expires < env.clock.now() {
-            break outcome;
-        }
-        if !std::mem::replace(&mut told, true) {
-            let fingerprint = fingerprint(&secret.key());
-            // For `status` and `doctor`. Joining works without it.
-            let written = write_address(&*env.fs, &marker, Some(&fingerprint));
-            marked = written.ok().and_then(|()| env.fs.lock(&marker).ok());
-            tell(&format!(
-                "this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` at the inviting site"
-            ));
-        }
-        env.clock.sleep(ASK_AGAIN).await;
-        if matches!(outcome, Err(MeshStart::NotMet(_))) {
-            addresses = current_addresses(token, env).await;
-        }
-    };
+    let outcome = ask_once(&endpoint, secret.key(), token, &addresses, env).await;
     if let (Err(MeshStart::NotMet(_)), Some(failure)) = (&outcome, tunnels.and_then(|tunnels| tunnels.last_failure())) {
         tell(&failure);
-    }
-    if marked.is_some() {
-        let _ = env.fs.remove_file(&marker);
     }
     // Nobody reuses its port, so there is no need to wait for the last packet; only the close message has to be sent.
     env.clock.within(LAST_WORDS, endpoint.shut()).await;
@@ -279,15 +319,6 @@ fn join_advice(error: &HelloError) -> &'static str {
         "Check the site's address, and exempt it from TLS inspection"
     } else {
         "Check the UDP or TCP route to it, and that the invitation has not expired"
-    }
-}
-
-/// Whether to retry: a user has to approve this machine, or the approving site is temporarily unreachable.
-const fn is_to_wait<T>(outcome: &Result<T, MeshStart>, waits: bool) -> bool {
-    match outcome {
-        Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Waits))) => true,
-        Err(MeshStart::NotMet(_) | MeshStart::NotJoined(MeshJoinError::Broken(_))) => waits,
-        Ok(_) | Err(_) => false,
     }
 }
 
@@ -320,5 +351,26 @@ async fn ask_once(
 const fn socket(address: &PeerAddress) -> SocketAddr {
     match address {
         PeerAddress::Quic(address) | PeerAddress::Tcp(address) => *address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_node_waits_through_everything_but_a_final_refusal() {
+        let refused = |refusal| MeshStart::NotJoined(MeshJoinError::Refused(refusal));
+        for (error, expected) in [
+            (refused(JoinRefusal::Waits), [false, true, true]),
+            (refused(JoinRefusal::NotNow), [false, false, true]),
+            (HelloError::NotReached.into(), [false, false, true]),
+            (MeshJoinError::Malformed("the request timed out").into(), [false, false, true]),
+            (refused(JoinRefusal::NotInvited), [false; 3]),
+            (refused(JoinRefusal::Ended), [false; 3]),
+        ] {
+            let retries = [Retry::Never, Retry::ForApproval, Retry::Always].map(|retry| retry.applies_to(&error));
+            assert_eq!(retries, expected, "{error}");
+        }
     }
 }

@@ -94,7 +94,7 @@ struct Open {
 /// The options of every token.
 #[derive(Debug, Args)]
 struct TokenTerms {
-    /// Lifetime of the token, such as 12h or 3d; at most 30d. It is rounded up to whole hours.
+    /// Lifetime of the token, such as 12h or 3d; at most 30d, or 730d for an enrolment key. It is rounded up to whole hours.
     #[arg(long, value_name = "DURATION", default_value = "24h")]
     expires_in: Period,
     /// The same in hours.
@@ -252,7 +252,10 @@ pub(super) fn approve(
 ) -> Result<Exit, Failure> {
     let request = ApproveReq { machine: fingerprint.into(), site, labels: labels(given)? };
     let answer = session.connection()?.call::<NamedSite>(&format!("{API}/mesh/approvals"), &request, SHORT)?;
-    session.done(&format!("{} is approved and joins at its next attempt", line(&answer.site)), &answer.json)
+    session.done(
+        &format!("{} is approved and joins at its next attempt, within five minutes", line(&answer.site)),
+        &answer.json,
+    )
 }
 
 pub(super) fn reject(session: &mut Session<'_>, fingerprint: &str) -> Result<Exit, Failure> {

@@ -18,16 +18,16 @@ use serde::{Deserialize, Serialize};
 /// Most keys at a time.
 const MAX_KEYS: usize = 64;
 
-/// Most machines that wait.
+/// Most machines in the list. Further ones wait without an entry.
 const MAX_ASKED: usize = 256;
 
-/// Most of them from one address.
+/// Most of them from one address that are not approved.
 const MAX_FROM_ONE: usize = 32;
 
-/// The time without a request after which a machine is forgotten, admitted or not.
+/// The time without a request after which a machine is forgotten, approved or not.
 const FORGET: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The resolution of a machine's last request time. It polls every few seconds, and each update is written to disk.
+/// The resolution of a machine's last request time. It polls every few minutes, and each update is written to disk.
 const NOTED: Duration = Duration::from_secs(60 * 60);
 
 /// The digits of a fingerprint: 80 bits, too many to match by generating keys.
@@ -83,7 +83,7 @@ pub struct Machine {
     pub may_delete: bool,
     /// The name of its site, once it is approved.
     pub site: Option<String>,
-    /// The grant it got.
+    /// The grant it got, in lists that versions up to 0.5 stored. An admitted machine leaves the list.
     pub grant: Option<RecordId>,
 }
 
@@ -92,8 +92,6 @@ pub struct Machine {
 pub enum Heard {
     /// It presented no valid key.
     Unknown,
-    /// The list is full.
-    Full,
     /// It has to wait. The flag says whether the list has changed and must be saved.
     Waits(bool),
     /// A user approved it. Holds its index in the list.
@@ -110,10 +108,10 @@ pub struct Enrolment {
 }
 
 impl Enrolment {
-    /// Removes expired keys and machines.
+    /// Removes expired keys, and machines that are idle or admitted.
     pub fn tidy(&mut self, now: Timestamp) {
         self.keys.retain(|key| now <= key.expires);
-        self.machines.retain(|machine| now.since(machine.last) < FORGET + NOTED);
+        self.machines.retain(|machine| machine.grant.is_none() && now.since(machine.last) < FORGET + NOTED);
     }
 
     /// Adds a key. Returns `false` if the list is full or the name is taken.
@@ -144,9 +142,9 @@ impl Enrolment {
                 Heard::Waits(is_old)
             }
             (Some(key), None) => {
-                let from_there = self.machines.iter().filter(|machine| machine.from == from).count();
+                let from_there = self.machines.iter().filter(|it| it.from == from && it.site.is_none()).count();
                 if self.machines.len() >= MAX_ASKED || from_there >= MAX_FROM_ONE {
-                    return Heard::Full;
+                    return Heard::Waits(false);
                 }
                 let Key { name: key, labels, over, may_delete, .. } = key.clone();
                 let (site, grant) = (None, None);
@@ -229,6 +227,9 @@ mod tests {
         }
         assert_eq!(enrolment.machines.len(), MAX_FROM_ONE);
         assert_eq!(enrolment.hear(&SECRET, node(500), from(2), NOW), Heard::Waits(true), "others still ask");
+        assert_eq!(enrolment.hear(&SECRET, node(501), from(1), NOW), Heard::Waits(false), "it waits unlisted");
+        enrolment.machines[0].site = Some("van-0".into());
+        assert_eq!(enrolment.hear(&SECRET, node(501), from(1), NOW), Heard::Waits(true), "an approval makes room");
         for n in 1000..1000 + 2 * MAX_ASKED as u16 {
             enrolment.hear(&SECRET, node(n), from(n), NOW);
         }

@@ -16,7 +16,7 @@ use storage::meta::MetaError;
 use super::delete_right::read_with_flags;
 use super::editing::normalised;
 
-use super::inviting::{MAX_INVITED, check};
+use super::inviting::check;
 use super::welcome::not_now;
 use super::{MeshError, Site, taken};
 use crate::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
@@ -24,6 +24,9 @@ use crate::invitation::InvitationToken;
 
 /// The setting that keeps the list.
 const ENROLMENT: &str = "mesh.enrolment";
+
+/// The maximum lifetime of a key, in days. Spare machines lie on shelves for long.
+const MAX_KEY_DAYS: u64 = 730;
 
 /// The parameters of a new enrolment key.
 #[derive(Clone, Debug)]
@@ -76,6 +79,9 @@ impl Site {
     pub async fn enrol(&self, enrol: NewEnrolmentKey) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
+        if enrol.good_for > Duration::from_secs(MAX_KEY_DAYS * 86_400) {
+            return Err(MeshError::Invalid(format!("an enrolment key lasts at most {MAX_KEY_DAYS} days")));
+        }
         let enrol = NewEnrolmentKey { labels: normalised(enrol.labels), ..enrol };
         let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
         self.resolve_own_names().await;
@@ -83,7 +89,7 @@ impl Site {
         let _turn = self.turn.lock().await;
         let now = self.clock.now();
         let mut enrolment = self.enrolment(now)?;
-        let (secret, expires) = (self.secret(), now.plus(enrol.good_for.min(MAX_INVITED)));
+        let (secret, expires) = (self.secret(), now.plus(enrol.good_for));
         let key = Key {
             name: enrol.name,
             labels: enrol.labels,
@@ -112,7 +118,6 @@ impl Site {
         let mut enrolment = self.enrolment(now).map_err(not_now)?;
         let at = match enrolment.hear(secret, newcomer, from, now) {
             Heard::Unknown => return Err(JoinRefusal::NotInvited),
-            Heard::Full => return Err(JoinRefusal::NotNow),
             Heard::Waits(changed) => {
                 if changed {
                     tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to join");
@@ -122,16 +127,8 @@ impl Site {
             }
             Heard::Approved(at) => at,
         };
-        let machine = enrolment.machines.get_mut(at).ok_or(JoinRefusal::NotNow)?;
-        let grant = match machine.grant {
-            Some(grant) => grant,
-            None => {
-                let grant = self.grant_to(machine, reads, now).await.map_err(not_now)?;
-                machine.grant = Some(grant);
-                self.keep_enrolment(&enrolment).await.map_err(not_now)?;
-                grant
-            }
-        };
+        let grant = self.grant_to(&enrolment.machines.remove(at), reads, now).await.map_err(not_now)?;
+        self.keep_enrolment(&enrolment).await.map_err(not_now)?;
         self.admission(grant).map_err(not_now)
     }
 
@@ -147,7 +144,7 @@ impl Site {
     pub(super) fn reserved_names(&self) -> Result<BTreeSet<String>, MeshError> {
         let (invitations, enrolment) = (self.invitations()?, self.enrolment(self.clock.now())?);
         let invited = invitations.into_iter().filter(|open| open.used.is_none()).map(|open| open.site);
-        let approved = enrolment.machines.into_iter().filter(|it| it.grant.is_none()).filter_map(|it| it.site);
+        let approved = enrolment.machines.into_iter().filter_map(|it| it.site);
         Ok(taken(&self.records.trust()).into_iter().chain(invited).chain(approved).collect())
     }
 

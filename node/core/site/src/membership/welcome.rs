@@ -89,12 +89,12 @@ impl Site {
         }
         let mut invitations = self.invitations().map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
+            // A member that lost the response may retry after its invitation or approval is gone. It has proved its key.
+            if let Handshake::Full(grant) = trust.handshake(&newcomer, now, false) {
+                return self.admission(grant).map_err(not_now);
+            }
             let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
-                // A member that lost the response may retry after its invitation was evicted. It has proved its key.
-                if let Handshake::Full(grant) = trust.handshake(&newcomer, now, false) {
-                    return self.admission(grant).map_err(not_now);
-                }
                 self.tries().failed(from, now);
             }
             return outcome;
