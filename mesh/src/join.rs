@@ -33,6 +33,16 @@ pub const MAX_OTHERS: usize = 16;
 /// The maximum number of addresses per fallback site.
 const MAX_ADDRESSES: usize = 8;
 
+/// The maximum length of a machine name.
+pub const MAX_MACHINE_NAME: usize = 63;
+
+/// Whether a text can be a machine name, such as a serial number: printable ASCII, without spaces around it.
+#[must_use]
+pub fn is_machine_name(text: &str) -> bool {
+    let is_printable = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+    is_printable && (1..=MAX_MACHINE_NAME).contains(&text.len()) && text.trim() == text
+}
+
 /// The secret that proves that a newcomer was invited.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InvitationSecret(pub [u8; 32]);
@@ -130,20 +140,26 @@ pub enum MeshJoinError {
 }
 
 /// Requests admission. Trusts the returned chain and fallback sites only as far as the root key proves them. `me` is
-/// the newcomer's own key.
+/// the newcomer's own key, and `machine` its machine name.
 pub async fn ask(
     link: &Link,
     secret: InvitationSecret,
     root: NodeKey,
     me: NodeKey,
+    machine: Option<&str>,
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshJoinError> {
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&secret).into()).await?;
-    // A site of the first level stops reading after the secret, but still responds.
-    if send.send(canonical::encode(&FormatLevel::CURRENT).into()).await.is_ok() {
-        let _ = send.finish().await;
+    // An older site stops reading after the secret or the level, but still responds.
+    let _ = async {
+        send.send(canonical::encode(&FormatLevel::CURRENT).into()).await?;
+        if let Some(machine) = machine {
+            send.send(Bytes::copy_from_slice(machine.as_bytes())).await?;
+        }
+        send.finish().await
     }
+    .await;
     let frame = recv.next_within(MAX_ANSWER).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
     match canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))? {
         Answer::Refused(refusal) => Err(MeshJoinError::Refused(refusal)),
@@ -194,9 +210,12 @@ pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinErro
     recv.allow(2 * MAX_ASK as u64);
     let frame = recv.next_within(MAX_ASK).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
     let secret = canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))?;
-    let reads = recv.next_within(MAX_ASK).await?.map_or(Ok(FormatLevel::FIRST), |frame| canonical::decode(&frame));
+    let level = recv.next_within(MAX_ASK).await?;
+    let machine = if level.is_some() { recv.next_within(MAX_ASK).await? } else { None };
+    let machine = machine.and_then(|frame| String::from_utf8(frame.to_vec()).ok()).filter(|it| is_machine_name(it));
+    let reads = level.map_or(Ok(FormatLevel::FIRST), |frame| canonical::decode(&frame));
     let reads = reads.map_err(|_| MeshJoinError::Malformed("its level can't be read"))?;
-    Ok((secret, Reply { send, reads }))
+    Ok((secret, Reply { send, reads, machine }))
 }
 
 /// The handle for replying to a newcomer.
@@ -204,9 +223,16 @@ pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinErro
 pub struct Reply {
     send: crate::link::Send,
     reads: FormatLevel,
+    machine: Option<String>,
 }
 
 impl Reply {
+    /// The machine name that the newcomer claims, if it is a valid one.
+    #[must_use]
+    pub fn machine(&self) -> Option<&str> {
+        self.machine.as_deref()
+    }
+
     /// The level that the newcomer reads.
     #[must_use]
     pub const fn reads(&self) -> FormatLevel {
@@ -258,12 +284,13 @@ mod tests {
         let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
         let root = MeshOf::root(9);
         let newcomer = async move {
-            let outcome = ask(&ours, InvitationSecret([5; 32]), root.key(), secret(2).key()).await;
+            let outcome = ask(&ours, InvitationSecret([5; 32]), root.key(), secret(2).key(), Some("SN 1")).await;
             drop(ours);
             outcome
         };
         let host = async move {
             let (shown, reply) = hear(&theirs).await.unwrap();
+            assert_eq!(reply.machine(), Some("SN 1"));
             match answer(shown) {
                 Ok((admission, others)) => reply.admit(admission, &others).await.unwrap(),
                 Err(refusal) => reply.refuse(refusal).await.unwrap(),

@@ -79,7 +79,7 @@ impl Member {
                 link => break (endpoint, link?),
             }
         };
-        member.chain = join::ask(&link, token.secret, token.root, member.secret.key()).await?.0;
+        member.chain = join::ask(&link, token.secret, token.root, member.secret.key(), None).await?.0;
         link.close(CloseCode::DONE);
         Ok(member)
     }

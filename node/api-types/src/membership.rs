@@ -107,6 +107,21 @@ pub struct PendingJoins {
     pub machines: Vec<PendingMachine>,
     pub invitations: Vec<OpenToken>,
     pub keys: Vec<OpenToken>,
+    /// Approvals in advance that no machine has used yet.
+    #[serde(default)]
+    pub approvals: Vec<OpenApproval>,
+}
+
+/// An approval in advance that can still be used.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OpenApproval {
+    /// The machine name, in upper case.
+    pub machine: String,
+    pub site: String,
+    /// The name of the enrolment key.
+    pub key: String,
+    /// The expiry time, in milliseconds since 1970.
+    pub expires: u64,
 }
 
 /// A machine that waits for approval.
@@ -119,6 +134,10 @@ pub struct PendingMachine {
     pub from: Option<IpAddr>,
     /// The time when it first asked, in milliseconds since 1970.
     pub since: u64,
+    /// The machine name that it claims: the content of its `mesh.machine_file`, or its host name.
+    pub machine: Option<String>,
+    /// The site whose machine has used the approval for that name.
+    pub taken_by: Option<String>,
 }
 
 /// An invitation or enrolment key that can still be used.
@@ -145,13 +164,49 @@ pub struct ApproveReq {
     pub labels: BTreeMap<String, String>,
 }
 
+/// Machines to approve in advance: either all are approved, or none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveBatchReq {
+    /// The name of the enrolment key that they have.
+    pub key: String,
+    /// At most 5,000. Each replaces the key's unused approval for the same machine or site.
+    pub machines: Vec<MachineApproval>,
+    /// Hours of validity, at most 720. Default: 24.
+    pub hours: Option<u64>,
+}
+
+/// A machine to approve in advance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MachineApproval {
+    /// Its machine name, such as its serial number. Case does not matter.
+    pub machine: String,
+    /// The name of the new site.
+    pub site: String,
+    /// Labels in addition to those of the key.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Projects among those of the key. Default: all of the key's.
+    #[serde(default)]
+    pub projects: Vec<String>,
+}
+
+/// The sites of a request to approve machines in advance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ApproveBatch {
+    pub approved: Vec<String>,
+    /// Sites that exist already, or whose machines have used an approval of this key.
+    pub skipped: Vec<String>,
+}
+
 /// A machine to reject, or an invitation to withdraw. Set exactly one field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DenyReq {
     /// The fingerprint of a waiting machine, or a prefix of it.
     pub machine: Option<String>,
-    /// The name of an invited site or of an enrolment key.
+    /// The name of a site that is invited or approved in advance, or of an enrolment key.
     pub invitation: Option<String>,
 }
 

@@ -19,7 +19,7 @@ use super::Session;
 use super::each_site::about;
 use super::exit::Exit;
 use super::failure::Failure;
-use admission::{Enrol, Invite, Replace};
+use admission::{Approve, Enrol, Invite, Replace};
 use last_copies::LastCopyFlags;
 
 pub(super) use overview::{holders, overview};
@@ -30,28 +30,19 @@ pub(super) enum Mesh {
     Invite(Invite),
     /// Create an enrolment key for any number of machines. Each runs `portolan mesh join KEY` and waits for approval.
     Enrol(Enrol),
-    /// List machines that wait for approval, unused invitations and enrolment keys.
+    /// List machines that wait for approval, unused invitations and approvals, and enrolment keys.
     Pending,
-    /// Approve a machine that waits to join.
-    Approve {
-        /// The fingerprint that the machine prints, or a prefix of it.
-        fingerprint: String,
-        /// Name of the new site. Default: site- and the start of its key.
-        #[arg(long = "name", value_name = "NAME")]
-        site: Option<String>,
-        /// A label for the site, such as region=north. Can be repeated.
-        #[arg(long = "label", value_name = "NAME=VALUE")]
-        labels: Vec<String>,
-    },
+    /// Approve a machine that waits to join, or the machines of a file in advance.
+    Approve(Approve),
     /// Reject a machine that waits to join.
     #[command(alias = "deny")]
     Reject {
         /// The fingerprint that the machine prints, or a prefix of it.
         fingerprint: String,
     },
-    /// Withdraw an unused invitation or an enrolment key.
+    /// Withdraw an unused invitation or approval, or an enrolment key.
     Withdraw {
-        /// Name of the invited site or of the key.
+        /// Name of the site or of the key.
         name: String,
     },
     /// Join a mesh with an invitation or an enrolment key. The node must be stopped.
@@ -146,9 +137,7 @@ impl Mesh {
             Self::Invite(invite) => invite.run(session),
             Self::Enrol(enrol) => enrol.run(session),
             Self::Pending => admission::pending(session),
-            Self::Approve { fingerprint, site, labels } => {
-                admission::approve(session, fingerprint, site.clone(), labels)
-            }
+            Self::Approve(approve) => approve.run(session),
             Self::Reject { fingerprint } => admission::reject(session, fingerprint),
             Self::Withdraw { name } => admission::withdraw(session, name),
             Self::Label(label) => label.run(session),

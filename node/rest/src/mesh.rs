@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api_types::copies::LastCopiesReq;
 use api_types::membership::{
-    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
-    RemovalAnswer, RemovalReason, RemoveSiteReq, RootAction, RootActionReq, RootApplied, RootSignedReq,
+    ApproveBatchReq, ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt,
+    LeaveReq, RemovalAnswer, RemovalReason, RemoveSiteReq, RootAction, RootActionReq, RootApplied, RootSignedReq,
     RootSigningRequest, SiteToken,
 };
 use api_types::sites::{NamedSite, SiteLabels};
@@ -20,6 +20,9 @@ use crate::request::ApiRequest;
 
 /// The default validity of an invitation, in hours.
 const A_DAY: u64 = 24;
+
+/// The longest body with machines to approve, in bytes.
+const MAX_APPROVALS_BODY: usize = 2 << 20;
 
 fn hours(asked: Option<u64>) -> Duration {
     Duration::from_secs(asked.unwrap_or(A_DAY).saturating_mul(3600))
@@ -118,6 +121,12 @@ pub(super) async fn approve_site(req: &mut ApiRequest<'_>) -> Result<Response, E
     let (call, permit) = (req.call, req.administrator()?);
     let site = call.services().admin.approve(permit, &machine, site, labels, &call.id).await?;
     ApiRequest::json(&NamedSite { site })
+}
+
+pub(super) async fn approve_sites(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: ApproveBatchReq = req.read_within(MAX_APPROVALS_BODY).await?;
+    let (admin, permit) = (&req.call.services().admin, req.administrator()?);
+    ApiRequest::json(&admin.approve_all(permit, &asked.key, &asked.machines, hours(asked.hours), &req.call.id).await?)
 }
 
 pub(super) async fn deny_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

@@ -10,8 +10,9 @@ use api_types::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenC
 use api_types::images::{ImageHolders, PrefetchReport, PullExplanation};
 use api_types::inspect::TagTargetReq;
 use api_types::membership::{
-    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
-    PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest,
+    ApproveBatch, ApproveBatchReq, ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken,
+    LeaveReceipt, LeaveReq, PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq,
+    RootSigningRequest,
 };
 use api_types::mesh::{Grant, GrantReq, GroupMembers, Undeleted, Why};
 use api_types::node::{AuditVerification, GcReport, NodeStatus, ScrubReport, SnapshotReport};
@@ -395,6 +396,9 @@ const LISTED: &[Route] = routes! { |req|
     "approveSite" => mesh::approve_site(req).await,
         post(Effect::Membership, "/mesh/approvals", "mesh", Administrator, "Approves a waiting machine, named by its fingerprint.")
             .takes(of::<ApproveReq>, NO_PROJECT).gives(of::<NamedSite>);
+    "approveSites" => mesh::approve_sites(req).await,
+        post(Effect::Membership, "/mesh/approvals/batch", "mesh", Administrator, "Approves machines in advance, by their machine names. Each approval admits one machine.")
+            .takes(of::<ApproveBatchReq>, NO_PROJECT).gives(of::<ApproveBatch>);
     "denySite" => mesh::deny_site(req).await,
         post(Effect::Membership, "/mesh/denials", "mesh", Administrator, "Rejects a waiting machine, or withdraws an invitation or an enrolment key.")
             .takes(of::<DenyReq>, NO_PROJECT);

@@ -125,7 +125,7 @@ impl EmptyNode<'_> {
         }
         met.push(inviter);
         let secret = self.founders.proof(self.founders.group.position, self.me, inviter);
-        let answer = clock.within(JOIN_TIME, join::ask(&link, secret, root, self.me)).await;
+        let answer = clock.within(JOIN_TIME, join::ask(&link, secret, root, self.me, None)).await;
         let answer = answer.unwrap_or(Err(MeshJoinError::Malformed("the request timed out")));
         link.close(CloseCode::DONE);
         match answer {

@@ -295,13 +295,31 @@ async fn ask(
     let admission = Arc::new(Shut(MeshId::of(&token.root)));
     let endpoint = Endpoint::open(at, secret, admission, Arc::clone(&env.clock), &*env.entropy)?;
     let tunnels = tunnels::ProxyTunnels::install(&endpoint, config, &env.clock);
-    let outcome = ask_once(&endpoint, secret.key(), token, &addresses, env).await;
+    let machine = machine_name(config, env).inspect_err(|cause| tell(cause)).unwrap_or_default();
+    let outcome = ask_once(&endpoint, secret.key(), machine.as_deref(), token, &addresses, env).await;
     if let (Err(MeshStart::NotMet(_)), Some(failure)) = (&outcome, tunnels.and_then(|tunnels| tunnels.last_failure())) {
         tell(&failure);
     }
     // Nobody reuses its port, so there is no need to wait for the last packet; only the close message has to be sent.
     env.clock.within(LAST_WORDS, endpoint.shut()).await;
     outcome
+}
+
+/// The name by which this machine may be approved in advance. Without one, it waits for approval by its fingerprint.
+fn machine_name(config: &Config, env: &Environment) -> Result<Option<String>, String> {
+    let Some(path) = &config.mesh.machine_file else {
+        return Ok(Some(host_name()).filter(|name| join::is_machine_name(name)));
+    };
+    let unusable = |cause: String| format!("mesh.machine_file {} can't be used: {cause}", path.display());
+    let mut bytes = vec![0; join::MAX_ASK];
+    let read = env.fs.open(path, Access::Read).and_then(|file| file.read_full_at(&mut bytes, 0));
+    bytes.truncate(read.map_err(|error| unusable(error.to_string()))?);
+    // A device tree ends its serial number with a zero.
+    let name = String::from_utf8_lossy(&bytes).trim_end_matches('\0').trim().to_owned();
+    if !join::is_machine_name(&name) {
+        return Err(unusable(format!("it must hold 1 to {} printable ASCII characters", join::MAX_MACHINE_NAME)));
+    }
+    Ok(Some(name))
 }
 
 /// The addresses of the token, in turn with those to which its names have moved: only the first few are dialled.
@@ -325,6 +343,7 @@ fn join_advice(error: &HelloError) -> &'static str {
 async fn ask_once(
     endpoint: &Endpoint,
     me: NodeKey,
+    machine: Option<&str>,
     token: &InvitationToken,
     addresses: &[PeerAddress],
     env: &Environment,
@@ -341,7 +360,7 @@ async fn ask_once(
     };
     let late = env.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
-        outcome = join::ask(&link, token.secret, token.root, me) => outcome,
+        outcome = join::ask(&link, token.secret, token.root, me, machine) => outcome,
         () = late => Err(MeshJoinError::Malformed("the request timed out")),
     };
     link.close(CloseCode::DONE);

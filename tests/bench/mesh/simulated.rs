@@ -266,7 +266,7 @@ impl Site {
         let endpoint = Endpoint::open(at, &secret, door, Arc::clone(&clock), &RealEntropy).expect("an endpoint");
         let link =
             endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await.expect("the inviter");
-        let (chain, others) = join::ask(&link, token.secret, token.root, secret.key()).await.expect("grants");
+        let (chain, others) = join::ask(&link, token.secret, token.root, secret.key(), None).await.expect("grants");
         link.close(CloseCode::DONE);
         records.keep(others.held());
         records.keep(chain.clone());

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use api_types::membership::{
-    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, OpenToken, PendingJoins,
-    PendingMachine,
+    ApproveBatch, ApproveBatchReq, ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken,
+    OpenApproval, OpenToken, PendingJoins, PendingMachine,
 };
 use api_types::request_body;
 use api_types::sites::NamedSite;
@@ -22,15 +22,24 @@ use crate::Session;
 use crate::connection::SHORT;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use crate::format::{moment, table};
+use crate::format::{count, moment, table};
 use crate::plain::line;
 use crate::transport::API;
 use crate::typed::{Field, listing, or_empty};
 
-const MACHINES: [Field<PendingMachine>; 3] = [
+const MACHINES: [Field<PendingMachine>; 5] = [
     ("FINGERPRINT", |machine| machine.fingerprint.clone()),
     ("ENROLMENT KEY", |machine| machine.key.clone()),
     ("ADDRESS", |machine| or_empty(machine.from)),
+    ("MACHINE", |machine| machine.machine.clone().unwrap_or_default()),
+    ("TAKEN BY", |machine| machine.taken_by.clone().unwrap_or_default()),
+];
+
+const APPROVALS: [Field<OpenApproval>; 4] = [
+    ("APPROVED SITE", |approval| approval.site.clone()),
+    ("MACHINE", |approval| approval.machine.clone()),
+    ("ENROLMENT KEY", |approval| approval.key.clone()),
+    ("EXPIRES", |approval| moment(Timestamp(approval.expires))),
 ];
 
 #[derive(Debug, Args)]
@@ -71,6 +80,29 @@ pub(crate) struct Enrol {
     projects: Vec<String>,
     #[command(flatten)]
     open: Open,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Approve {
+    /// The fingerprint that the machine prints, or a prefix of it.
+    #[arg(required_unless_present = "from", conflicts_with_all = ["key", "expires_in"])]
+    fingerprint: Option<String>,
+    /// Name of the new site. Default: site- and the start of its key.
+    #[arg(long = "name", value_name = "NAME")]
+    site: Option<String>,
+    /// A label for the site, such as region=north. Can be repeated.
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
+    /// Approve machines in advance: a CSV file as for `mesh invite`, with their serial numbers or host names in the
+    /// column machine. Each row admits one machine.
+    #[arg(long, value_name = "FILE", requires = "key", conflicts_with_all = ["fingerprint", "site", "labels"])]
+    from: Option<PathBuf>,
+    /// With --from: the name of the enrolment key that the machines have.
+    #[arg(long, value_name = "NAME")]
+    key: Option<String>,
+    /// With --from: lifetime of the approvals; at most 30d. It is rounded up to whole hours.
+    #[arg(long, value_name = "DURATION", default_value = "24h")]
+    expires_in: Period,
 }
 
 #[derive(Debug, Args)]
@@ -179,20 +211,11 @@ impl Invite {
     }
 
     fn run_batch(&self, session: &mut Session<'_>, file: &Path) -> Result<Exit, Failure> {
-        let table = csv::sites(file)?;
-        if !table.ignored.is_empty() {
-            let ignored = table.ignored.join(", ");
-            session
-                .terminal
-                .warn(&format!("ignored columns: {ignored}. A label may have only letters, digits and -_.:/"));
-        }
+        let table = read_table(session, file)?;
         if table.is_doubtful() {
             session.sure("The file has no column \"projects\". Invite every site for all projects?")?;
         }
-        if !table.unusual_labels.is_empty() {
-            let columns = table.unusual_labels.join(", ");
-            session.sure(&format!("Take these columns as labels, which every site can read: {columns}?"))?;
-        }
+        confirm_labels(session, &table)?;
         let unlimited = table.sites.iter().filter(|invite| invite.projects.is_empty());
         let unlimited: Vec<String> = unlimited.map(|invite| invite.site.clone()).collect();
         let sites = table.sites.into_iter().map(|invite| self.open.apply_to(invite)).collect();
@@ -206,6 +229,23 @@ impl Invite {
         text.extend(batch.invitations.iter().map(|one| format!("{},{}\n", line(&one.site), line(&one.token))));
         session.print(&text, &batch)
     }
+}
+
+fn read_table(session: &mut Session<'_>, file: &Path) -> Result<csv::Table, Failure> {
+    let table = csv::sites(file)?;
+    if !table.ignored.is_empty() {
+        let ignored = table.ignored.join(", ");
+        session.terminal.warn(&format!("ignored columns: {ignored}. A label may have only letters, digits and -_.:/"));
+    }
+    Ok(table)
+}
+
+fn confirm_labels(session: &mut Session<'_>, table: &csv::Table) -> Result<(), Failure> {
+    if table.unusual_labels.is_empty() {
+        return Ok(());
+    }
+    let columns = table.unusual_labels.join(", ");
+    session.sure(&format!("Take these columns as labels, which every site can read: {columns}?"))
 }
 
 impl Enrol {
@@ -240,22 +280,44 @@ pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let tokens: Vec<_> = invitations.chain(pending.keys.iter().map(|token| row("enrolment key", token))).collect();
     let machines = (!pending.machines.is_empty()).then(|| listing(&MACHINES, &pending.machines));
     let tokens = (!tokens.is_empty()).then(|| table(&["NAME", "TYPE", "EXPIRES", "PROJECTS", "LABELS"], &tokens));
-    let text = machines.into_iter().chain(tokens).collect::<Vec<_>>().join("\n");
+    let approvals = (!pending.approvals.is_empty()).then(|| listing(&APPROVALS, &pending.approvals));
+    let text = machines.into_iter().chain(tokens).chain(approvals).collect::<Vec<_>>().join("\n");
     session.print(if text.is_empty() { "No machine is waiting, and no invitation is open.\n" } else { &text }, &pending)
 }
 
-pub(super) fn approve(
-    session: &mut Session<'_>,
-    fingerprint: &str,
-    site: Option<String>,
-    given: &[String],
-) -> Result<Exit, Failure> {
-    let request = ApproveReq { machine: fingerprint.into(), site, labels: labels(given)? };
-    let answer = session.connection()?.call::<NamedSite>(&format!("{API}/mesh/approvals"), &request, SHORT)?;
-    session.done(
-        &format!("{} is approved and joins at its next attempt, within five minutes", line(&answer.site)),
-        &answer.json,
-    )
+impl Approve {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        if let Some((file, key)) = self.from.as_ref().zip(self.key.clone()) {
+            return self.run_batch(session, file, key);
+        }
+        let machine = self.fingerprint.clone().unwrap_or_default();
+        let request = ApproveReq { machine, site: self.site.clone(), labels: labels(&self.labels)? };
+        let answer = session.connection()?.call::<NamedSite>(&format!("{API}/mesh/approvals"), &request, SHORT)?;
+        let text = format!("{} is approved and joins at its next attempt, within five minutes", line(&answer.site));
+        session.done(&text, &answer.json)
+    }
+
+    fn run_batch(&self, session: &mut Session<'_>, file: &Path, key: String) -> Result<Exit, Failure> {
+        let table = read_table(session, file)?;
+        let invalid = |cause| Failure::new(Code::Usage, format!("{}: {cause}", file.display()));
+        let machines = table.approvals().map_err(invalid)?;
+        confirm_labels(session, &table)?;
+        let unnamed = count((table.sites.len() - machines.len()) as u64, "row", "rows");
+        let mut notes =
+            Vec::from_iter((machines.len() < table.sites.len()).then(|| format!("{unnamed} without a machine")));
+        let request = ApproveBatchReq { key, machines, hours: Some(self.expires_in.0.as_secs().div_ceil(3600)) };
+        let batch =
+            session.connection()?.call::<ApproveBatch>(&format!("{API}/mesh/approvals/batch"), &request, SHORT)?;
+        if !batch.skipped.is_empty() {
+            let sites = site::some(batch.skipped.iter().map(String::as_str));
+            notes.push(format!("{}, where the site exists or the machine has joined", line(&sites)));
+        }
+        notes.iter().for_each(|note| session.terminal.warn(&format!("skipped {note}")));
+        session.done(
+            &format!("{} approved", count(batch.approved.len() as u64, "machine is", "machines are")),
+            &batch.json,
+        )
+    }
 }
 
 pub(super) fn reject(session: &mut Session<'_>, fingerprint: &str) -> Result<Exit, Failure> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api_types::membership::InviteReq;
+use api_types::membership::{InviteReq, MachineApproval};
 use base::config::text;
 use csv::{ReaderBuilder, StringRecord};
 use site::{BUILT_IN_LABELS, is_word};
@@ -16,6 +16,9 @@ const MOST: u64 = 1 << 20;
 
 /// The columns that are no labels.
 const COLUMNS: [&str; 4] = ["site", "labels", "projects", "authority"];
+
+/// The column of machine names. It is no label either, and only approvals read it.
+const MACHINE: &str = "machine";
 
 /// The delimiters, which vary by locale and program.
 const BETWEEN: [u8; 3] = [b',', b';', b'\t'];
@@ -33,9 +36,26 @@ pub(super) struct Table {
     /// Columns that became labels, and may not be meant as such.
     pub(super) unusual_labels: Vec<String>,
     has_projects: bool,
+    /// The line and the machine name of each site.
+    machines: Vec<(u64, String)>,
 }
 
 impl Table {
+    /// The sites that have a machine, as approvals.
+    pub(super) fn approvals(&self) -> Result<Vec<MachineApproval>, String> {
+        let mut approvals = Vec::new();
+        for ((line, machine), invite) in self.machines.iter().zip(&self.sites).filter(|(it, _)| !it.1.is_empty()) {
+            let InviteReq { site, labels, projects, authority, .. } = invite.clone();
+            if authority {
+                return Err(format!("line {line}: an authority can't be approved in advance: invite it"));
+            } else if machine.contains("E+") && machine.replace(',', ".").parse::<f64>().is_ok() {
+                return Err(format!("line {line}: {machine} is a rounded number: format the column {MACHINE} as text"));
+            }
+            approvals.push(MachineApproval { machine: machine.clone(), site, labels, projects });
+        }
+        if approvals.is_empty() { Err(format!("the column {MACHINE} is missing or empty")) } else { Ok(approvals) }
+    }
+
     /// Whether another column may have been meant to limit the projects.
     pub(super) fn is_doubtful(&self) -> bool {
         !self.has_projects && self.ignored.len() + self.unusual_labels.len() > 0
@@ -76,13 +96,17 @@ fn read(text: &str) -> Result<Table, String> {
             return Err(format!("there is no column {column:?}: did you mean {meant}?"));
         }
     }
-    if let Some(twice) = COLUMNS.iter().find(|name| columns.iter().filter(|column| column == *name).count() > 1) {
+    let is_twice = |name: &&str| columns.iter().filter(|column| column == name).count() > 1;
+    if let Some(twice) = COLUMNS.into_iter().chain([MACHINE]).find(is_twice) {
         return Err(format!("there are two columns {twice}"));
     }
     let body = &rows[at + 1..];
     let (labelled, ignored) = other_columns(&rows[at].1, body);
     let site = |(line, cells): &Row| site(&columns, &labelled, cells).map_err(|cause| format!("line {line}: {cause}"));
+    let machine = columns.iter().position(|column| column == MACHINE);
+    let machine = |(line, cells): &Row| (*line, machine.and_then(|at| cells.get(at)).unwrap_or_default().trim().into());
     Ok(Table {
+        machines: body.iter().map(machine).collect(),
         sites: body.iter().map(site).collect::<Result<_, _>>()?,
         ignored,
         unusual_labels: labelled.into_values().filter(|label| !is_usual_label(label)).collect(),
@@ -101,7 +125,7 @@ fn other_columns(headings: &StringRecord, body: &[Row]) -> (BTreeMap<usize, Stri
     for (at, heading) in headings.iter().enumerate() {
         let cells = || body.iter().filter_map(|(_, row)| row.get(at)).map(str::trim).filter(|cell| !cell.is_empty());
         let label = name(heading).replace(' ', "-");
-        if COLUMNS.contains(&label.as_str()) || cells().next().is_none() {
+        if COLUMNS.contains(&label.as_str()) || label == MACHINE || cells().next().is_none() {
             continue;
         }
         if is_usual_label(&label) || is_word(&label) && cells().all(is_word) {
@@ -229,6 +253,20 @@ mod tests {
         ] {
             let said = read(text).unwrap_err();
             assert!(said.contains(cause), "{text:?}: {said}");
+        }
+    }
+
+    #[test]
+    fn machine_names_make_approvals_and_no_labels() {
+        let approvals = |text: &str| read(text).unwrap().approvals();
+        let expected = MachineApproval { machine: "SN-1".into(), site: "a".into(), ..MachineApproval::default() };
+        assert_eq!(approvals("Site;Machine;authority\na; SN-1 ;\nhub;;yes"), Ok(vec![expected]));
+        for (text, cause) in [
+            ("site,serial\na,1", "machine is missing"),
+            ("site;machine\na;1,23457E+11", "line 2: 1,23457E+11 is a rounded number"),
+            ("site,machine,authority\na,1,yes", "line 2: an authority"),
+        ] {
+            assert!(approvals(text).unwrap_err().contains(cause), "{text}");
         }
     }
 

@@ -1,8 +1,8 @@
 //! Enrolment keys, with which any number of machines may ask to join, and the machines that have asked. Pure; the site
 //! stores the state.
 //!
-//! A key admits nobody by itself: each machine waits until a user approves it by the fingerprint that it displays. Only
-//! a key's hash is stored. All lists are bounded and idle entries expire, so a leaked key can at most fill the list.
+//! A key admits nobody by itself: each machine waits until a user approves it by the fingerprint that it displays, or
+//! in advance by its machine name. Only a key's hash is stored. All lists are bounded and idle entries expire.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -66,6 +66,9 @@ pub struct Key {
 pub struct Machine {
     /// Its key.
     pub node: NodeKey,
+    /// The machine name that it claims. Stored after the list.
+    #[serde(skip)]
+    pub name: Option<String>,
     /// The enrolment key that it used.
     pub key: String,
     /// The address of its first request.
@@ -123,11 +126,24 @@ impl Enrolment {
         may
     }
 
-    /// Handles a machine's request to join.
-    pub fn hear(&mut self, secret: &InvitationSecret, node: NodeKey, from: Option<IpAddr>, now: Timestamp) -> Heard {
-        self.tidy(now);
+    /// Returns the key that has this secret.
+    #[must_use]
+    pub fn key(&self, secret: &InvitationSecret) -> Option<&Key> {
         let hash = secret.hash();
-        let key = self.keys.iter().find(|key| key.secret == hash);
+        self.keys.iter().find(|key| key.secret == hash)
+    }
+
+    /// Handles a machine's request to join.
+    pub fn hear(
+        &mut self,
+        secret: &InvitationSecret,
+        node: NodeKey,
+        name: Option<&str>,
+        from: Option<IpAddr>,
+        now: Timestamp,
+    ) -> Heard {
+        self.tidy(now);
+        let key = self.key(secret).cloned();
         let known = self.machines.iter().position(|machine| machine.node == node);
         match (key, known) {
             // The approval stays valid even if the key does not.
@@ -137,7 +153,7 @@ impl Enrolment {
                 let Some(machine) = self.machines.get_mut(at) else { return Heard::Unknown };
                 let is_old = now.since(machine.last) >= NOTED;
                 if is_old {
-                    machine.last = now;
+                    (machine.last, machine.name) = (now, name.map(str::to_owned));
                 }
                 Heard::Waits(is_old)
             }
@@ -146,10 +162,11 @@ impl Enrolment {
                 if self.machines.len() >= MAX_ASKED || from_there >= MAX_FROM_ONE {
                     return Heard::Waits(false);
                 }
-                let Key { name: key, labels, over, may_delete, .. } = key.clone();
+                let Key { name: key, labels, over, may_delete, .. } = key;
                 let (site, grant) = (None, None);
                 self.machines.push(Machine {
                     node,
+                    name: name.map(str::to_owned),
                     key,
                     from,
                     first: now,
@@ -200,22 +217,22 @@ mod tests {
     #[test]
     fn a_machine_waits_until_its_fingerprint_is_approved() {
         let mut enrolment = enrolment();
-        assert_eq!(enrolment.hear(&InvitationSecret([4; 32]), node(1), None, NOW), Heard::Unknown);
-        assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Waits(true));
-        assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Waits(false), "nothing is written for it");
-        assert_eq!(enrolment.hear(&SECRET, node(2), None, NOW), Heard::Waits(true));
+        assert_eq!(enrolment.hear(&InvitationSecret([4; 32]), node(1), None, None, NOW), Heard::Unknown);
+        assert_eq!(enrolment.hear(&SECRET, node(1), None, None, NOW), Heard::Waits(true));
+        assert_eq!(enrolment.hear(&SECRET, node(1), None, None, NOW), Heard::Waits(false), "nothing is written for it");
+        assert_eq!(enrolment.hear(&SECRET, node(2), None, None, NOW), Heard::Waits(true));
         let shown = fingerprint(&node(1));
         assert_eq!(shown, "0001-0707-0707-0707-0707");
         assert!(enrolment.waiting("0001").is_none(), "too short to mean one machine");
         enrolment.waiting(&shown.to_uppercase()).unwrap().site = Some("van-1".into());
         assert!(enrolment.waiting(&shown).is_none(), "it is approved");
-        assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Approved(0));
-        assert_eq!(enrolment.hear(&SECRET, node(2), None, NOW), Heard::Waits(false));
+        assert_eq!(enrolment.hear(&SECRET, node(1), None, None, NOW), Heard::Approved(0));
+        assert_eq!(enrolment.hear(&SECRET, node(2), None, None, NOW), Heard::Waits(false));
         // The key expires; an approval lasts for a day.
         let later = NOW.plus(Duration::from_secs(2 * 3600));
-        assert_eq!(enrolment.hear(&SECRET, node(2), None, later), Heard::Unknown);
-        assert_eq!(enrolment.hear(&SECRET, node(1), None, later), Heard::Approved(0));
-        assert_eq!(enrolment.hear(&SECRET, node(1), None, later.plus(2 * FORGET)), Heard::Unknown);
+        assert_eq!(enrolment.hear(&SECRET, node(2), None, None, later), Heard::Unknown);
+        assert_eq!(enrolment.hear(&SECRET, node(1), None, None, later), Heard::Approved(0));
+        assert_eq!(enrolment.hear(&SECRET, node(1), None, None, later.plus(2 * FORGET)), Heard::Unknown);
     }
 
     #[test]
@@ -223,17 +240,25 @@ mod tests {
         let mut enrolment = enrolment();
         let from = |n: u16| Some(IpAddr::V4(u32::from(n).into()));
         for n in 0..2 * MAX_FROM_ONE as u16 {
-            enrolment.hear(&SECRET, node(n), from(1), NOW);
+            enrolment.hear(&SECRET, node(n), None, from(1), NOW);
         }
         assert_eq!(enrolment.machines.len(), MAX_FROM_ONE);
-        assert_eq!(enrolment.hear(&SECRET, node(500), from(2), NOW), Heard::Waits(true), "others still ask");
-        assert_eq!(enrolment.hear(&SECRET, node(501), from(1), NOW), Heard::Waits(false), "it waits unlisted");
+        assert_eq!(enrolment.hear(&SECRET, node(500), None, from(2), NOW), Heard::Waits(true), "others still ask");
+        assert_eq!(enrolment.hear(&SECRET, node(501), None, from(1), NOW), Heard::Waits(false), "it waits unlisted");
         enrolment.machines[0].site = Some("van-0".into());
-        assert_eq!(enrolment.hear(&SECRET, node(501), from(1), NOW), Heard::Waits(true), "an approval makes room");
+        assert_eq!(
+            enrolment.hear(&SECRET, node(501), None, from(1), NOW),
+            Heard::Waits(true),
+            "an approval makes room"
+        );
         for n in 1000..1000 + 2 * MAX_ASKED as u16 {
-            enrolment.hear(&SECRET, node(n), from(n), NOW);
+            enrolment.hear(&SECRET, node(n), None, from(n), NOW);
         }
         assert_eq!(enrolment.machines.len(), MAX_ASKED);
-        assert_eq!(enrolment.hear(&SECRET, node(9), from(9), NOW), Heard::Waits(false), "who waits goes on waiting");
+        assert_eq!(
+            enrolment.hear(&SECRET, node(9), None, from(9), NOW),
+            Heard::Waits(false),
+            "who waits goes on waiting"
+        );
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the
 //! store like everything else. The submodules cover invitations (`inviting`), admission (`welcome`), id blocks (`ids`),
-//! machines that ask to join ([`enrolment`]), grant renewal ([`renewal`]), revocation and departure ([`revocation`],
+//! machines that ask to join ([`enrolment`], `approvals`), grant renewal ([`renewal`]), revocation and departure ([`revocation`],
 //! [`leaving`]), root statements ([`root_statements`]), the status of all sites ([`overview`], [`ping`], [`links`]), clock
 //! correction ([`time`]), and a site's CA certificate ([`certify`]).
 
 mod absence;
+mod approvals;
 mod arrivals;
 mod authored;
 mod catch_up;

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_types::fleet::{CarriedProjects, SiteProjectsReq};
-use api_types::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
+use api_types::membership::{
+    ApproveBatch, MachineApproval, PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate,
+};
 use api_types::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
 use auth::full_name;
 use auth::policy::AdminPermit;
@@ -105,6 +108,24 @@ impl Admin {
         let site = self.site.approve(machine, site, labels).await?;
         self.audit.log_site_change(permit, &site, terms, request);
         Ok(site)
+    }
+
+    /// Approves machines in advance, all or none.
+    pub async fn approve_all(
+        &self,
+        permit: &AdminPermit,
+        key: &str,
+        machines: &[MachineApproval],
+        good_for: Duration,
+        request: &Arc<str>,
+    ) -> Result<ApproveBatch, MeshError> {
+        let batch = self.site.approve_all(key, machines, good_for).await?;
+        let approved = BTreeSet::from_iter(&batch.approved);
+        for it in machines.iter().filter(|it| approved.contains(&it.site)) {
+            let terms = json!({ "approved": it.machine, "key": key, "labels": it.labels, "projects": it.projects });
+            self.audit.log_site_change(permit, &it.site, terms, request);
+        }
+        Ok(batch)
     }
 
     /// Denies a machine's join request.

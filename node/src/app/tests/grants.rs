@@ -1,6 +1,7 @@
 //! Expiry and revocation of grants: whole nodes in one process, over loopback, with a calendar moved by hand.
 
 mod ageing;
+mod approvals;
 mod levels;
 mod limits;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api_types::membership::{OpenToken, PendingJoins, PendingMachine};
+use api_types::membership::{OpenApproval, OpenToken, PendingJoins, PendingMachine};
 use mesh::endpoint::PeerAddress;
 use mesh::join::{Admission, InvitationSecret, JoinRefusal};
 use protocol::Timestamp;
@@ -13,12 +13,13 @@ use protocol::record::{FormatLevel, RecordId};
 use protocol::trust::{Grant, RightExtent};
 use storage::meta::MetaError;
 
+use super::approvals::{APPROVALS, Approval};
 use super::delete_right::read_with_flags;
 use super::editing::normalised;
 
 use super::inviting::check;
 use super::welcome::not_now;
-use super::{MeshError, Site, taken};
+use super::{MeshError, Site, newest, taken};
 use crate::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
 use crate::invitation::InvitationToken;
 
@@ -55,7 +56,7 @@ fn token(name: String, expires: Timestamp, labels: BTreeMap<String, String>, ove
 }
 
 impl Site {
-    fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
+    pub(super) fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
         let Some(bytes) = self.store.meta().setting(ENROLMENT)? else { return Ok(Enrolment::default()) };
         let (mut enrolment, flags) = read_with_flags::<Enrolment>(&bytes)
             .ok_or_else(|| MetaError::Damaged("the list of pending machines can't be read".into()))?;
@@ -64,6 +65,10 @@ impl Site {
         for (may_delete, stored) in of_keys.chain(of_machines).zip(flags) {
             *may_delete = stored;
         }
+        // Versions up to 0.5 neither store nor read the machine names.
+        if let Ok((_, _, names)) = postcard::from_bytes::<(Enrolment, Vec<bool>, Vec<Option<String>>)>(&bytes) {
+            enrolment.machines.iter_mut().zip(names).for_each(|(machine, name)| machine.name = name);
+        }
         enrolment.tidy(now);
         Ok(enrolment)
     }
@@ -71,7 +76,9 @@ impl Site {
     async fn keep_enrolment(&self, enrolment: &Enrolment) -> Result<(), MeshError> {
         let of_keys = enrolment.keys.iter().map(|key| key.may_delete);
         let flags: Vec<bool> = of_keys.chain(enrolment.machines.iter().map(|machine| machine.may_delete)).collect();
-        let bytes = postcard::to_allocvec(&(enrolment, flags)).map_err(|error| MetaError::Engine(error.to_string()))?;
+        let names = Vec::from_iter(enrolment.machines.iter().map(|machine| machine.name.as_deref()));
+        let bytes =
+            postcard::to_allocvec(&(enrolment, flags, names)).map_err(|error| MetaError::Engine(error.to_string()))?;
         Ok(self.store.meta().put_setting(ENROLMENT, bytes).await?)
     }
 
@@ -102,6 +109,10 @@ impl Site {
         if !enrolment.add(key) {
             return Err(MeshError::Taken(name));
         }
+        // A former key of this name may have left approvals.
+        let meta = self.store.meta();
+        let former = APPROVALS.keys(meta, &format!("{name} "))?;
+        meta.put_locals(former.iter().map(|machine| APPROVALS.removal(format!("{name} {machine}"))).collect()).await?;
         self.keep_enrolment(&enrolment).await?;
         Ok(self.token(addresses, secret, expires))
     }
@@ -112,40 +123,65 @@ impl Site {
         newcomer: NodeKey,
         reads: FormatLevel,
         secret: &InvitationSecret,
+        name: Option<&str>,
         from: Option<IpAddr>,
         now: Timestamp,
     ) -> Result<Admission, JoinRefusal> {
         let mut enrolment = self.enrolment(now).map_err(not_now)?;
-        let at = match enrolment.hear(secret, newcomer, from, now) {
+        let was_listed = enrolment.machines.iter().any(|machine| machine.node == newcomer);
+        let (row, approval) = match enrolment.hear(secret, newcomer, name, from, now) {
             Heard::Unknown => return Err(JoinRefusal::NotInvited),
             Heard::Waits(changed) => {
-                if changed {
-                    tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to join");
-                    self.keep_enrolment(&enrolment).await.map_err(not_now)?;
-                }
-                return Err(JoinRefusal::Waits);
+                let claim = enrolment.key(secret).zip(name).map(|(key, name)| self.claim(&key.name, name, newcomer));
+                let Some(claimed) = claim.transpose().map_err(not_now)?.flatten() else {
+                    if changed {
+                        tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to join");
+                        self.keep_enrolment(&enrolment).await.map_err(not_now)?;
+                    }
+                    return Err(JoinRefusal::Waits);
+                };
+                claimed
             }
-            Heard::Approved(at) => at,
+            Heard::Approved(at) => {
+                let machine = enrolment.machines.remove(at);
+                (format!("{} {newcomer}", machine.key), machine.into())
+            }
         };
-        let grant = self.grant_to(&enrolment.machines.remove(at), reads, now).await.map_err(not_now)?;
-        self.keep_enrolment(&enrolment).await.map_err(not_now)?;
+        let grant = self.grant_to(newcomer, &row, approval, reads, now).await.map_err(not_now)?;
+        if was_listed {
+            enrolment.machines.retain(|machine| machine.node != newcomer);
+            self.keep_enrolment(&enrolment).await.map_err(not_now)?;
+        }
         self.admission(grant).map_err(not_now)
     }
 
-    async fn grant_to(&self, machine: &Machine, reads: FormatLevel, now: Timestamp) -> Result<RecordId, MeshError> {
+    /// Stores the approval with its node first, so that no failure leaves it open to a second machine.
+    async fn grant_to(
+        &self,
+        node: NodeKey,
+        row: &str,
+        approval: Approval,
+        reads: FormatLevel,
+        now: Timestamp,
+    ) -> Result<RecordId, MeshError> {
         self.issues()?;
+        APPROVALS.put(self.store.meta(), row, &approval).await?;
         let ids = self.ids_for(&self.records.trust(), false)?;
-        let (site, labels) = (machine.site.clone().unwrap_or_default(), machine.labels.clone());
-        let grant = Grant::of_invited(machine.node, site, labels, &self.veiled(&machine.over), false, ids, now);
-        self.write_first_grant(grant, machine.may_delete, reads).await
+        let Approval { site, labels, over, may_delete, .. } = approval;
+        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), false, ids, now);
+        self.write_first_grant(grant, may_delete, reads).await
+    }
+
+    /// The site names of approved machines.
+    pub(super) fn approved_names(&self) -> Result<impl Iterator<Item = String> + use<>, MeshError> {
+        let waiting = self.enrolment(self.clock.now())?.machines.into_iter().filter_map(|it| it.site);
+        Ok(waiting.chain(self.open_approvals()?.into_iter().map(|(_, _, approval)| approval.site)))
     }
 
     /// The names of the members, of invited sites and of approved machines.
     pub(super) fn reserved_names(&self) -> Result<BTreeSet<String>, MeshError> {
-        let (invitations, enrolment) = (self.invitations()?, self.enrolment(self.clock.now())?);
-        let invited = invitations.into_iter().filter(|open| open.used.is_none()).map(|open| open.site);
-        let approved = enrolment.machines.into_iter().filter_map(|it| it.site);
-        Ok(taken(&self.records.trust()).into_iter().chain(invited).chain(approved).collect())
+        let invited = self.invitations()?.into_iter().filter(|open| open.used.is_none()).map(|open| open.site);
+        Ok(taken(&self.records.trust()).into_iter().chain(invited).chain(self.approved_names()?).collect())
     }
 
     /// Approves a waiting machine, and returns its site name. The machine learns of it at its next request.
@@ -180,7 +216,7 @@ impl Site {
         self.keep_enrolment(&enrolment).await
     }
 
-    /// Withdraws an unused invitation, or an enrolment key with all its pending requests.
+    /// Withdraws an unused invitation or approval, or an enrolment key with all its pending requests.
     pub async fn withdraw(&self, name: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
         let mut invitations = self.invitations()?;
@@ -193,7 +229,9 @@ impl Site {
         let before = enrolment.keys.len();
         enrolment.keys.retain(|key| key.name != name);
         if enrolment.keys.len() == before {
-            return Err(MeshError::NoInvitation(name.into()));
+            let open = self.open_approvals()?.into_iter().find(|(_, _, approval)| approval.site == name);
+            let (key, machine, _) = open.ok_or_else(|| MeshError::NoInvitation(name.into()))?;
+            return Ok(APPROVALS.remove(self.store.meta(), format!("{key} {machine}")).await?);
         }
         enrolment.machines.retain(|machine| machine.key != name || machine.site.is_some());
         self.keep_enrolment(&enrolment).await
@@ -203,15 +241,26 @@ impl Site {
     pub fn pending(&self) -> Result<PendingJoins, MeshError> {
         let now = self.clock.now();
         let enrolment = self.enrolment(now)?;
+        let trust = self.records.trust();
+        let taken_by = |machine: &Machine| {
+            let row = format!("{} {}", machine.key, machine.name.as_ref()?.to_ascii_uppercase());
+            let node = APPROVALS.get(self.store.meta(), &row).ok()??.node.filter(|node| *node != machine.node)?;
+            Some(newest(&trust, &node)?.site.clone())
+        };
+        let approval =
+            |(key, machine, Approval { site, expires, .. })| OpenApproval { machine, site, key, expires: expires.0 };
         let machine = |machine: &Machine| PendingMachine {
             fingerprint: fingerprint(&machine.node),
             key: machine.key.clone(),
             from: machine.from,
             since: machine.first.0,
+            machine: machine.name.clone(),
+            taken_by: taken_by(machine),
         };
         let open = self.invitations()?.into_iter();
         let open = open.filter(|invitation| invitation.used.is_none() && now <= invitation.expires);
         Ok(PendingJoins {
+            approvals: self.open_approvals()?.into_iter().map(approval).collect(),
             machines: enrolment.machines.iter().filter(|machine| machine.site.is_none()).map(machine).collect(),
             invitations: open.map(|open| token(open.site, open.expires, open.labels, &open.over)).collect(),
             keys: enrolment.keys.into_iter().map(|key| token(key.name, key.expires, key.labels, &key.over)).collect(),

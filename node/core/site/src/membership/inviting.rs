@@ -127,7 +127,8 @@ impl Site {
         invitations.extract_if(.., |it| it.used.is_some()).take(surplus).for_each(drop);
         let open = || invitations.iter().filter(|invitation| invitation.used.is_none());
         let promised = open().filter(|open| open.authority).count();
-        let names = taken(&trust).into_iter().chain(open().map(|open| open.site.clone())).collect();
+        let names = taken(&trust).into_iter().chain(open().map(|open| open.site.clone()));
+        let names = names.chain(self.approved_names()?).collect();
         let blocks = free_ranges(&trust, self.shared_ids(&trust)).count().saturating_sub(promised);
         Ok(Adding { invitations, names, blocks })
     }

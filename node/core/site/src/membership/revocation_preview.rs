@@ -97,6 +97,9 @@ impl Site {
         if let Some(other) = same_name(&before, &node, site).first() {
             warnings.push(format!("an earlier site had this name; to revoke that one, give its key: {other}"));
         }
+        if before.compromised_since(&node).is_none() {
+            warnings.extend(self.closed_approvals(node)?);
+        }
         if level < VerdictTerms::LEVEL {
             warnings.push(format!(
                 "because of older versions at {}, the revocation reaches only the projects known here; upgrade those \

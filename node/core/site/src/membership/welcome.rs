@@ -34,8 +34,9 @@ impl Site {
             }
         };
         let required = self.records.trust().levels(self.store.meta().author()).required();
+        let (machine, from) = (reply.machine(), link.remote().map(|remote| remote.ip()));
         let outcome = match reply.check_level(required) {
-            Ok(()) => self.admit(newcomer, reply.reads(), &secret, link.remote().map(|remote| remote.ip())).await,
+            Ok(()) => self.admit(newcomer, reply.reads(), &secret, machine, from).await,
             Err(refusal) => Err(refusal),
         };
         match outcome {
@@ -66,6 +67,7 @@ impl Site {
         newcomer: NodeKey,
         reads: FormatLevel,
         secret: &InvitationSecret,
+        machine: Option<&str>,
         from: Option<IpAddr>,
     ) -> Result<Admission, JoinRefusal> {
         let wait = self.tries().turn(from, self.clock.now(), self.clock.monotonic()).ok_or(JoinRefusal::NotNow)?;
@@ -93,7 +95,7 @@ impl Site {
             if let Handshake::Full(grant) = trust.handshake(&newcomer, now, false) {
                 return self.admission(grant).map_err(not_now);
             }
-            let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
+            let outcome = self.enrolled(newcomer, reads, secret, machine, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
                 self.tries().failed(from, now);
             }

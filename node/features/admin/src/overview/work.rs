@@ -151,7 +151,11 @@ pub(super) fn pending_joins(machines: &[PendingMachine]) -> Option<Problem> {
     let since = machines.iter().map(|machine| Timestamp(machine.since)).min()?;
     let summary = format!("{} for approval.", counted(machines.len(), "machine waits", "machines wait"));
     let advice = "Compare each fingerprint with the one that the machine prints, then approve or reject it.";
-    Some(Problem::new(Kind::PendingJoins, Notice, summary, advice).since(since).command("portolan mesh pending"))
+    let taken = machines.iter().filter_map(|it| it.machine.as_ref().zip(it.taken_by.as_ref()));
+    let taken =
+        Vec::from_iter(taken.map(|(name, site)| format!("The approval of {name:?} was already used by {site}")));
+    let problem = Problem::new(Kind::PendingJoins, if taken.is_empty() { Notice } else { Warning }, summary, advice);
+    Some(problem.since(since).because(taken).command("portolan mesh pending"))
 }
 
 pub(super) fn conflicts(conflicts: &ConflictSummary) -> Problem {

@@ -114,6 +114,10 @@ pub struct Mesh {
     pub join: Option<String>,
     /// Accept `mesh.join` also if this node has data, and migrate its projects and accounts into that mesh.
     pub join_with_data: bool,
+    /// A file with the name that this machine states when it joins with an enrolment key, such as its serial number: up
+    /// to 63 ASCII characters. Unset: the host name.
+    #[schemars(example = "/etc/portolan/machine")]
+    pub machine_file: Option<PathBuf>,
     /// The 2 to 8 sites that start together, such as pods, written with commas: the same list at each, with every site
     /// spelled as in its `mesh.advertise`. They enter one mesh by `mesh.join`, or else by `mesh.secret_file`.
     #[schemars(example = "203.0.113.7:7420,203.0.113.8:7420", transform = keys::or_list)]
