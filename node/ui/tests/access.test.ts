@@ -81,6 +81,7 @@ test('a robot is made, refused, given the right to push, and ended', async ({ pa
   await choose(dialog, 'Belongs to', 'bakery');
   await dialog.getByText('All permissions').click();
   await field(dialog, 'tag list').check();
+  await field(dialog, 'release create').check();
   await finish(page, 'Create');
   const login = await takeSecret(page, name);
   expect(await pulls(office, login, 'bakery/app')).toBe(true);
@@ -100,10 +101,12 @@ test('a robot is made, refused, given the right to push, and ended', async ({ pa
   await choose(dialog, 'Rights', 'Pull and push');
   await choose(dialog, 'Expires', 'In 30 days');
   await finish(page, 'Save');
-  await expect(rowOf(page, name)).toContainText(/Pull and push, and 1 more.*in 30 days/s);
+  await expect(rowOf(page, name)).toContainText(/Pull and push, and 2 more.*in 30 days/s);
   expect(await pushes(office, login, 'bakery/app')).toBe(true);
   const tags = await office.request('/api/v2.0/projects/bakery/repositories/app/artifacts/1/tags', {}, login);
   expect(tags.status, 'the permission beside the preset is kept').toBe(200);
+  const [edited] = await office.api('GET', '/mesh/robots?q=project=bakery');
+  expect(edited.permissions[0].access).toContainEqual(expect.objectContaining({ resource: 'release' }));
 
   await press(page, `New secret for ${name}`);
   await finish(page, 'Replace secret');
@@ -229,6 +232,7 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await press(page, 'New role');
   await field(dialog, 'Name').fill('taster');
   await choose(dialog, 'Start from', 'Limited guest');
+  await field(dialog, 'release create').check();
   await finish(page, 'Create');
   await page.getByRole('link', { name: 'permissions of taster' }).click();
   await expect(dialog).toContainText('list, pull, read');
@@ -246,6 +250,8 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await field(dialog, 'repository push').check();
   await finish(page, 'Save');
   expect(await pushes(office, login, 'dairy/app')).toBe(true);
+  const [taster] = await office.api('GET', '/mesh/roles?q=name=taster');
+  expect(taster.permissions).toContainEqual({ resource: 'release', action: 'create' });
   await press(page, 'Delete taster');
   await press(dialog, 'Delete');
   await expect(dialog.getByRole('alert')).toContainText('member has this role');

@@ -10,7 +10,7 @@
   import a from '@text/access';
   import common from '@text/frame';
   import t from '@text/robots';
-  import { EVERYWHERE, permissionsOf, placesOf, PRESETS, SYSTEM, wordOf } from './permissions';
+  import { EVERYWHERE, loadVocabulary, permissionsOf, placesOf, PRESETS, SYSTEM } from './permissions';
   import RobotRights from './RobotRights.svelte';
   import SystemRobotRights from './SystemRobotRights.svelte';
 
@@ -28,11 +28,8 @@
 
   const [NEVER, UNCHANGED, DAY] = [-1, 0, 86_400_000];
   const ends = instant((robot?.expires_at ?? 0) * 1000);
-  const vocabulary = resource(() => body(api.GET('/permissions')), { immutable: true });
-  const offered = $derived({
-    project: vocabulary.data?.project.map(wordOf) ?? [],
-    system: vocabulary.data?.system.map(wordOf) ?? [],
-  });
+  const vocabulary = resource(loadVocabulary, { immutable: true });
+  const offered = $derived(vocabulary.data ?? { project: [], system: [] });
 
   const before = robot
     ? placesOf(robot)

@@ -1,22 +1,23 @@
 <!-- Creates or changes a role. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { api, body, type Api } from '@/api/client';
+  import { api, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { Field, FormDialog, Select } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
-  import { pairOf, roleName, wordOf } from './permissions';
+  import { loadVocabulary, pairOf, roleName, wordOf } from './permissions';
   import PermissionTable from './PermissionTable.svelte';
 
   let { role, roles, onclose }: { role?: Api['Role']; roles: Api['Role'][]; onclose: () => void } = $props();
 
   // A role may have what a robot can be given, and what any other role has.
-  const vocabulary = resource(() => body(api.GET('/permissions')), { immutable: true });
-  const offered = $derived(
-    [...(vocabulary.data?.project ?? []), ...roles.flatMap((one) => one.permissions)].map(wordOf),
-  );
+  const vocabulary = resource(loadVocabulary, { immutable: true });
+  const offered = $derived([
+    ...(vocabulary.data?.project ?? []),
+    ...roles.flatMap((one) => one.permissions).map(wordOf),
+  ]);
 
   const wordsOf = (one?: Api['Role']) => one?.permissions.map(wordOf) ?? [];
   let draft = $state(

@@ -1,5 +1,5 @@
 // Permissions as words such as `repository:pull`, and the plain presets of robots.
-import type { Api } from '@/api/client';
+import { api, body, type Api } from '@/api/client';
 import a from '@text/access';
 import t from '@text/robots';
 
@@ -8,6 +8,12 @@ export const wordOf = ({ resource, action }: Api['Access']) => `${resource}:${ac
 export function pairOf(word: string): Api['PermissionPair'] {
   const [resource, action] = word.split(':');
   return { resource, action };
+}
+
+/** What a robot can be given. The node lists only the permissions that Harbor has too. */
+export async function loadVocabulary() {
+  const { project, system } = await body(api.GET('/permissions'));
+  return { project: [...project.map(wordOf), 'release:create'], system: system.map(wordOf) };
 }
 
 /** Each resource with its actions, by the alphabet but with repositories first. */
