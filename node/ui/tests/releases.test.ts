@@ -85,10 +85,10 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   images.v4 = await push('v4');
   await tryAtFirstShop('v4', 'v2');
   await press(page, 'Roll back');
-  await agree(page, 'A canary is running', 'Roll the whole tag back to v1');
+  await page.getByRole('button', { name: /^Roll the whole tag back to v1 .*The canary goes on/ }).click();
   await agree(page, 'from v2 to v1', 'Cancel');
   await press(page, 'Roll back');
-  await agree(page, 'A canary is running', 'End the canary of v4 at wave=1');
+  await page.getByRole('button', { name: /^End the canary of v4 at wave=1 Only those sites/ }).click();
   await agree(page, 'from v4 to v2', 'End');
   await expectServed('v2', 'v2');
 

@@ -112,16 +112,26 @@
   {/snippet}
 </Load>
 
+{#snippet choice(label: string, effect: string, onclick: () => void)}
+  <button class="choice" {onclick}>{label} <span class="muted small">{effect}</span></button>
+{/snippet}
+
 {#if asksWhich && sites.data}
   {const found = $derived(sites.data!)}
   <Dialog title={t.rollBackNamed(tag)} onclose={() => (asksWhich = false)}>
     <p>{t.which}</p>
     {#each canaries as { id, sites: at, digest } (id)}
-      <button onclick={() => ask(t.endNamed(at), t.end, { at })}>{t.endCanary(versionName(found, digest), at)}</button>
+      {@render choice(t.endCanary(versionName(found, digest), at), t.endCanaryText, () =>
+        ask(t.endNamed(at), t.end, { at }),
+      )}
     {/each}
     {#if found.previous}
-      <button onclick={rollBack}>{t.wholeTag(versionName(found, found.previous))}</button>
+      {@render choice(t.wholeTag(versionName(found, found.previous)), t.wholeTagText, rollBack)}
     {/if}
+    <div class="row spread">
+      <span class="muted small">{t.previewFollows}</span>
+      <button onclick={() => (asksWhich = false)}>{common.cancel}</button>
+    </div>
   </Dialog>
 {/if}
 {#if asked}<ChangeDialog
@@ -132,3 +142,19 @@
     maySelectSites={place.may('release', 'create')}
     onclose={() => (asked = undefined)}
   />{/if}
+
+<style>
+  .choice {
+    display: grid;
+    justify-content: start;
+    gap: 0.1rem;
+    padding: 0.65rem 0.8rem;
+    font-weight: 600;
+    text-align: start;
+    white-space: normal;
+    overflow-wrap: anywhere;
+  }
+  .choice span {
+    font-weight: 400;
+  }
+</style>
