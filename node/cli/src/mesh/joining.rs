@@ -12,12 +12,15 @@ use crate::format::count;
 use crate::plain::line;
 use crate::transport::API;
 
+/// The configuration keys of the store, and the machine's name.
+const JOIN_KEYS: &[&str] = &["storage", "gc", "limits", "proxy", "mesh.machine_file"];
+
 /// Accepts an invitation while the node is stopped. Returns the name of the site.
 pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<String, Failure> {
     session.local_only()?;
     let token =
         if token == "-" { read_bounded(std::io::stdin(), std::path::Path::new("-"))? } else { token.to_owned() };
-    let config = session.configuration_of(crate::STORE_KEYS)?.config;
+    let config = session.configuration_of(JOIN_KEYS)?.config;
     let data = config.storage.data.clone();
     let node = Connection::local(&data)?;
     if node.ask(http::Method::GET, "/livez", Bytes::new(), SHORT).is_ok() {
