@@ -32,6 +32,9 @@ pub struct SessionUser {
     pub name: String,
     /// Whether the person administers the system.
     pub admin: bool,
+    /// Whether the person may read the state of the fleet, as an administrator or a fleet viewer.
+    #[serde(default)]
+    pub views_fleet: bool,
 }
 
 /// A kind of data that has changed.

@@ -19,6 +19,9 @@ pub struct UserResp {
     pub sysadmin_flag: bool,
     /// Whether it is an administrator through a group of its directory or provider instead.
     pub admin_role_in_auth: bool,
+    /// Portolan only: whether the account itself, and not only a group of it, is a fleet viewer. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fleet_viewer: bool,
     /// Portolan only: whether the account is disabled.
     pub disabled: bool,
     /// Portolan only: the sites where the user may log in, by name or label. Empty: the sites where the user has a
@@ -63,6 +66,7 @@ macro_rules! account {
             pub creation_time: Option<Ignored>,
             pub deleted: Option<Ignored>,
             pub admin_role_in_auth: Option<Ignored>,
+            pub fleet_viewer: Option<Ignored>,
             pub identity: Option<Ignored>,
             pub role_id: Option<Ignored>,
             pub role_name: Option<Ignored>,
@@ -90,6 +94,13 @@ account! {
 #[serde(deny_unknown_fields)]
 pub struct UserDisabledFlag {
     pub disabled: bool,
+}
+
+/// Whether a user or group may read the state of the fleet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetViewerFlag {
+    pub fleet_viewer: bool,
 }
 
 /// The sites where a user may log in: site names, or labels as `NAME=VALUE`. Empty: the sites where the user has a
@@ -153,6 +164,9 @@ pub struct UserGroup {
     /// Portolan only: what that source calls the group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_group: Option<String>,
+    /// Portolan only: whether its members are fleet viewers. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fleet_viewer: bool,
 }
 
 /// A group to create or rename.
@@ -160,6 +174,7 @@ pub struct UserGroup {
 #[serde(deny_unknown_fields, default)]
 pub struct UserGroupReq {
     pub id: Option<Ignored>,
+    pub fleet_viewer: Option<Ignored>,
     pub group_name: Option<String>,
     pub group_type: Option<i64>,
     pub ldap_group_dn: Option<String>,

@@ -34,7 +34,8 @@ const COLUMNS: [Field<VulnerabilityItem>; 7] = [
 
 #[derive(Debug, Args)]
 pub(super) struct Findings {
-    /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST. Without it and --project: all images, for administrators.
+    /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST. Without it and --project: all images, for administrators
+    /// and fleet viewers.
     image: Option<String>,
     /// Search the images of this project.
     #[arg(long, value_name = "PROJECT", conflicts_with = "image")]

@@ -12,6 +12,7 @@ use super::exit::Exit;
 use super::failure::Failure;
 use super::transport::{API, absent, segment};
 use super::typed::Field;
+use super::user::{Switch, fleet_viewer_changed, set_fleet_viewer};
 
 const COLUMNS: [Field<UserGroup>; 5] = [
     ("NAME", |group| group.group_name.clone()),
@@ -50,6 +51,13 @@ pub(super) enum Group {
         name: String,
         /// New name.
         to: String,
+    },
+    /// Let a group's members see sites, problems, rollouts and findings, without any right to change or pull.
+    FleetViewer {
+        /// Group name.
+        name: String,
+        /// Whether its members are fleet viewers.
+        switch: Switch,
     },
     /// Change the members of a group.
     #[command(subcommand)]
@@ -111,6 +119,10 @@ impl Group {
                 let group = named(&node, name)?;
                 node.put(&path(group.id), &request(to, group.group_type))?;
                 session.changed(&format!("renamed group {name} to {to}"), to, &json!({ "name": to }))
+            }
+            Self::FleetViewer { name, switch } => {
+                set_fleet_viewer(&node, "usergroups", named(&node, name)?.id, *switch == Switch::On)?;
+                fleet_viewer_changed(session, name, *switch == Switch::On)
             }
             Self::Members(change) => {
                 let (name, users) = match change {

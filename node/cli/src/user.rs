@@ -29,12 +29,13 @@ const COLUMNS: [Field<UserResp>; 8] = [
     ("SOURCE", source),
 ];
 
-const USER: [Field<UserResp>; 16] = [
+const USER: [Field<UserResp>; 17] = [
     COLUMNS[0],
     COLUMNS[1],
     COLUMNS[2],
     ("COMMENT", |user| user.comment.clone()),
     COLUMNS[3],
+    ("FLEET VIEWER", |user| yes_no(user.fleet_viewer)),
     COLUMNS[4],
     ("PULLS IGNORED", |user| yes_no(user.ignore_pulls)),
     ("LOGS IN AT", |user| user.login_at.iter().cloned().collect::<Vec<_>>().join(" ")),
@@ -142,6 +143,13 @@ pub(super) enum User {
         /// Whether the user is an administrator.
         switch: Switch,
     },
+    /// Let a user see sites, problems, rollouts and findings, without any right to change or pull.
+    FleetViewer {
+        /// User name.
+        name: String,
+        /// Whether the user is a fleet viewer.
+        switch: Switch,
+    },
     /// Set the sites where a user may log in. With no sites: the sites where the user has a role.
     ///
     /// Only these sites and the sites that administer the mesh receive the user's password hash.
@@ -237,6 +245,10 @@ impl User {
                 let sentence =
                     format!("{name} is {} administrator", if *switch == Switch::On { "an" } else { "not an" });
                 session.changed(&sentence, name, &json!({ "name": name, "admin": *switch == Switch::On }))
+            }
+            Self::FleetViewer { name, switch } => {
+                set_fleet_viewer(&node, "users", called(&node, name)?, *switch == Switch::On)?;
+                fleet_viewer_changed(session, name, *switch == Switch::On)
             }
             Self::LoginAt { name, sites } => {
                 set_login_at(&node, called(&node, name)?, &json!(sites))?;
@@ -334,6 +346,17 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<i64, Failure> {
 pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), Failure> {
     let request = UserSysAdminFlag { sysadmin_flag: Some(admin), ..UserSysAdminFlag::default() };
     node.put(&format!("{}/sysadmin", path(id)), &request_body(&request))
+}
+
+/// Sets whether one of the `users` or `usergroups` is a fleet viewer.
+pub(super) fn set_fleet_viewer(node: &Connection, list: &str, id: i64, is_viewer: bool) -> Result<(), Failure> {
+    node.put(&format!("{API}/mesh/{list}/{id}/fleet_viewer"), &json!({ "fleet_viewer": is_viewer }))
+}
+
+/// Reports that a user or group has gained or lost that role.
+pub(super) fn fleet_viewer_changed(session: &mut Session<'_>, name: &str, is_viewer: bool) -> Result<Exit, Failure> {
+    let sentence = format!("{name} is {} fleet viewer", if is_viewer { "a" } else { "not a" });
+    session.changed(&sentence, name, &json!({ "name": name, "fleet_viewer": is_viewer }))
 }
 
 /// Disables or enables an account.

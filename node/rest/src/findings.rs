@@ -21,7 +21,7 @@ use crate::paged::Paged;
 use crate::q::Filter;
 use crate::request::ApiRequest;
 use crate::route::Need::{Handler, LoggedIn};
-use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, on_system_or_fleet, post, put, routes};
 use crate::rules::{Effect, Quotes};
 
 const SUMMARY: [Param; 3] =
@@ -30,10 +30,10 @@ const SEARCH: [Param; 2] = [Param::flag("with_tag"), Param::flag("tune_count")];
 
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getSecuritySummary" => summary(req, everything(req)?).await,
-        get("/security/summary", "securityhub", on_system(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
+        get("/security/summary", "securityhub", on_system_or_fleet(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
             .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries().quoting(Quotes::AnyProject);
     "ListVulnerabilities" => search(req, everything(req)?).await,
-        get("/security/vul", "securityhub", on_system(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
+        get("/security/vul", "securityhub", on_system_or_fleet(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
             .lists(of::<VulnerabilityItem>).with(&SEARCH).quoting(Quotes::AnyProject);
     "getProjectSecuritySummary" => summary(req, of_project(req)?).await,
         get("/mesh/projects/{project_name_or_id}/findings/summary", "mesh", Handler, "As `/security/summary`, for the repositories of a project in which the caller has `artifact-addition:read`.")

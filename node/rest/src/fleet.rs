@@ -15,20 +15,20 @@ use crate::content::mirrored::image_in_query;
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::{Administrator, Handler};
-use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::route::{FLEET, NO_PROJECT, Names, Param, Route, get, of, post, routes};
 use crate::rules::Effect;
 use crate::{error, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
-        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Metered sites are asked only with `metered`.")
             .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<Rollout>).list_queries();
     "listRollouts" => recent(req).await,
-        get("/mesh/rollouts", "placement", Administrator, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name, `site` a selector.")
+        get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
     "listSites" => sites(req).await,
-        get("/mesh/site-list", "mesh", Administrator, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
+        get("/mesh/site-list", "mesh", FLEET, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
             .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
             .gives(of::<SiteList>).list_queries();
     "renameSite" => rename(req).await,
@@ -61,13 +61,17 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
     if req.matched.param("project_name").unwrap_or_default() != name.project().as_str() {
         return Err(error::bad_request("the image is in another project"));
     }
-    let may_pull = req.call.authorizer().permit_in_repository(&req.call.principal, PULL, &name).is_ok();
-    let permission = if may_pull { PULL } else { READ_ARTIFACT };
-    let (permit, sites) = (req.permit_repository(permission, &name)?, selector(query.one("site")?)?);
-    let options = match req.call.authorizer().permit_administration(&req.call.principal) {
-        Ok(permit) => Some(RolloutOptions { permit, sites }),
-        Err(_) if sites.is_some() => return Err(error::denied("only an administrator may select sites")),
-        Err(_) => None,
+    let permit = req
+        .permit_repository(PULL, &name)
+        .or_else(|_| req.permit_repository(READ_ARTIFACT, &name))
+        .or_else(|refusal| req.call.authorizer().permit_fleet_in(req.principal(), &name).ok_or(refusal))?;
+    let (permission, sites) = (permit.permission(), selector(query.one("site")?)?);
+    let options = match req.call.authorizer().permit_fleet(req.principal()) {
+        Some(permit) => Some(RolloutOptions { permit, sites }),
+        None if sites.is_some() => {
+            return Err(error::denied("only an administrator may select sites, or a fleet viewer"));
+        }
+        None => None,
     };
     let (placement, metered) = (&req.call.services().placement, crate::node::flag(&query, "metered")?);
     let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
@@ -87,7 +91,7 @@ async fn recent(req: &ApiRequest<'_>) -> Result<Response, Error> {
         repository: given(query.one("repository")?),
         limit: crate::placement::number("limit", given(query.one("limit")?))?,
     };
-    ApiRequest::json(&req.call.services().placement.recent_rollouts(req.administrator()?, query).await?)
+    ApiRequest::json(&req.call.services().placement.recent_rollouts(req.fleet()?, query).await?)
 }
 
 async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
@@ -103,7 +107,7 @@ async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
             .unwrap_or_default(),
         descending: reversed.is_some(),
     };
-    ApiRequest::json(&req.call.services().placement.find_sites(req.administrator()?, &query).await)
+    ApiRequest::json(&req.call.services().placement.find_sites(req.fleet()?, &query).await)
 }
 
 async fn rename(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

@@ -139,7 +139,7 @@ pub(super) async fn by_name(
         here.ask_authority(&asked(call, collected, true)?, NAMED).await
     };
     if matches!(answered, Err(ForwardError::Unreachable(_)))
-        && let Ok(permit) = call.authorizer().permit_administration(&call.principal)
+        && let Some(permit) = call.authorizer().permit_fleet(&call.principal)
         && let Some(site) =
             call.services().admin.mesh(&permit).await.sites.iter().find(|it| it.site == name && it.is_offline())
         && let Some(since) = site.absence.as_ref().and_then(|absence| absence.since).or(site.last_contact)
@@ -173,6 +173,7 @@ fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) 
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
+    let is_known = is_known || call.authorizer().permit_fleet(&call.principal).is_some();
     if is_known && !call.services().projects.site_covers_project(site, &key) {
         Err(error::not_found("project"))
     } else {

@@ -8,11 +8,14 @@ use server::Response;
 use crate::error::Error;
 use crate::forwarding;
 use crate::request::ApiRequest;
-use crate::route::{NO_PROJECT, Need, Route, delete, get, of, on_project, on_system, put, routes};
+use crate::route::{
+    FLEET, NO_PROJECT, Need, Route, delete, get, of, on_project, on_system, on_system_or_fleet, put, routes,
+};
 use crate::rules::Effect;
 
 /// A set takes disk space at a site, so the right to pull is not enough. Harbor calls the target of a prefetch an instance.
 const REPORTER: Need = on_system(Resource::PreheatInstance, Verb::Update);
+const READER: Need = on_system_or_fleet(Resource::PreheatInstance, Verb::Update);
 
 /// The most bytes of a report.
 const MAX_REPORT: usize = 2 << 20;
@@ -20,10 +23,10 @@ const MAX_REPORT: usize = 2 << 20;
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listImageSets" => list(req).await,
-        get("/mesh/node/image-sets", "mesh", REPORTER, "The sets of images in use at this site. A robot sees only its own.")
+        get("/mesh/node/image-sets", "mesh", READER, "The sets of images in use at this site. A robot without `fleet:read` sees only its own.")
             .gives(of::<ImageSets>);
     "getImageSet" => read(req).await,
-        get("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "The images of a set, and whether each can be pulled without the uplink.")
+        get("/mesh/node/image-sets/{set_name}", "mesh", READER, "The images of a set, and whether each can be pulled without the uplink.")
             .gives(of::<ImageSet>);
     "replaceImageSet" => replace(req).await,
         put(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
@@ -31,7 +34,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "deleteImageSet" => remove(req).await,
         delete(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
     "getImageUsage" => usage(req).await,
-        get("/mesh/image-usage", "mesh", Need::Administrator, "The sites at which images are in use.")
+        get("/mesh/image-usage", "mesh", FLEET, "The sites at which images are in use.")
             .gives(of::<ImageUsage>);
     "getProjectImageUsage" => project_usage(req).await,
         get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
@@ -65,7 +68,7 @@ async fn remove(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn usage(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let _turn = forwarding::turn_to_ask_all(req.call).await?;
-    ApiRequest::json(&req.call.services().placement.image_usage(req.administrator()?).await?)
+    ApiRequest::json(&req.call.services().placement.image_usage(req.fleet()?).await?)
 }
 
 async fn project_usage(req: &ApiRequest<'_>) -> Result<Response, Error> {

@@ -23,7 +23,7 @@ use crate::node::count;
 use crate::paged::Paged;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
-use crate::route::{Names, Param, Route, get, of, on_project, on_system, routes};
+use crate::route::{Names, Param, Route, get, of, on_project, on_system_or_fleet, routes};
 use crate::rules::Quotes;
 
 const LIMIT: Param = Param::number("limit", Names::Nothing);
@@ -48,7 +48,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/node/traffic", "mesh", Administrator, "The bytes that this node has received and sent, by peer, link and class.")
             .gives(of::<SiteTraffic>);
     "listUpstreamUsage" => ApiRequest::json(&req.call.services().artifacts.upstream_usage(req.system()?, &req.visibility())),
-        get("/mesh/upstreams", "mesh", on_system(Resource::Registry, List), "The health and use of each upstream at this node.")
+        get("/mesh/upstreams", "mesh", on_system_or_fleet(Resource::Registry, List), "The health and use of each upstream at this node.")
             .gives(of::<Vec<UpstreamUsage>>).list_queries();
     "getDiskUsage" => ApiRequest::json(&req.call.services().artifacts.disk_usage(req.administrator()?).await?),
         get("/mesh/node/usage", "mesh", Administrator, "What takes room on this node's disk, by project and by kind.")

@@ -17,7 +17,7 @@ use crate::context::list_query_for;
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::{Administrator, Handler, Nothing};
-use crate::route::{Names, Param, Route, get, of, routes};
+use crate::route::{FLEET, Names, Param, Route, get, of, routes};
 use crate::{RestApi, error};
 
 const AFTER: &[Param] = &[Param::text("after", Names::Nothing)];
@@ -33,7 +33,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/changes", "mesh", Handler, "What has changed since the id `after`, of the things that the caller may see.")
             .with(AFTER).gives(of::<ChangeHints>);
     "getSeries" => series(req),
-        get("/mesh/node/series", "mesh", Administrator, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out.")
+        get("/mesh/node/series", "mesh", FLEET, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out.")
             .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals")]).gives(of::<NodeSeries>);
     "getNodeConfiguration" => configuration(req),
         get("/mesh/node/configuration", "mesh", Administrator, "The configuration in effect at this node, and the origin of each value.")
@@ -78,7 +78,7 @@ fn series(req: &ApiRequest<'_>) -> Result<Response, Error> {
         Some("month") => SeriesRange::Month,
         Some(_) => return Err(error::bad_request("range must be hour, day or month")),
     };
-    let mut history = req.call.services().admin.series(req.administrator()?, range);
+    let mut history = req.call.services().admin.series(req.fleet()?, range);
     if crate::node::flag(&req.call.query()?, "only_totals")? {
         history.series = SeriesPoints::default();
     }

@@ -76,7 +76,7 @@ pub(super) async fn test_reachability(req: &ApiRequest<'_>) -> Result<Response, 
 }
 
 pub(super) async fn get_mesh(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&req.call.services().admin.mesh(req.administrator()?).await)
+    ApiRequest::json(&req.call.services().admin.mesh(req.fleet()?).await)
 }
 
 pub(super) async fn invite_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 
 pub(super) async fn get_node_status(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (req.call, req.administrator()?);
+    let (call, permit) = (req.call, req.fleet()?);
     let status = call.services().admin.status(permit).await?;
     let proxy = call.app.parts.settings.config.proxy.outbound().unwrap_or_default();
     let outbound_proxy = proxy.map(|proxy| OutboundProxyStatus {

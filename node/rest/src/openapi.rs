@@ -227,6 +227,7 @@ pub(crate) fn need(need: Need) -> String {
         Need::LoggedIn => "Any account.".into(),
         Need::Administrator => "The system administrator.".into(),
         Need::System(right) => format!("`{right}` over the system."),
+        Need::SystemOrFleet(right) => format!("`{right}` or `fleet:read` over the system."),
         Need::Project(right) => format!("`{right}` in the project."),
         Need::Handler => "Depends on the request.".into(),
     }
@@ -235,7 +236,7 @@ pub(crate) fn need(need: Need) -> String {
 fn security(need: Need) -> Value {
     match need {
         Need::Nothing => json!([]),
-        Need::LoggedIn | Need::Administrator | Need::System(_) | Need::Project(_) => {
+        Need::LoggedIn | Need::Administrator | Need::System(_) | Need::SystemOrFleet(_) | Need::Project(_) => {
             json!([{ "basic": [] }, { "bearer": [] }, { "session": [] }])
         }
         // Some of these also serve anonymous callers.

@@ -12,13 +12,13 @@ use crate::error::Error;
 use crate::forwarding;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
-use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::route::{FLEET, NO_PROJECT, Names, Param, Route, get, of, post, routes};
 use crate::rules::Effect;
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listProblems" => list_problems(req).await,
-        get("/mesh/problems", "mesh", Administrator, "What is wrong at this site and at others, since when, why, and what to do.")
+        get("/mesh/problems", "mesh", FLEET, "What is wrong at this site and at others, since when, why, and what to do.")
             .gives(of::<MeshProblems>).list_queries();
     "acknowledgeProblems" => acknowledge(req).await,
         post(Effect::Change, "/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
@@ -32,20 +32,20 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "reopenSites" => reopen_sites(req).await,
         post(Effect::Change, "/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
             .takes(of::<ReopenSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
-    "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?)?),
-        get("/mesh/summary", "mesh", Administrator, "The number of images, without signatures and reports.")
+    "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.fleet()?)?),
+        get("/mesh/summary", "mesh", FLEET, "The number of images, without signatures and reports.")
             .gives(of::<MeshSummary>).list_queries();
     "reportBackup" => report_backup(req).await,
         post(Effect::Maintenance, "/mesh/node/backup-outcome", "mesh", Administrator, "Record that a back-up of this node has ended, for monitoring.")
             .takes(of::<BackupOutcome>, NO_PROJECT);
     "listLinks" => list_links(req).await,
-        get("/mesh/links", "mesh", Administrator, "The connections between sites, with round trip, loss and rate.")
+        get("/mesh/links", "mesh", FLEET, "The connections between sites, with round trip, loss and rate.")
             .gives(of::<MeshLinks>);
     "listMissing" => list_missing(req).await,
-        get("/mesh/missing", "mesh", Administrator, "The newest tagged images that a site lacks, and why. The default is this site.")
+        get("/mesh/missing", "mesh", FLEET, "The newest tagged images that a site lacks, and why. The default is this site.")
             .with(&[Param::text("site", Names::Nothing)]).gives(of::<MissingImages>);
     "listSiteProjects" => list_site_projects(req),
-        get("/mesh/site-projects", "mesh", Administrator, "The projects that a site receives. The default is this site.")
+        get("/mesh/site-projects", "mesh", FLEET, "The projects that a site receives. The default is this site.")
             .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>);
 };
 
@@ -86,21 +86,21 @@ async fn report_backup(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
 }
 
 fn list_site_projects(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit) = (req.call.services(), req.administrator()?);
+    let (services, permit) = (req.call.services(), req.fleet()?);
     let site = services.admin.site_named(permit, req.call.query()?.one("site")?)?;
     ApiRequest::json(&services.admin.projects_at(permit, &site))
 }
 
 async fn list_problems(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&req.call.services().admin.problems(req.administrator()?).await?)
+    ApiRequest::json(&req.call.services().admin.problems(req.fleet()?).await?)
 }
 
 async fn list_links(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&req.call.services().admin.links(req.administrator()?).await)
+    ApiRequest::json(&req.call.services().admin.links(req.fleet()?).await)
 }
 
 async fn list_missing(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit) = (req.call.services(), req.administrator()?);
+    let (services, permit) = (req.call.services(), req.fleet()?);
     let site = services.admin.site_named(permit, req.call.query()?.one("site")?)?;
     let newest = Box::pin(services.admin.newest_images(permit));
     let newest = list_query(req.call, |_| async { Ok(newest.await?) }).await?;

@@ -7,14 +7,14 @@ use server::Response;
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
-use crate::route::{Names, Param, Route, get, of, post, routes};
+use crate::route::{FLEET, Names, Param, Route, get, of, post, routes};
 use crate::rules::Effect;
 use crate::{error, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getReplicationStatus" => status(req).await,
-        get("/mesh/replication-status", "placement", Administrator, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
+        get("/mesh/replication-status", "placement", FLEET, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
             .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
     "runPolicy" => run(req).await,
         post(Effect::Change, "/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
@@ -26,7 +26,7 @@ fn unknown() -> Error {
 }
 
 async fn status(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, query) = (req.call.services(), req.administrator()?, req.call.query()?);
+    let (services, permit, query) = (req.call.services(), req.fleet()?, req.call.query()?);
     let query = StatusQuery {
         policy: query.one("policy")?,
         project: query.one("project")?,

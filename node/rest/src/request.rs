@@ -2,7 +2,9 @@
 //! builders.
 
 use auth::Principal;
-use auth::policy::{AdminPermit, Permission, ProjectPermit, SystemPermit, Visibility, VisibleModel};
+use auth::policy::{
+    AdminPermit, FleetPermit, Permission, ProjectPermit, SystemPermit, VIEW_FLEET, Visibility, VisibleModel,
+};
 use http::header::{CONTENT_TYPE, LOCATION, WARNING};
 use http::{HeaderValue, Method, StatusCode};
 use protocol::RepositoryName;
@@ -78,6 +80,11 @@ impl<'a> ApiRequest<'a> {
             Need::System(permission) => Access::System(
                 gate.permit_system(&call.principal, permission).map_err(|denied| refused_by_system(call, denied))?,
             ),
+            Need::SystemOrFleet(permission) => Access::System(
+                gate.permit_system(&call.principal, VIEW_FLEET)
+                    .or_else(|_| gate.permit_system(&call.principal, permission))
+                    .map_err(|denied| refused_by_system(call, denied))?,
+            ),
             Need::Project(permission) => Access::Project(project(call, matched, permission)?),
         })
     }
@@ -111,6 +118,11 @@ impl<'a> ApiRequest<'a> {
             Access::System(permit) => Ok(permit),
             Access::Open | Access::LoggedIn | Access::Administrator(_) | Access::Project(_) => Err(self.misplaced()),
         }
+    }
+
+    /// The permit of a route for fleet viewers.
+    pub(crate) fn fleet(&self) -> Result<&FleetPermit, Error> {
+        self.system()?.fleet().ok_or_else(|| self.misplaced())
     }
 
     /// The permit of a route for administrators.

@@ -17,6 +17,7 @@ const PREFACE: &str = "# Who may do what
 <!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib -->
 
 The system administrator may do everything. A robot may do what it was given, and no more than that.
+A [fleet viewer](../how-to/governance.md#let-a-help-desk-see-the-fleet) has `fleet:read` over the system.
 ";
 
 const RULES: &str = "The rules begin with the route's effect. [Read-only mode](harbor-compatibility.md#read-only-mode) refuses `change` and `membership`.
@@ -45,9 +46,12 @@ pub(crate) fn markdown() -> String {
     for route in table::all() {
         let marks = match route.need {
             Need::Project(right) => cells(right),
-            Need::Nothing | Need::LoggedIn | Need::Administrator | Need::System(_) | Need::Handler => {
-                " |".repeat(ROLES.len() + 1)
-            }
+            Need::Nothing
+            | Need::LoggedIn
+            | Need::Administrator
+            | Need::System(_)
+            | Need::SystemOrFleet(_)
+            | Need::Handler => " |".repeat(ROLES.len() + 1),
         };
         let _ = writeln!(out, "| `{} {}` | {} | {} |{marks}", route.method, route.path, need(route.need), rules(route));
     }

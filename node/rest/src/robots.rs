@@ -356,11 +356,11 @@ pub(super) fn vocabulary(req: &ApiRequest<'_>) -> Result<Response, Error> {
     if !of_any {
         return Err(error::forbidden());
     }
-    let pairs = |known: &[Permission]| known.iter().map(pair).collect();
-    let system = if of_system { pairs(SYSTEM_VOCABULARY) } else { Vec::new() };
     // Scripts grant all that this route lists, so it keeps to Harbor's permissions.
-    let harbors = Vec::from_iter(PROJECT_VOCABULARY.iter().copied().filter(|it| *it != model::permission::RELEASE));
-    ApiRequest::json(&Permissions { system, project: pairs(&harbors) })
+    let own = [model::permission::RELEASE, model::permission::VIEW_FLEET];
+    let pairs = |known: &[Permission]| known.iter().filter(|it| !own.contains(it)).map(pair).collect();
+    let system = if of_system { pairs(SYSTEM_VOCABULARY) } else { Vec::new() };
+    ApiRequest::json(&Permissions { system, project: pairs(PROJECT_VOCABULARY) })
 }
 
 fn pair(permission: &Permission) -> PermissionPair {

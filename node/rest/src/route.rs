@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use auth::policy::{Permission, Resource, Verb};
+use auth::policy::{Permission, Resource, VIEW_FLEET, Verb};
 use http::HeaderMap;
 use resources::KindSpec;
 use schemars::{Schema, SchemaGenerator};
@@ -39,10 +39,20 @@ pub enum Need {
     Administrator,
     /// A right over the system.
     System(Permission),
+    /// A right over the system, or else that of a fleet viewer.
+    SystemOrFleet(Permission),
     /// A right in the project of the path.
     Project(Permission),
     /// One of several; the handler authorizes the request itself.
     Handler,
+}
+
+/// The right of fleet viewers. Only for queries that reveal no secret and no content of an image.
+pub const FLEET: Need = Need::System(VIEW_FLEET);
+
+/// A right over the system, or else [`FLEET`].
+pub(crate) const fn on_system_or_fleet(resource: Resource, action: Verb) -> Need {
+    Need::SystemOrFleet(Permission::new(resource, action))
 }
 
 /// A right over the system.

@@ -50,13 +50,21 @@ fn a_right_in_a_project_needs_a_path_that_names_one() {
                 let known = PROJECT_VOCABULARY.contains(&right) || role_permissions(PROJECT_ADMIN).contains(&right);
                 assert!(known, "{right}");
             }
-            Need::System(right) => {
+            Need::System(right) | Need::SystemOrFleet(right) => {
                 // Robots can't be given the configuration: that is the administrator's.
                 let known = SYSTEM_VOCABULARY.contains(&right) || right.resource == Resource::Configuration;
                 assert!(known, "{right}");
             }
             Need::Nothing | Need::LoggedIn | Need::Administrator | Need::Handler => {}
         }
+    }
+}
+
+#[test]
+fn fleet_viewers_get_only_queries() {
+    for route in table::all().iter().filter(|route| matches!(route.need, FLEET | Need::SystemOrFleet(_))) {
+        assert_eq!(route.method, "GET", "{}", route.path);
+        assert_eq!(route.reach(), Reach::Nothing, "a site with some projects must not forward {}", route.path);
     }
 }
 

@@ -27,12 +27,13 @@ use api_types::system::{
     Statistic, SystemInfo,
 };
 use api_types::users::{
-    CliSecretReq, OwnedRobot, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotReq,
-    RobotSec, RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup, UserGroupReq, UserGroupSearchItem,
-    UserLoginAt, UserProfile, UserResp, UserSearchRespItem, UserSysAdminFlag,
+    CliSecretReq, FleetViewerFlag, OwnedRobot, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate,
+    RobotCreated, RobotReq, RobotSec, RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup,
+    UserGroupReq, UserGroupSearchItem, UserLoginAt, UserProfile, UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
 use auth::policy::Resource as R;
 use auth::policy::Verb::{Create, Delete, List, Pull, Push, Read, Stop, Update};
+use protocol::record::governed::Entity;
 use serde_json::Value;
 
 use crate::audit::purge;
@@ -41,8 +42,8 @@ use crate::projects::{members, metadata, project};
 use crate::robots::why;
 use crate::route::Need::{Administrator, Handler, LoggedIn, Nothing};
 use crate::route::{
-    NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, on_project as project, on_system as system, patch,
-    post, put, routes,
+    FLEET, NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, on_project as project, on_system as system,
+    patch, post, put, routes,
 };
 use crate::rules::{Deletes, Effect, Queue, Quotes};
 use crate::users::groups;
@@ -345,7 +346,7 @@ const LISTED: &[Route] = routes! { |req|
         put(Effect::Change, "/configurations", "configure", system(R::Configuration, Update), "Changes settings of the mesh.")
             .takes(of::<Configurations>, NO_PROJECT).despite_read_only().dry_run();
     "getNodeStatus" => node::get_node_status(req).await,
-        get("/mesh/node/status", "mesh", Administrator, "Counts and condition of this node.")
+        get("/mesh/node/status", "mesh", FLEET, "Counts and condition of this node.")
             .gives(of::<NodeStatus>);
     "collectGarbage" => node::collect_garbage(req).await,
         post(Effect::Maintenance, "/mesh/node/gc", "mesh", Administrator, "Deletes blobs that no manifest refers to.")
@@ -379,7 +380,7 @@ const LISTED: &[Route] = routes! { |req|
         post(Effect::Query, "/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
             .gives(of::<AuditVerification>);
     "getMesh" => mesh::get_mesh(req).await,
-        get("/mesh/sites", "mesh", Administrator, "The sites of the mesh, as this one sees them.")
+        get("/mesh/sites", "mesh", FLEET, "The sites of the mesh, as this one sees them.")
             .gives(of::<MeshOverview>);
     "inviteSite" => mesh::invite_site(req).await,
         post(Effect::Membership, "/mesh/invitations", "mesh", Administrator, "Invites a site; the answer is the token for its machine, shown once.")
@@ -481,6 +482,12 @@ const LISTED: &[Route] = routes! { |req|
     "setUserLoginAt" => users::place(req).await,
         put(Effect::Change, "/mesh/users/{user_id}/login_at", "mesh", Administrator, "Sets the sites where a person can log in, besides the authorities. Empty: the sites of the person's projects.")
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites().dry_run();
+    "setUserFleetViewer" => users::set_fleet_viewer(req, "user_id", Entity::User).await,
+        put(Effect::Change, "/mesh/users/{user_id}/fleet_viewer", "mesh", Administrator, "Lets a user read the state of the fleet, or ends that.")
+            .takes(of::<FleetViewerFlag>, NO_PROJECT).of_all_sites().dry_run();
+    "setGroupFleetViewer" => users::set_fleet_viewer(req, "group_id", Entity::Group).await,
+        put(Effect::Change, "/mesh/usergroups/{group_id}/fleet_viewer", "mesh", Administrator, "Lets the members of a group read the state of the fleet, or ends that.")
+            .takes(of::<FleetViewerFlag>, NO_PROJECT).of_all_sites().dry_run();
     "why" => why::answer(req).await,
         get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
             .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).list_queries();

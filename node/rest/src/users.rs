@@ -4,14 +4,15 @@ pub(crate) mod groups;
 
 use accounts::{NewPassword, NewUser, RequestOrigin};
 use api_types::users::{
-    PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile, UserResp,
-    UserSearchRespItem, UserSysAdminFlag,
+    FleetViewerFlag, PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt,
+    UserProfile, UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
 use api_types::{Hidden, time};
 use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, role_permissions};
 use auth::policy::{Permission, Resource, UserPermit, Verb};
 use auth::{ClientSecret, PrincipalKind};
 use model::{Profile, UserEntry};
+use protocol::record::governed::Entity;
 use server::Response;
 
 use crate::error::Error;
@@ -76,6 +77,7 @@ fn shown(req: &ApiRequest<'_>, user: &UserEntry) -> UserResp {
         username: user.name.to_string(),
         sysadmin_flag: is_appointed(user),
         admin_role_in_auth: user.is.administrator && !is_appointed(user),
+        fleet_viewer: req.visible(|model| model.is_fleet_viewer(Entity::User(user.is.id))),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
         ignore_pulls: user.is.ignore_pulls,
@@ -215,6 +217,17 @@ pub(super) async fn place(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: UserLoginAt = req.read().await?;
     let user = id(req, "user_id")?;
     req.call.services().accounts.set_login_at(req.administrator()?, user, &asked.login_at, &req.call.id).await?;
+    Ok(ApiRequest::done())
+}
+
+pub(super) async fn set_fleet_viewer(
+    req: &mut ApiRequest<'_>,
+    variable: &str,
+    entity: fn(u32) -> Entity,
+) -> Result<Response, Error> {
+    let FleetViewerFlag { fleet_viewer } = req.read().await?;
+    let entity = entity(id(req, variable)?);
+    req.call.services().accounts.set_fleet_viewer(req.administrator()?, entity, fleet_viewer, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 

@@ -29,6 +29,9 @@ def from_a_laptop(world: World) -> None:
         body = json.dumps({"role_id": role, "member_user": {"username": "ann"}})
         laptop.run(f"{members} -H 'Content-Type: application/json' -d '{body}'").has(answer)
 
+    laptop.type_block("user fleet-viewer eve")
+    assert node.json("portolan group show help-desk -o json")["fleet_viewer"]
+
     laptop.type("login-at ann region")
     node.run("portolan user show ann").has("shop-7")
     laptop.type("user create ben")

@@ -27,6 +27,10 @@ const KEPT: Duration = Duration::from_secs(300);
 /// Repositories remembered in one project. Beyond that, members of only a part of it may miss the oldest hints.
 const REPOSITORIES: usize = 128;
 
+/// The changes of which fleet viewers learn, in all projects.
+const FLEET_TOPICS: [ChangeTopic; 5] =
+    [ChangeTopic::All, ChangeTopic::Images, ChangeTopic::Mesh, ChangeTopic::Replication, ChangeTopic::Node];
+
 /// A change, classified by its audience. Administrators see all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hint {
@@ -136,20 +140,22 @@ impl Times {
         visibility: &Visibility,
     ) -> (Vec<ChangeTopic>, Vec<String>) {
         let sees_all = visibility.sees_all(snapshot);
+        let views_fleet = rights::views_fleet(snapshot, visibility.holder());
+        let sees = |topic: &ChangeTopic| sees_all || (views_fleet && FLEET_TOPICS.contains(topic));
         let for_accounts = self.for_accounts.iter().filter(|_| visibility.holder() != PrincipalKind::Anonymous);
-        let general = self.for_administrators.iter().filter(|_| sees_all).chain(for_accounts);
+        let general = self.for_administrators.iter().filter(|(topic, _)| sees(topic)).chain(for_accounts);
         let mut topics: BTreeSet<_> = general.filter(|(_, at)| **at >= after).map(|(topic, _)| *topic).collect();
         let mut projects = BTreeSet::new();
         for (scope, times) in &self.projects {
             let Some(project) = snapshot.project_of(scope) else {
                 // It was deleted, or lost its name. Others who saw it notice that their rights changed.
-                topics.extend(sees_all.then_some(ChangeTopic::All));
+                topics.extend(views_fleet.then_some(ChangeTopic::All));
                 continue;
             };
             let may = |permission| visibility.has(snapshot, permission, &project.name);
             let parts = times.parts.iter().filter(|(_, at)| **at >= after).map(|(part, _)| *part);
             let mut seen: Vec<_> =
-                parts.filter(|(needs, _)| sees_all || needs.is_some_and(may)).map(|(_, topic)| topic).collect();
+                parts.filter(|(needs, topic)| sees(topic) || needs.is_some_and(may)).map(|(_, topic)| topic).collect();
             if !seen.contains(&ChangeTopic::Images) {
                 let visible = visibility.repositories(snapshot, LIST_ARTIFACTS, Some(&project.name));
                 let has_any = times.repositories.iter().any(|(name, at)| *at >= after && visible.has(name));
@@ -264,6 +270,7 @@ fn hash_of_rights(snapshot: &ModelSnapshot, visibility: &Visibility) -> u64 {
         return 0;
     }
     let (mut hasher, holder) = (DefaultHasher::new(), visibility.holder());
+    rights::views_fleet(snapshot, holder).hash(&mut hasher);
     if let PrincipalKind::Robot(id) = holder {
         snapshot.robot_by_id(id).map(|robot| &robot.is.is.permissions).hash(&mut hasher);
     }

@@ -16,6 +16,7 @@ mod dry_run;
 pub mod entry;
 mod expression;
 mod external;
+mod fleet_viewers;
 mod hub_names;
 mod id_conflicts;
 mod id_index;

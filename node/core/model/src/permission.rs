@@ -55,6 +55,7 @@ words! {
         Catalog = "catalog",
         Configuration = "configuration",
         ExportCve = "export-cve",
+        Fleet = "fleet",
         GarbageCollection = "garbage-collection",
         ImmutableTag = "immutable-tag",
         JobserviceMonitor = "jobservice-monitor",
@@ -136,6 +137,9 @@ impl fmt::Display for Permission {
 
 /// The permission to start and end canaries. Harbor does not have it.
 pub const RELEASE: Permission = Permission::new(Resource::Release, Verb::Create);
+
+/// The permission of a fleet viewer: to read the state of all sites. Harbor does not have it.
+pub const VIEW_FLEET: Permission = Permission::new(Resource::Fleet, Verb::Read);
 
 /// The permission to list artifacts.
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);

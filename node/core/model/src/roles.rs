@@ -1,5 +1,5 @@
 //! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
-//! everyone in a public project. They match Harbor's pair by pair, apart from `release:create`.
+//! everyone in a public project. They match Harbor's pair by pair, apart from `release:create` and `fleet:read`.
 //!
 //! As in Harbor, a developer may not delete a tag or an artifact, but may move a tag by a push, and write retention rules.
 
@@ -190,6 +190,7 @@ pub const SYSTEM_VOCABULARY: &[Permission] = pairs! {
     User: Create Read Update List Delete;
     LdapUser: Create List;
     UserGroup: Create Read Update List Delete;
+    Fleet: Read;
 };
 
 /// The project permissions that a robot can be given.
@@ -322,8 +323,8 @@ mod tests {
     }
 
     #[test]
-    fn robots_can_be_given_harbors_seventy_pairs_of_each_kind_and_releases() {
-        for (vocabulary, pairs) in [(SYSTEM_VOCABULARY, 70), (PROJECT_VOCABULARY, 71)] {
+    fn robots_can_be_given_harbors_seventy_pairs_of_each_kind_and_one_more() {
+        for (vocabulary, pairs) in [(SYSTEM_VOCABULARY, 71), (PROJECT_VOCABULARY, 71)] {
             assert_eq!(vocabulary.len(), pairs);
             assert_eq!(vocabulary.iter().collect::<BTreeSet<_>>().len(), pairs, "no pair stands twice");
             assert!(vocabulary.iter().all(|p| p.action != Verb::ScannerPull), "the hidden right is not offered");

@@ -327,6 +327,7 @@ impl ModelTransaction<'_> {
     }
 
     pub(super) fn end_memberships(&mut self, entity: Entity) {
+        self.forget_fleet_viewer(entity);
         let projects: Vec<_> = self.snapshot.projects().collect();
         for project in projects {
             let theirs = self.snapshot.members(&project.scope).filter(|(key, _)| key.entity == entity);

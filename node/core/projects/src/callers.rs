@@ -57,7 +57,7 @@ impl Projects {
             match caller {
                 PrincipalKind::Anonymous => false,
                 PrincipalKind::Operator => true,
-                _ if roster.administers(site) || rights::is_administrator(snapshot, caller) => true,
+                _ if roster.administers(site) || rights::views_fleet(snapshot, caller) => true,
                 PrincipalKind::User(id) => {
                     let named = snapshot.user_by_id(id).and_then(|user| snapshot.login_at(user));
                     named.is_some_and(|sites| roster.is_one_of(site, sites))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use auth::policy::{AdminPermit, CreateUser, SystemPermit, UserPermit, rights};
 use auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
 use model::{ModelError, Profile, SiteSelector};
+use protocol::record::governed::Entity;
 
 use crate::Accounts;
 
@@ -157,6 +158,18 @@ impl Accounts {
         self.model.change(&act, |draft| draft.set_administrator(user, administrator)).await
     }
 
+    /// Gives a user or group the role of fleet viewer, or takes it away.
+    pub async fn set_fleet_viewer(
+        &self,
+        permit: &AdminPermit,
+        entity: Entity,
+        is_viewer: bool,
+        request: &Arc<str>,
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.set_fleet_viewer(entity, is_viewer)).await
+    }
+
     /// Sets the sites at which a user logs in.
     pub async fn set_login_at(
         &self,
@@ -276,8 +289,7 @@ impl Accounts {
             let joins = before.is_some_and(|before| !members.is_subset(before));
             if joins && !rights::may_fill(draft.snapshot, permit.holder(), group) {
                 return Err(ModelError::Refused(
-                    "this group has project roles that this account may not assign: ask an administrator of the system"
-                        .into(),
+                    "this group has roles that this account may not assign: ask an administrator of the system".into(),
                 ));
             }
             draft.set_group_members(group, members)

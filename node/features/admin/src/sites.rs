@@ -10,7 +10,7 @@ use api_types::membership::{
 };
 use api_types::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
 use auth::full_name;
-use auth::policy::AdminPermit;
+use auth::policy::{AdminPermit, FleetPermit};
 use model::ModelSnapshot;
 use protocol::Timestamp;
 use protocol::record::governed::Entity;
@@ -27,7 +27,7 @@ const MAX_NAMED: usize = 1000;
 
 impl Admin {
     /// The mesh as this site sees it.
-    pub async fn mesh(&self, _permit: &AdminPermit) -> MeshOverview {
+    pub async fn mesh(&self, _permit: &FleetPermit) -> MeshOverview {
         let control = CongestionControl { quic: mesh::link::QUIC_CONTROLLER.into(), tcp: mesh::tcp_controller() };
         MeshOverview { congestion_control: Some(control), ..self.site.shown().await }
     }

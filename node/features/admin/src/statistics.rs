@@ -2,7 +2,7 @@
 
 use api_types::node::DiskStatus;
 use api_types::overview::MeshSummary;
-use auth::policy::{AdminPermit, SystemPermit, Visibility};
+use auth::policy::{FleetPermit, SystemPermit, Visibility};
 use base::workers::yield_now;
 use storage::error::InternalError;
 
@@ -43,7 +43,7 @@ impl Admin {
     }
 
     /// Counts the images: the top-level artifacts, less those that a tag attaches to another.
-    pub fn summary(&self, _permit: &AdminPermit) -> Result<MeshSummary, InternalError> {
+    pub fn summary(&self, _permit: &FleetPermit) -> Result<MeshSummary, InternalError> {
         Ok(MeshSummary { images: self.store.meta().list_totals(None)?.images, more_images: false })
     }
 

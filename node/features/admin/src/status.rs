@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::node::{DiskStatus, LastRun, NodeStatus as Status, WorkerStatus};
-use auth::policy::AdminPermit;
+use auth::policy::{AdminPermit, FleetPermit};
 use base::workers::WorkerHealth;
 use lifecycle::{GcJob, ScrubJob};
 use storage::audit::Audit;
@@ -86,7 +86,7 @@ impl Admin {
     }
 
     /// Returns the node's status.
-    pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalError> {
+    pub async fn status(&self, _permit: &FleetPermit) -> Result<Status, InternalError> {
         // Only the leader takes part in the mesh, scans and replicates.
         if self.store.meta().is_follower() {
             return Ok(self.local_status().await?);

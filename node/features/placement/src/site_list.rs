@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use api_types::fleet::{ListedSite, SiteList, SiteReplicationState};
 use api_types::sites::SiteState;
-use auth::policy::AdminPermit;
+use auth::policy::FleetPermit;
 use protocol::pattern::matches;
 use serde::Deserialize;
 use site::SiteFilter;
@@ -103,7 +103,7 @@ impl Placement {
     }
 
     /// The sites that match a query, after a short wait for fresh reports.
-    pub async fn find_sites(&self, _permit: &AdminPermit, query: &SiteQuery<'_>) -> SiteList {
+    pub async fn find_sites(&self, _permit: &FleetPermit, query: &SiteQuery<'_>) -> SiteList {
         self.refresh_reports().await;
         let mut sites = self.site_list().await;
         let total = sites.len() as u64;

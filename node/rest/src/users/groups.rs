@@ -3,6 +3,7 @@
 use api_types::mesh::GroupMembers;
 use api_types::users::{UserGroup, UserGroupReq, UserGroupSearchItem};
 use model::{GroupEntry, LDAP_GROUP};
+use protocol::record::governed::Entity;
 use server::Response;
 
 use super::{has_piece, id, piece};
@@ -64,6 +65,7 @@ fn shown(req: &ApiRequest<'_>, group: &GroupEntry) -> UserGroup {
         },
         source_group: source.is_some().then(|| group.is.dn.clone()),
         source,
+        fleet_viewer: req.visible(|model| model.is_fleet_viewer(Entity::Group(group.is.id))),
     }
 }
 

@@ -39,7 +39,7 @@ async fn a_session_tells_an_account_where_it_is_and_a_visitor_nothing() {
     for headers in ["", "Cookie: sid=over\r\n", "Authorization: Basic YTpi\r\n", &token] {
         assert_eq!(edge.session_of(headers).await, visitor, "{headers}");
     }
-    let ann = json!({ "user": { "id": id, "name": "ann", "admin": false }, "site": edge.site.name(), "authority": edge.site.administers(),
+    let ann = json!({ "user": { "id": id, "name": "ann", "admin": false, "views_fleet": false }, "site": edge.site.name(), "authority": edge.site.administers(),
         "version": env!("CARGO_PKG_VERSION"), "cut_off_seconds": null, "read_only": false, "now": null,
         "may_create_project": true });
     assert_eq!(edge.session_of(&cookie).await, ann);

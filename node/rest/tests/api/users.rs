@@ -51,6 +51,34 @@ async fn administrators_say_where_a_person_logs_in_and_it_is_shown() {
 }
 
 #[tokio::test]
+async fn a_group_makes_fleet_viewers_and_no_robot_without_that_right_fills_it() {
+    let edge = Edge::start().await;
+    edge.enrol("ann").await;
+    let desk = number(&edge.order("POST", "/usergroups", json!({ "group_name": "desk", "group_type": 2 })).await);
+    let (role, members) = (format!("/mesh/usergroups/{desk}/fleet_viewer"), format!("/mesh/usergroups/{desk}/members"));
+    assert_eq!(edge.order("PUT", &role, json!({ "fleet_viewer": true })).await.status, 200);
+    let shown = edge.order("GET", &format!("/usergroups/{desk}"), Value::Null).await.json();
+    assert_eq!(shown["fleet_viewer"], true);
+    assert_eq!(edge.order("PUT", &format!("/usergroups/{desk}"), shown).await.status, 200);
+
+    let access = json!([{ "resource": "user-group", "action": "update" }]);
+    let permissions = json!([{ "kind": "system", "namespace": "/", "access": access }]);
+    let robot = json!({ "name": "hr", "level": "system", "duration": -1, "permissions": permissions });
+    let robot = edge.order("POST", "/robots", robot).await.json();
+    let robot = basic_of(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
+    assert_eq!(edge.ask(&robot, "PUT", &members, json!({ "usernames": ["ann"] })).await.status, 403);
+
+    let session = edge.session("ann", PILOT).await;
+    let sites = async |headers: &str| edge.ask(headers, "GET", "/mesh/site-list", Value::Null).await.status;
+    assert_eq!(sites(&session).await, 403);
+    assert_eq!(edge.order("PUT", &members, json!({ "usernames": ["ann"] })).await.status, 200);
+    assert_eq!(sites(&session).await, 200);
+    assert_eq!(sites(&edge.token(&basic_of("ann", PILOT), "repository:shop/app:pull").await).await, 401);
+    assert_eq!(edge.order("PUT", &role, json!({ "fleet_viewer": false })).await.status, 200);
+    assert_eq!(sites(&session).await, 403);
+}
+
+#[tokio::test]
 async fn there_is_always_an_administrator_left() {
     let edge = Edge::start().await;
     let root = edge.enrol("root").await;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use model::permission::{Permission, Resource, Verb};
+use model::permission::{Permission, Resource, VIEW_FLEET, Verb};
 use model::{Model, ModelError, ModelSnapshot, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
 
 use super::rights::AccessTarget;
 use super::{
-    AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, SystemPermit, Visibility, rights,
+    AdminPermit, CatalogPermit, CreateProject, FleetPermit, Permit, ProjectPermit, RepositoryRight, SystemPermit,
+    Visibility, rights,
 };
 use crate::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
 
@@ -264,10 +265,26 @@ impl Authorizer {
     /// # Errors
     /// [`AccessDenial`] for those who lack it, and for tokens of registry clients.
     pub fn permit_system(&self, principal: &Principal, permission: Permission) -> Result<SystemPermit, AccessDenial> {
-        if principal.scope_allows_administration() && self.may(principal, permission, AccessTarget::System) {
+        let may = self.model.read(|snapshot| match permission {
+            VIEW_FLEET => rights::views_fleet(snapshot, principal.kind()),
+            _ => rights::allows(snapshot, principal.kind(), permission, AccessTarget::System),
+        });
+        if may && principal.scope_allows_administration() {
             return Ok(SystemPermit { actor: principal.actor(), holder: principal.kind(), permission });
         }
         Err(denied(principal))
+    }
+
+    /// A permit to read the state of the fleet, for fleet viewers and administrators.
+    pub fn permit_fleet(&self, principal: &Principal) -> Option<FleetPermit> {
+        self.permit_system(principal, VIEW_FLEET).ok()?.fleet().copied()
+    }
+
+    /// A fleet viewer's permit in the project of a repository. It proves [`VIEW_FLEET`] there, and no right to content.
+    pub fn permit_fleet_in(&self, principal: &Principal, repository: &RepositoryName) -> Option<ProjectPermit> {
+        let SystemPermit { actor, holder, permission } = self.permit_system(principal, VIEW_FLEET).ok()?;
+        let project = self.model.read(|snapshot| snapshot.project_of_repository(repository).cloned())?;
+        Some(ProjectPermit { actor, holder, permission, project, within: Some(repository.clone()) })
     }
 
     /// A permit for something in a project.

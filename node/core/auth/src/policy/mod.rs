@@ -22,7 +22,7 @@ use crate::{Actor, Principal, PrincipalKind, RepositoryAction};
 
 pub use authorizer::{AccessDenial, Authorizer, MAX_SCOPES, permission_of, recheck_admin_permit, recheck_permit};
 pub use keys::KeyPermit;
-pub use model::permission::{LIST_ARTIFACTS, PULL, Permission, Resource, Verb};
+pub use model::permission::{LIST_ARTIFACTS, PULL, Permission, Resource, VIEW_FLEET, Verb};
 pub use model::roles;
 pub use rights::{AccessTarget, Because};
 pub use visibility::{Parts, Visibility, VisibleRepositories};
@@ -200,6 +200,19 @@ impl AdminPermit {
     }
 }
 
+/// Proof that someone may read the state of the fleet. Operations that take it change nothing and reveal no secret.
+#[derive(Clone, Copy, Debug)]
+pub struct FleetPermit(());
+
+/// An administrator may do all that a fleet viewer may.
+impl std::ops::Deref for AdminPermit {
+    type Target = FleetPermit;
+
+    fn deref(&self) -> &FleetPermit {
+        &FleetPermit(())
+    }
+}
+
 /// Proof that someone may create projects.
 #[derive(Debug)]
 pub struct CreateProject {
@@ -231,6 +244,12 @@ pub struct SystemPermit {
 }
 
 impl SystemPermit {
+    /// The permit to read the state of the fleet, if that is its permission.
+    #[must_use]
+    pub fn fleet(&self) -> Option<&FleetPermit> {
+        (self.permission == VIEW_FLEET).then_some(&FleetPermit(()))
+    }
+
     /// Whether its holder may also pull from every project there is or will be, and with `writes` push to it.
     #[must_use]
     pub fn covers_all_projects(&self, snapshot: &ModelSnapshot, writes: bool) -> bool {

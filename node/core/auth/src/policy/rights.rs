@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use model::permission::{Permission, Resource};
+use model::permission::{Permission, Resource, VIEW_FLEET};
 use model::{ModelSnapshot, ProjectEntry, RobotEntry};
-use protocol::record::governed::{Member, MemberKey};
+use protocol::record::governed::{Entity, Member, MemberKey};
 use protocol::{ProjectName, RepositoryName};
 
 use super::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, PUBLIC_PROJECT, role_name, role_permissions};
@@ -185,6 +185,16 @@ pub fn is_administrator(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     }
 }
 
+/// Whether `who` may read the state of the fleet: as an administrator, or as a fleet viewer.
+#[must_use]
+pub fn views_fleet(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
+    let by_role = |id| {
+        let mut entities = std::iter::once(Entity::User(id)).chain(snapshot.groups_of(id).map(Entity::Group));
+        !is_shut_out(snapshot, who) && entities.any(|entity| snapshot.is_fleet_viewer(entity))
+    };
+    allows(snapshot, who, VIEW_FLEET, AccessTarget::System) || matches!(who, PrincipalKind::User(id) if by_role(id))
+}
+
 fn is_open_to_all(project: &ProjectEntry, permission: Permission) -> bool {
     project.settings.public && PUBLIC_PROJECT.contains(&permission)
 }
@@ -283,7 +293,7 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
 }
 
 /// Whether `who` may add users to a group. They must be able to add them to every project in which the group has a
-/// role, with that role.
+/// role, with that role, and to view the fleet if the group does.
 #[must_use]
 pub fn may_fill(snapshot: &ModelSnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
@@ -291,6 +301,9 @@ pub fn may_fill(snapshot: &ModelSnapshot, who: PrincipalKind, group: u32) -> boo
     let appoints_everywhere = |role: &u32| {
         has_all_of(snapshot, *role, |permission| everywhere(permission) || has_in_kind(permission, &everywhere))
     };
+    if snapshot.is_fleet_viewer(Entity::Group(group)) && !views_fleet(snapshot, who) {
+        return false;
+    }
     is_administrator(snapshot, who)
         || snapshot.memberships_of_group(group).all(|(scope, member)| match snapshot.project_of(scope) {
             Some(project) => {

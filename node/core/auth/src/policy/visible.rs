@@ -122,6 +122,11 @@ impl<'b> VisibleModel<'b> {
         self.snapshot.login_at(user)
     }
 
+    /// Whether an account or group was given the role of fleet viewer.
+    pub fn is_fleet_viewer(self, entity: protocol::record::governed::Entity) -> bool {
+        self.snapshot.is_fleet_viewer(entity)
+    }
+
     /// All groups. Every account may search them, to add members to a project.
     pub fn groups(self) -> impl Iterator<Item = &'b GroupEntry> {
         self.snapshot.groups().take_while(move |_| self.is_account())
@@ -239,6 +244,7 @@ impl VisibleModel<'_> {
     /// The caller, if it is a user or the machine's operator.
     pub fn session_user(self) -> Option<SessionUser> {
         let admin = self.visibility.sees_all(self.snapshot);
-        self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin })
+        let views_fleet = rights::views_fleet(self.snapshot, self.visibility.holder());
+        self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin, views_fleet })
     }
 }

@@ -96,6 +96,7 @@ impl Accounts {
                     ldap_group_dn: dn.clone(),
                     source: Some(format!("ldap/{}", directory.name)),
                     source_group: Some(dn),
+                    fleet_viewer: false,
                 });
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api_types::live::{ChangeTopic, NodeSeries};
 use api_types::traffic::{TrafficDirection, TrafficLink};
-use auth::policy::AdminPermit;
+use auth::policy::FleetPermit;
 use base::cost::Mutex;
 use base::telemetry::Metrics;
 use storage::state_file::StateFile;
@@ -73,7 +73,7 @@ impl Samples {
 
 impl Admin {
     /// The history of this node's figures.
-    pub fn series(&self, _permit: &AdminPermit, range: SeriesRange) -> NodeSeries {
+    pub fn series(&self, _permit: &FleetPermit, range: SeriesRange) -> NodeSeries {
         self.live.series.samples().history.series(range, self.clock.now())
     }
 

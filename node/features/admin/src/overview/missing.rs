@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api_types::overview::{MissingImage, MissingImages, MissingState};
 use api_types::sites::SiteOverview;
-use auth::policy::{AdminPermit, ProjectPermit};
+use auth::policy::{FleetPermit, ProjectPermit};
 use content::ArtifactError;
 use placement::{Lack, Parts};
 use protocol::identity::NodeKey;
@@ -34,7 +34,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`MeshError`]: no site, or more than one, has that name.
-    pub fn site_named(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<NodeKey, MeshError> {
+    pub fn site_named(&self, _permit: &FleetPermit, site: Option<&str>) -> Result<NodeKey, MeshError> {
         site.map_or(Ok(self.store.meta().author()), |site| self.site.node_of(&self.site.records().trust(), site))
     }
 

@@ -24,7 +24,7 @@ use api_types::node::NodeStatus as Status;
 use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{MeshLinks, MeshProblem, MeshProblems, SiteProjects};
 use api_types::sites::MeshOverview;
-use auth::policy::AdminPermit;
+use auth::policy::FleetPermit;
 use model::ModelSnapshot;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -48,7 +48,7 @@ pub(crate) struct FoundProblems {
 impl Admin {
     /// Lists the problems, the most serious first. Queries no other site.
     #[base::boxed]
-    pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalError> {
+    pub async fn problems(&self, _permit: &FleetPermit) -> Result<MeshProblems, InternalError> {
         let FoundProblems { problems, closed_sites, expiries, .. } = self.find_problems().await?;
         Ok(MeshProblems { closed_sites, expiries, ..problem::ranked(problems) })
     }
@@ -164,7 +164,7 @@ impl Admin {
     }
 
     /// The projects that a site receives.
-    pub fn projects_at(&self, _permit: &AdminPermit, node: &NodeKey) -> SiteProjects {
+    pub fn projects_at(&self, _permit: &FleetPermit, node: &NodeKey) -> SiteProjects {
         let roster = self.site.records().present();
         if roster.holds_all(node) {
             return SiteProjects { all: true, projects: Vec::new() };
@@ -177,7 +177,7 @@ impl Admin {
     }
 
     /// The links between all sites.
-    pub async fn links(&self, _permit: &AdminPermit) -> MeshLinks {
+    pub async fn links(&self, _permit: &FleetPermit) -> MeshLinks {
         self.site.links(&self.scope).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use auth::policy::AdminPermit;
+use auth::policy::FleetPermit;
 use base::workers::yield_now;
 use content::{ArtifactError, PlatformParts};
 use protocol::record::ScopeId;
@@ -22,7 +22,7 @@ const MAX_PARTS: usize = 4096;
 /// Most tags of an image among which the newest is chosen.
 const MAX_TAGS: usize = 16;
 
-/// The newest tagged images. Only an administrator gets them.
+/// The newest tagged images. Only those who may view the fleet get them.
 #[derive(Clone, Debug, Default)]
 pub struct NewestImages {
     /// The newest first.
@@ -45,7 +45,7 @@ impl Admin {
     /// where it runs.
     pub fn newest_images(
         &self,
-        _permit: &AdminPermit,
+        _permit: &FleetPermit,
     ) -> impl Future<Output = Result<NewestImages, ArtifactError>> + Send + use<> {
         let this = self.clone();
         async move {

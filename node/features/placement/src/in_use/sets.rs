@@ -205,13 +205,15 @@ impl Placement {
 
     /// A set with all its images, checked now.
     pub async fn image_set(&self, permit: &SystemPermit, name: &str) -> Result<ImageSet, ModelError> {
-        let sets = self.review_sets(&|other, set| other == name && set.is_open_to(permit)).await?;
+        let sets = self
+            .review_sets(&|other, set| other == name && (permit.fleet().is_some() || set.is_open_to(permit)))
+            .await?;
         sets.get(name).map(|set| show(name, set, self.clock.now())).ok_or(ModelError::Absent("set"))
     }
 
     /// The caller's sets, checked now.
     pub async fn image_sets(&self, permit: &SystemPermit) -> Result<ImageSets, MetaError> {
-        let sets = self.review_sets(&|_, set| set.is_open_to(permit)).await?;
+        let sets = self.review_sets(&|_, set| permit.fleet().is_some() || set.is_open_to(permit)).await?;
         Ok(list(&sets, self.clock.now()))
     }
 

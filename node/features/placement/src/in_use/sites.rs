@@ -13,7 +13,7 @@ use std::time::Duration;
 use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
 use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
-use auth::policy::{AdminPermit, ProjectPermit};
+use auth::policy::{FleetPermit, ProjectPermit};
 use base::backoff::Backoff;
 use base::workers::report;
 use model::ProjectEntry;
@@ -134,7 +134,7 @@ impl Placement {
     }
 
     /// The sites at which any image is in use.
-    pub async fn image_usage(&self, _permit: &AdminPermit) -> Result<ImageUsage, MetaError> {
+    pub async fn image_usage(&self, _permit: &FleetPermit) -> Result<ImageUsage, MetaError> {
         let sites = self.content.placement_view().await.sites().to_vec();
         self.usage_at(sites, None).await
     }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
-use auth::policy::{AdminPermit, Permission, ProjectPermit};
+use auth::policy::{FleetPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -28,11 +28,11 @@ const MAX_RECENT: usize = 50;
 /// Sites that a rollout in a list names.
 const NAMED: usize = 5;
 
-/// The options of an administrator's request for a rollout.
+/// The options of a rollout for those who may view the fleet.
 #[derive(Debug)]
 pub struct RolloutOptions {
     /// The right to see policies and errors.
-    pub permit: AdminPermit,
+    pub permit: FleetPermit,
     /// The sites to count, in place of those that policies select.
     pub sites: Option<SiteFilter>,
 }
@@ -104,7 +104,7 @@ impl Placement {
     /// The newest images that policies send to sites, by the sites' reports.
     pub async fn recent_rollouts(
         &self,
-        permit: &AdminPermit,
+        permit: &FleetPermit,
         query: RolloutQuery<'_>,
     ) -> Result<RecentRollouts, ArtifactError> {
         self.refresh_reports().await;

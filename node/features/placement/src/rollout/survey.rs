@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::fleet::{Rollout, RolloutState};
 use api_types::placement::HeldState;
 use api_types::sites::SiteOverview;
-use auth::policy::AdminPermit;
+use auth::policy::FleetPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use model::{ModelError, ProjectEntry};
@@ -74,12 +74,12 @@ impl<'a> Survey<'a> {
         placement: &'a Placement,
         view: &'a PlacementView,
         reach: Reach,
-        admin: Option<&AdminPermit>,
+        fleet: Option<&FleetPermit>,
     ) -> Self {
         let (reports, versions) = (placement.known_reports(view).await, placement.site_versions());
         let sites = placement.site.shown().await.sites;
         let overviews = sites.into_iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
-        Self { placement, view, reach, shows_details: admin.is_some(), overviews, reports, versions }
+        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, versions }
     }
 
     pub(super) async fn rollout(

@@ -101,7 +101,7 @@ impl Placement {
             if !releases.is_empty() {
                 self.refresh_reports().await;
             }
-            let survey = Survey::new(self, &view, Reach::Here, admin).await;
+            let survey = Survey::new(self, &view, Reach::Here, admin.map(|permit| &**permit)).await;
             for release in &releases {
                 let Rollout { stored, total, targeted, .. } = survey.rollout(permit.project(), release, None).await?;
                 reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));

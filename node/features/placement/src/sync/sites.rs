@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
-use auth::policy::AdminPermit;
+use auth::policy::{AdminPermit, FleetPermit};
 use base::workers::slots::WorkSlot;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
@@ -147,7 +147,7 @@ impl Placement {
     /// all have responded.
     pub async fn replication_status(
         &self,
-        _permit: &AdminPermit,
+        _permit: &FleetPermit,
         query: StatusQuery<'_>,
         turn: WorkSlot,
     ) -> Option<ReplicationStatus> {

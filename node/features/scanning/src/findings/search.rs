@@ -214,7 +214,7 @@ impl Scanning {
     /// All images, for those with a permission for the security hub.
     #[must_use]
     pub fn all_findings(&self, permit: &SystemPermit) -> FindingScope {
-        let is_hub = permit.permission().resource == Resource::SecurityHub;
+        let is_hub = permit.permission().resource == Resource::SecurityHub || permit.fleet().is_some();
         let repositories = if is_hub { VisibleRepositories::Everything } else { VisibleRepositories::Nothing };
         let projects = self.model.read(|snapshot| snapshot.projects().cloned().collect());
         FindingScope { projects, tags: repositories.clone(), repositories }

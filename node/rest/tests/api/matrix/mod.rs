@@ -13,7 +13,7 @@ use node_rest::table;
 use resources::KindAccess;
 
 use self::model::{Object, expected};
-use self::world::{REPOSITORY, Scheme, World};
+use self::world::{REPOSITORY, Scheme, VIEWER, World};
 use super::governed::kind_of;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/api/matrix/matrix.txt");
@@ -250,6 +250,11 @@ async fn who_may_do_what_in_every_way_on_everything() {
             if changes && (200..300).contains(&status) {
                 world.restore().await;
             }
+        }
+        // This covers the registry too, and the handlers that authorize requests themselves.
+        let status_of = |who: &str| &statuses[titles.iter().position(|title| title == who).unwrap()];
+        if !row.need.is_some_and(model::is_for_viewers) && status_of(VIEWER) != status_of("stranger") {
+            wrong.push(format!("{} {}: a fleet viewer is not answered like a stranger", row.method, row.title));
         }
         let _ = writeln!(table, "{} {} [{}]: {}", row.method, row.title, row.object.title(), statuses.join(" "));
     }

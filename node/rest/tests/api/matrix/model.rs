@@ -1,10 +1,10 @@
 //! The expected matrix, derived from the role tables alone, without the authorizer.
 
 use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, SYSTEM_VOCABULARY, role_permissions};
-use auth::policy::{Permission, Resource, Verb};
+use auth::policy::{Permission, Resource, VIEW_FLEET, Verb};
 use node_rest::route::Need;
 
-use super::world::{Actor, ROLES, Scheme};
+use super::world::{Actor, ROLES, Scheme, VIEWER, VIEWING_ROBOT};
 
 /// The project that a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,13 +97,19 @@ pub(super) fn expected(actor: &Actor, need: Need, object: Object, in_repository:
         Need::Nothing | Need::Handler => Says::Allowed,
         Need::LoggedIn => Says::Allowed,
         Need::Administrator => of(actor.who == "administrator"),
-        Need::System(permission) => of(match actor.who {
+        Need::System(permission) | Need::SystemOrFleet(permission) => of(match actor.who {
             "administrator" => true,
-            "robot of the system" => SYSTEM_VOCABULARY.contains(&permission),
+            "robot of the system" => permission != VIEW_FLEET && SYSTEM_VOCABULARY.contains(&permission),
+            VIEWER | VIEWING_ROBOT => is_for_viewers(need),
             _ => false,
         }),
         Need::Project(permission) => in_project(actor, permission, object, in_repository),
     })
+}
+
+/// Whether the table opens a route to fleet viewers.
+pub(super) const fn is_for_viewers(need: Need) -> bool {
+    matches!(need, Need::System(VIEW_FLEET) | Need::SystemOrFleet(_))
 }
 
 const fn of(may: bool) -> Says {

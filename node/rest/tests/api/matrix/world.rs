@@ -8,7 +8,7 @@ use auth::policy::rights::{EVERYWHERE, SYSTEM, robot_permission};
 use auth::policy::roles::{
     DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY,
 };
-use auth::policy::{Permission, Resource, Verb};
+use auth::policy::{Permission, Resource, VIEW_FLEET, Verb};
 use auth::{ClientSecret, quick_verifier, robot_secret_kept};
 use base::config::Config;
 use base::os::stepped::Stepped;
@@ -28,6 +28,10 @@ const SECRET: &str = "the secret of every robot here 0A";
 
 /// A project administrator who is disabled after logging in.
 const SHUT_OUT: &str = "shut-out";
+
+/// A user and a robot that may view the fleet, and have no other right.
+pub(super) const VIEWER: &str = "fleet-viewer";
+pub(super) const VIEWING_ROBOT: &str = "robot that views the fleet";
 
 /// The one repository of each project.
 pub(super) const REPOSITORY: &str = "app";
@@ -130,7 +134,7 @@ impl World {
         let clock = Stepped::default();
         let edge = Edge::at(Config::default(), Arc::new(clock.clone())).await;
         let verifier = verifier();
-        let others = ["custom", "grantee", "in-group", "stranger", SHUT_OUT];
+        let others = ["custom", "grantee", "in-group", "stranger", VIEWER, SHUT_OUT];
         let users = ROLES.iter().map(|(who, _)| *who).chain(others);
         let users: Vec<&str> = users.collect();
         let all = |draft: &mut model::ModelTransaction<'_>| {
@@ -146,6 +150,8 @@ impl World {
         model(&edge).change(&act(), all).await.unwrap();
         let digest = Digest::sha256(b"");
         let mut world = Self { edge, clock, actors: Vec::new(), things: Things::default(), digest };
+        let viewer = Entity::User(world.user(VIEWER));
+        world.make(VIEWER, |draft| draft.set_fleet_viewer(viewer, true)).await;
         world.restore().await;
         world.actors = world.log_all_in().await;
         world.edge.drain().await;
@@ -259,12 +265,17 @@ impl World {
         let pairs = |namespace: &'static str, permissions: &'static [Permission]| {
             permissions.iter().map(move |permission| robot_permission(namespace, *permission))
         };
-        let everything = pairs(SYSTEM, SYSTEM_VOCABULARY).chain(pairs(EVERYWHERE, PROJECT_VOCABULARY)).collect();
+        let view = robot_permission(SYSTEM, VIEW_FLEET);
+        let everything = pairs(SYSTEM, SYSTEM_VOCABULARY)
+            .filter(|it| *it != view)
+            .chain(pairs(EVERYWHERE, PROJECT_VOCABULARY))
+            .collect();
         let of_own: Vec<String> = pairs("own", PROJECT_VOCABULARY).collect();
         let pull = vec![robot_permission("own", Permission::new(Resource::Repository, Verb::Pull))];
         let label = |project: &str| vec![robot_permission(project, Permission::new(Resource::Label, Verb::List))];
-        let robots: [(&str, Option<&str>, Vec<String>); 8] = [
+        let robots: [(&str, Option<&str>, Vec<String>); 9] = [
             ("all", None, everything),
+            ("wall", None, vec![view]),
             ("full", Some("own"), of_own.clone()),
             ("disabled", Some("own"), of_own.clone()),
             ("expired", Some("own"), of_own),
@@ -344,6 +355,9 @@ impl World {
             actors.push(self.actor(who, Scheme::Basic, headers).await);
         }
         actors.extend(bad);
+        for (who, headers) in [user(VIEWER), robot(VIEWING_ROBOT, "robot$wall")] {
+            actors.push(self.actor(who, Scheme::Basic, headers).await);
+        }
         actors
     }
 
