@@ -21,11 +21,13 @@ users:
   - name: ann
     email: ann@example.org
     admin: true
+    fleet_viewer: true
     login_at: [region=north]
   - name: plain
 groups:
   - name: Shop staff
     members: [ann]
+    fleet_viewer: true
   - name: outside
     source: oidc/plain
     source_group: staff

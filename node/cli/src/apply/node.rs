@@ -43,7 +43,13 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
                 let admin = json!(one["sysadmin_flag"] == true || one["admin_role_in_auth"] == true);
                 let (disabled, login_at) =
                     (json!(one["disabled"] == true), json!(one["login_at"].as_array().cloned().unwrap_or_default()));
-                let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at), ignore_pulls(&one)];
+                let more = [
+                    ("admin", admin),
+                    ("disabled", disabled),
+                    ("login_at", login_at),
+                    ignore_pulls(&one),
+                    fleet_viewer(&one),
+                ];
                 let mut fields = of(&one, &["email", "realname", "comment"], more);
                 fields.extend((!is_ordinary).then(|| (BUILT_IN.to_owned(), json!(true))));
                 put(Kind::User, None, name, fields);
@@ -56,7 +62,12 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             members.sort();
             let key = Key { kind: Kind::Group, project: None, name: raw(&one, "/group_name") };
             let [source, theirs] = mapping(&one, desired.things.get(&key));
-            put(Kind::Group, None, key.name, of(&one, &[], [("members", json!(members)), source, theirs]));
+            put(
+                Kind::Group,
+                None,
+                key.name,
+                of(&one, &[], [("members", json!(members)), source, theirs, fleet_viewer(&one)]),
+            );
         }
     }
     let prefix = if desired.things.keys().any(|key| key.kind == Kind::Robot)
@@ -119,6 +130,10 @@ fn of<const N: usize>(object: &Value, texts: &[&str], more: [(&str, Value); N]) 
 
 fn ignore_pulls(account: &Value) -> (&'static str, Value) {
     ("ignore_pulls", json!(account["ignore_pulls"] == true))
+}
+
+fn fleet_viewer(account: &Value) -> (&'static str, Value) {
+    ("fleet_viewer", json!(account["fleet_viewer"] == true))
 }
 
 fn of_robot(robot: &Value) -> Fields {
@@ -223,7 +238,8 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
         }
         Kind::Group => {
             group::create(node, name, text(fields, "source"), text(fields, "source_group"))?;
-            change(node, key, &fields.clone().into_iter().filter(|(field, _)| field == "members").collect())
+            let rest = fields.clone().into_iter().filter(|(field, value)| field == "members" || *value == true);
+            change(node, key, &rest.collect())
         }
         Kind::Project => projects::create(node, name, fields),
         Kind::Member => change(node, key, fields),
@@ -297,6 +313,9 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             if let Some(admin) = fields.get("admin") {
                 user::set_admin(node, id, *admin == json!(true))?;
             }
+            if let Some(viewer) = fields.get("fleet_viewer") {
+                user::set_fleet_viewer(node, "users", id, *viewer == true)?;
+            }
             if let Some(ignore) = fields.get("ignore_pulls") {
                 user::set_ignore_pulls(node, id, *ignore == json!(true))?;
             }
@@ -310,6 +329,9 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             if fields.contains_key("source") || fields.contains_key("source_group") {
                 let source = text(fields, "source").or(now.source.clone()).unwrap_or_default();
                 link_group(node, now.id, &source, text(fields, "source_group").or(now.source_group.clone()))?;
+            }
+            if let Some(viewer) = fields.get("fleet_viewer") {
+                user::set_fleet_viewer(node, "usergroups", now.id, *viewer == true)?;
             }
             fields.get("members").map_or(Ok(()), |_| group::set_members(node, now.id, &texts(fields, "members")))
         }

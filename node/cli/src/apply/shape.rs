@@ -71,12 +71,14 @@ pub(super) fn document() -> Shape {
         optional("realname", TEXT, ""),
         optional("comment", TEXT, ""),
         optional("admin", FLAG, "System administrator"),
+        optional("fleet_viewer", FLAG, "May read the state of the fleet"),
         optional("disabled", FLAG, ""),
         optional("ignore_pulls", FLAG, "Its pulls do not count as use of an image"),
         optional("login_at", SET, "Names or labels of the sites where the user can log in"),
     ];
     let group = vec![
         optional("members", SET, "Local users"),
+        optional("fleet_viewer", FLAG, "Its members may read the state of the fleet"),
         optional("source", TEXT, "The directory or provider that has the members"),
         optional("source_group", TEXT, "The group's name at the source"),
     ];
