@@ -208,6 +208,48 @@ fn a_site_does_not_hear_the_name_of_a_private_project_it_is_not_for() {
 }
 
 #[test]
+fn a_fleet_viewer_reads_all_sites_and_changes_and_pulls_nothing() {
+    let first = TestNode::with(setup(None));
+    made(&first.admin(), "/projects", &json!({ "project_name": "zeppelin" }));
+    push::image(&first.admin(), "zeppelin/engine", "1", "secret");
+    enrol(&first.admin(), "ann");
+    said(&first, &["group", "create", "desk"]);
+    said(&first, &["group", "members", "add", "desk", "ann"]);
+    said(&first, &["group", "fleet-viewer", "desk", "on"]);
+    let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &["--project", "team"]))));
+    let ann = first.web().signed_in("ann", PILOT);
+    let at_shop =
+        |method, path: &str| ann.send(method, &format!("/api/v2.0{path}"), &[("Portolan-Site", "shop")], &[]).status;
+    wait::until("the role at the shop", SOON, || (at_shop("GET", "/mesh/node/status") == 200).then_some(()));
+    assert_eq!((at_shop("GET", "/mesh/node/log"), at_shop("POST", "/mesh/node/gc")), (403, 403));
+    assert_eq!(at_shop("GET", "/mesh/projects/zeppelin/rollout?image=zeppelin/engine:1"), 404);
+    assert!([401, 403].contains(&ann.get("/v2/zeppelin/engine/manifests/1").status));
+
+    let password = first.data().with_extension("password");
+    std::fs::write(&password, PILOT).unwrap();
+    let run = |line: &str| {
+        let login = ["--user", "ann", "--password-file", password.to_str().unwrap()];
+        first.cli(&Vec::from_iter(line.split(' ').chain(login)))
+    };
+    let reads = "mesh sites,mesh status,problem list,status --site shop,rollout,rollout zeppelin/engine:1,policy status,\
+                 artifact vulnerabilities,keep";
+    for line in reads.split(',') {
+        let outcome = run(line);
+        // 7 says that something is degraded.
+        assert!(matches!(outcome.code(), Some(0 | 7)), "{line}: {outcome:?}");
+    }
+    assert_eq!(run("mesh pending").code(), Some(4));
+
+    said(&first, &["group", "fleet-viewer", "desk", "off"]);
+    assert_eq!(at_shop("GET", "/mesh/node/status"), 403);
+    said(&first, &["user", "fleet-viewer", "ann", "on"]);
+    assert_eq!(said(&first, &["user", "show", "ann"])["fleet_viewer"], true);
+    assert_eq!(ann.get("/api/v2.0/mesh/problems").status, 200);
+    shop.stop();
+    assert!(!is_written_in(&shop.data(), b"zeppelin"));
+}
+
+#[test]
 fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     let mut first = TestNode::with(setup(None));
     let admin = first.admin();
