@@ -137,6 +137,7 @@ test('a system robot has its own rights in each project, and keeps the others', 
   await choose(dialog, 'Project', 'east');
   await dialog.getByText('Permissions over the system').click();
   await field(dialog, 'quota list').check();
+  await field(dialog, 'fleet read').check();
   await finish(page, 'Create');
   const login = await takeSecret(page, 'robot$courier');
   expect(await pulls(office, login, 'west/app')).toBe(false);
@@ -156,6 +157,7 @@ test('a system robot has its own rights in each project, and keeps the others', 
   expect([await pushes(office, login, 'east/app'), await pushes(office, login, 'west/app')]).toEqual([false, true]);
   expect((await office.request('/v2/west/app/manifests/pushed', { method: 'DELETE' }, login)).status).toBe(202);
   expect((await office.request('/api/v2.0/quotas', {}, login)).status).toBe(200);
+  expect((await office.request('/api/v2.0/mesh/problems', {}, login)).status).toBe(200);
 });
 
 for (const where of ['office', 'shop'] as const) {
@@ -264,6 +266,50 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await press(page, 'Delete taster');
   await finish(page, 'Delete');
   expect(await office.api('GET', '/mesh/roles?q=name=taster')).toEqual([]);
+});
+
+test('a fleet viewer is offered only pages that work, and no action', async ({ page, sample: { office } }) => {
+  const login = await makeUser(office, 'vera');
+  const seesSites = async () => (await office.request('/api/v2.0/mesh/site-list', {}, login)).ok;
+  await open(page, office, '/users?q=vera');
+  await page.getByRole('link', { name: 'vera' }).click();
+  await press(page, 'Make fleet viewer');
+  await finish(page, 'Make fleet viewer');
+  expect(await seesSites()).toBe(true);
+  await press(page, 'Remove the role');
+  await expect.poll(seesSites).toBe(false);
+
+  await open(page, office, '/users?tab=groups');
+  await press(page, 'New group');
+  await field(page, 'Name').fill('help desk');
+  await field(page, 'Add a user').fill('vera');
+  await field(page, 'Fleet viewer').check();
+  await finish(page, 'Create');
+
+  await open(page, office, '/', 'vera');
+  const main = page.getByRole('main');
+  const actions = /^(Invite|Edit|Rename|Remove|Revoke|Suspend|Delete|Fetch|New|Add|Acknowledge|Mark|Reopen)\b/;
+  const site = (tab: string) => `/mesh/sites/shop-hamburg?tab=${tab}`;
+  const paths = ['/', '/mesh', '/mesh?tab=links', '/replication', '/replication?tab=lagging', '/security'];
+  for (const path of [...paths, ...['overview', 'use', 'missing', 'activity'].map(site)]) {
+    await page.goto(`${office.url}/ui${path}`);
+    await settled(page);
+    await expect(main.locator('[data-route]'), path).toBeVisible();
+    await expect(main.locator('[data-failed], [type=checkbox]'), path).toHaveCount(0);
+    await expect(main.getByRole('button', { name: actions, includeHidden: true }), path).toHaveCount(0);
+    await expect(
+      main.locator(
+        'a[href^="/ui/"]:not([href^="/ui/mesh"], [href*="/replication?"], [href$="/replication"], [href*="/security?"], [href$="/security"])',
+      ),
+      path,
+    ).toHaveCount(0);
+  }
+  await follow(page, 'Replication');
+  await main
+    .getByRole('button', { name: /^\d+ of \d+ sites?$/ })
+    .first()
+    .click();
+  await expect(page.getByRole('dialog').getByLabel('Also list the sites that store it')).toBeVisible();
 });
 
 test('a project administrator manages members, grants and robots', async ({ page, sample: { office, shop } }) => {

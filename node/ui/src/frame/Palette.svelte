@@ -35,7 +35,7 @@
   const found = resource(async () =>
     searched ? body(api.GET('/search', { params: { query: { q: searched } } })) : null,
   );
-  const mesh = resource(async () => (session.isAdmin ? body(api.GET('/mesh/sites')) : null));
+  const mesh = resource(async () => (session.viewsFleet ? body(api.GET('/mesh/sites')) : null));
 
   const choices = $derived.by(() => {
     const all: Choice[] = [];

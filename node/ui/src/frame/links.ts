@@ -1,5 +1,9 @@
 // Addresses of the pages that other pages point to.
 import { link, type Query } from './router.svelte';
+import { session } from './session.svelte';
+
+/** For a link on a page of the fleet to something that a fleet viewer may be unable to open. */
+export const ifAdmin = (href: string) => (session.isAdmin ? href : undefined);
 
 export const projectLink = (project: string, query?: Query) => link(`/projects/${project}`, query);
 

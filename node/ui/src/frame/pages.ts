@@ -2,7 +2,7 @@
 import type { Component } from 'svelte';
 import type t from '@text/frame';
 
-export type Audience = 'anybody' | 'account' | 'admin';
+export type Audience = 'anybody' | 'account' | 'fleet' | 'admin';
 
 export interface PageRoute {
   /** `:name` matches one segment and `*name` several. The page gets them as properties. */

@@ -13,11 +13,13 @@ class Session {
 
   readonly user = $derived(this.info?.user ?? undefined);
   readonly isAdmin = $derived(this.user?.admin === true);
+  /** An administrator or a fleet viewer. */
+  readonly viewsFleet = $derived(this.user?.views_fleet === true);
   /** Changes whenever what was loaded may belong to somebody else. */
-  readonly identity = $derived(`${this.user?.id} ${this.isAdmin}`);
+  readonly identity = $derived(`${this.user?.id} ${this.isAdmin} ${this.viewsFleet}`);
 
   belongsTo(audience: Audience): boolean {
-    return audience === 'anybody' || (audience === 'account' ? !!this.user : this.isAdmin);
+    return { anybody: true, account: !!this.user, fleet: this.viewsFleet, admin: this.isAdmin }[audience];
   }
 
   /** Resolves once the newest answer is in, also if a later request overtakes this one. */

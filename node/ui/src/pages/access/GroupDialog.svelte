@@ -4,7 +4,7 @@
   import { untrack } from 'svelte';
   import { api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
-  import { Field, FormDialog } from '@/parts';
+  import { Check, Field, FormDialog } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
   import SourceSelect from '../identity/SourceSelect.svelte';
@@ -32,6 +32,8 @@
   // Of a distinguished name, the first value is offered.
   let name = $state(stored?.name ?? storedLink.source_group.replace(/^\w+=([^,]+),.*/, '$1'));
   let members = $state(before);
+  let wasViewer = untrack(() => !!group?.fleet_viewer);
+  let isViewer = $state(wasViewer);
   let typed = $state('');
 
   function add() {
@@ -72,6 +74,11 @@
       );
       await api.PUT('/mesh/usergroups/{group_id}/members', { ...aboutGroup(stored.id), body: { usernames } });
     }
+    if (isViewer !== wasViewer) {
+      const body = { fleet_viewer: isViewer };
+      await api.PUT('/mesh/usergroups/{group_id}/fleet_viewer', { ...aboutGroup(stored.id), body });
+      wasViewer = isViewer;
+    }
     notify(group ? t.saved : t.wasCreated(group_name));
     onsaved?.();
   }
@@ -111,6 +118,7 @@
       {/each}
     </ul>
   {/if}
+  <Check label={t.viewer.title} hint={t.viewer.hint} bind:checked={isViewer} />
 </FormDialog>
 
 <style>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { api, paged } from '@/api/client';
   import { confirm, notify } from '@/frame/feedback.svelte';
-  import { Command, Empty, PagedTable } from '@/parts';
+  import { Badge, Command, Empty, PagedTable } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
   import GroupDialog from './GroupDialog.svelte';
@@ -44,7 +44,10 @@
   {#snippet row(group)}
     {const name = $derived(group.group_name)}
     {const usernames = $derived([...new Set([...(group.from_source ?? []), ...group.usernames])])}
-    <td>{name}</td>
+    <td>
+      {name}
+      {#if group.fleet_viewer}<Badge>{t.viewer.title}</Badge>{/if}
+    </td>
     <td class={{ muted: !group.source }}>
       {group.source ?? t.local}
       {#if group.source_group}<div class="muted small long">{group.source_group}</div>{/if}

@@ -9,7 +9,7 @@
   import LinkDialog from './LinkDialog.svelte';
   import LoginAtDialog from './LoginAtDialog.svelte';
   import PasswordButton from './PasswordButton.svelte';
-  import { about, isBuiltIn, rightsOf, signsInAt, type User } from './users';
+  import { about, administers, isBuiltIn, rightsOf, signsInAt, type User } from './users';
   import UserSource from './UserSource.svelte';
   import UserState from './UserState.svelte';
 
@@ -46,6 +46,19 @@
     });
   }
 
+  function toggleViewer() {
+    const options = about(user);
+    const set = (fleet_viewer: boolean) =>
+      api.PUT('/mesh/users/{user_id}/fleet_viewer', { ...options, body: { fleet_viewer } });
+    if (user.fleet_viewer) return attempt(() => set(false), access.saved);
+    confirm({
+      title: access.viewer.ask(user.username),
+      text: access.viewer.hint,
+      submit: access.viewer.give,
+      action: () => set(true).then(() => notify(access.saved)),
+    });
+  }
+
   function togglePulls() {
     const options = about(user);
     const set = (ignore_pulls: boolean) => api.PUT('/users/{user_id}', { ...options, body: { ignore_pulls } });
@@ -73,6 +86,15 @@
         <button class="small" onclick={toggleAdministrator}>{user.sysadmin_flag ? t.demote : t.promote}</button>
       {/if}
     </dd>
+    {#if user.fleet_viewer || !administers(user)}
+      <dt>{access.viewer.title}</dt>
+      <dd class="row spread">
+        {user.fleet_viewer ? access.viewer.yes : access.viewer.no}
+        <button class="small" onclick={toggleViewer}>
+          {user.fleet_viewer ? access.viewer.take : access.viewer.give}
+        </button>
+      </dd>
+    {/if}
     <dt>{t.loginAt}</dt>
     <dd class="row spread">
       {signsInAt(user)}

@@ -45,6 +45,7 @@
       <div class="row">
         <a href={link(`/users/${user.user_id}`)}>{user.username}</a>
         {#if administers(user)}<Badge tone="info">{t.users.administrator}</Badge>{/if}
+        {#if user.fleet_viewer}<Badge>{t.viewer.title}</Badge>{/if}
       </div>
       {#if user.realname}<div class="muted small">{user.realname}</div>{/if}
     </td>

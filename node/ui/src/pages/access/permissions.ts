@@ -13,7 +13,7 @@ export function pairOf(word: string): Api['PermissionPair'] {
 /** What a robot can be given. The node lists only the permissions that Harbor has too. */
 export async function loadVocabulary() {
   const { project, system } = await body(api.GET('/permissions'));
-  return { project: [...project.map(wordOf), 'release:create'], system: system.map(wordOf) };
+  return { project: [...project.map(wordOf), 'release:create'], system: [...system.map(wordOf), 'fleet:read'] };
 }
 
 /** Each resource with its actions, by the alphabet but with repositories first. */

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, body, type Api } from '@/api/client';
   import { byName, bytes, count } from '@/frame/format';
+  import { ifAdmin } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { Figure } from '@/parts';
@@ -69,7 +70,7 @@
     label={t.images}
     value={summary.data ? count(summary.data.images) + (summary.data.more_images ? '+' : '') : common.none}
     note={t.imagesNote}
-    href={link('/projects')}
+    href={ifAdmin(link('/projects'))}
   />
   {#if isMesh}
     <Figure
@@ -83,17 +84,22 @@
       label={t.stored}
       value={bytes(node.counts.bytes)}
       note={t.free(bytes(node.disk.available))}
-      href={link('/storage')}
+      href={ifAdmin(link('/storage'))}
     />
   {/if}
   <Figure
     label={t.saved}
     value={totals.data ? bytes(totals.data.saved) : common.none}
     note={period}
-    href={isMesh ? link('/downloads', { tab: 'traffic' }) : link('/upstreams')}
+    href={ifAdmin(isMesh ? link('/downloads', { tab: 'traffic' }) : link('/upstreams'))}
   />
   {#if tightest && !isMesh}
-    <Figure label={t.limit} value={t.pullsLeft(tightest.remaining)} note={tightest.name} href={link('/upstreams')} />
+    <Figure
+      label={t.limit}
+      value={t.pullsLeft(tightest.remaining)}
+      note={tightest.name}
+      href={ifAdmin(link('/upstreams'))}
+    />
   {/if}
 </div>
 

@@ -1,8 +1,8 @@
-<!-- The first page: the state of the mesh for administrators, and images for everybody else. -->
+<!-- The first page: the state of the mesh for those who may view it, and images for everybody else. -->
 <script lang="ts">
   import { session } from '@/frame/session.svelte';
   import Overview from './Overview.svelte';
   import Welcome from './Welcome.svelte';
 </script>
 
-{#if session.isAdmin}<Overview />{:else}<Welcome />{/if}
+{#if session.viewsFleet}<Overview />{:else}<Welcome />{/if}

@@ -45,7 +45,9 @@
     {/if}
   </div>
 
-  {#if status.data && !status.data.counts.manifests && !status.data.counts.blobs}<PushLines title={t.firstPush} />{/if}
+  {#if session.isAdmin && status.data && !status.data.counts.manifests && !status.data.counts.blobs}<PushLines
+      title={t.firstPush}
+    />{/if}
 
   {#await import('./Activity.svelte')}
     <div aria-busy="true"></div>

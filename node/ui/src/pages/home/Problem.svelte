@@ -32,17 +32,19 @@
   };
 
   function placeOf({ kind, site, subject }: Api['MeshProblem']) {
-    if (['disk', 'damage', 'cluster', 'database', 'bucket', 'history', 'unsafe_setting'].includes(kind))
-      return [t.places.storage, link('/storage', { site })];
     if (site && (kind === 'images_in_use' || kind === 'stale_image_set'))
       return [t.places.inUse, siteLink(site, { tab: 'use' })];
+    const sitePage = site && site !== onPageOf ? [site, siteLink(site)] : undefined;
+    if (!session.isAdmin) return kind === 'replication' ? places[kind] : sitePage;
+    if (['disk', 'damage', 'cluster', 'database', 'bucket', 'history', 'unsafe_setting'].includes(kind))
+      return [t.places.storage, link('/storage', { site })];
     // Enrolment keys and exceptions are described in words.
     if (kind === 'credential_expiry' && /^(enrolment key|the) /.test(subject ?? '')) return undefined;
     // An access key is named USER/KEY.
     if (kind === 'credential_expiry')
       return subject?.includes('/') ? [t.places.users, link('/users')] : [t.places.robots, link('/robots')];
     if (kind === 'root_key' || kind === 'root_key_needed') return undefined;
-    return places[kind] ?? (site && site !== onPageOf ? [site, siteLink(site)] : undefined);
+    return places[kind] ?? sitePage;
   }
 
   const place = $derived(placeOf(problem));
@@ -61,7 +63,7 @@
 {/if}
 <div class="row">
   {#if place}<a class="button small" href={place[1]}>{t.open(place[0])}</a>{/if}
-  {#if session.info?.authority}
+  {#if session.isAdmin && session.info?.authority}
     {#if acknowledged?.site_closed}
       <button class="small" onclick={() => reopen([problem.site!])}>{t.reopen}</button>
     {:else if acknowledged}

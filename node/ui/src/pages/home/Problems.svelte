@@ -72,7 +72,7 @@
               {#if kind === 'site_away'}<a class="button small" href={link('/mesh', { state: 'offline' })}>
                   {t.open(t.places.sites)}
                 </a>{/if}
-              {#if session.info?.authority}
+              {#if session.isAdmin && session.info?.authority}
                 {const problems = $derived(members.length < open ? [kind] : members.map(({ id }) => id!))}
                 <button class="small" onclick={() => (asked = { problems, summary: title })}>
                   {t.acknowledgeAll(open)}

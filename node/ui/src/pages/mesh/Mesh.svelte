@@ -18,9 +18,12 @@
 
   const list = watchSites();
   const problems = watchProblems();
-  const pending = resource(async () => (session.info?.authority ? body(api.GET('/mesh/pending')) : null), {
-    topics: ['mesh'],
-  });
+  const pending = resource(
+    async () => (session.isAdmin && session.info?.authority ? body(api.GET('/mesh/pending')) : null),
+    {
+      topics: ['mesh'],
+    },
+  );
   let isInviting = $state(false);
   const mesh = resource(async () => (isInviting ? body(api.GET('/mesh/sites')) : null));
 
@@ -36,13 +39,15 @@
 
 <Page title={t.title} lead={list.data && t.lead(online, present.length)}>
   {#snippet actions()}
-    <button class="primary" onclick={() => (isInviting = true)}><Plus />{t.invite}</button>
+    {#if session.isAdmin}<button class="primary" onclick={() => (isInviting = true)}><Plus />{t.invite}</button>{/if}
   {/snippet}
-  <Tabs tabs={{ ...t.tabs, joining: waiting ? t.joiningTab(waiting) : t.tabs.joining }}>
+  <Tabs tabs={{ ...t.tabs, joining: session.isAdmin && (waiting ? t.joiningTab(waiting) : t.tabs.joining) }}>
     {#snippet children(tab)}
       {#if tab === 'sites'}
         <Load from={list}>
-          {#if sites.length > 1}<SiteFilters {sites} />{:else}<Notice tone="info">{t.lone}</Notice>{/if}
+          {#if sites.length > 1}<SiteFilters {sites} />{:else if session.isAdmin}<Notice tone="info">
+              {t.lone}
+            </Notice>{/if}
           <Load from={problems}>
             {#if mapped.length > mostOnMap}
               <Regions sites={mapped} {mostOnMap} />

@@ -4,8 +4,9 @@
   import { api, at, body, repositoryPath, type Api } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
-  import { artifactLink } from '@/frame/links';
+  import { artifactLink, ifAdmin } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Card, Empty, Load, LocalTable, Notice, Status, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
@@ -52,7 +53,7 @@
       <LocalTable label={t.siteTabs.missing} {columns} rows={images} search={t.searchImages} searched={nameOf}>
         {#snippet row(image)}
           {const name = $derived(nameOf(image))}
-          <td><a href={artifactLink(image.repository, image.digest)}>{name}</a></td>
+          <td><a href={ifAdmin(artifactLink(image.repository, image.digest))}>{name}</a></td>
           <td>
             <Status tone={tones[image.state]}>{t.missingStates[image.state]}</Status>
             <div class="muted small">{image.reason}</div>
@@ -60,7 +61,7 @@
           <td class="end">{bytes(image.size)}</td>
           <td><Time at={image.pushed} /></td>
           <td class="end">
-            {#if reachable && (image.state === 'not_pulled' || image.state === 'partly')}
+            {#if session.isAdmin && reachable && (image.state === 'not_pulled' || image.state === 'partly')}
               <button
                 class="small"
                 aria-label={t.fetchImage(name)}

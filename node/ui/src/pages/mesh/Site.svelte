@@ -64,7 +64,7 @@
     {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
   {/snippet}
   {#snippet actions()}
-    {#if site && site.standing !== 'ended' && (!site.here || site.authority)}
+    {#if session.isAdmin && site && site.standing !== 'ended' && (!site.here || site.authority)}
       <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
       {#if site.projects && !site.authority}<button onclick={() => (projects = site.projects!.join(' '))}>
           {t.editProjects}
@@ -74,7 +74,7 @@
           {words.close}
         </button>{/if}
     {/if}
-    {#if site && !site.here}
+    {#if session.isAdmin && site && !site.here}
       {#if site.standing !== 'ended'}
         <button onclick={() => (isRemoving = true)}>{t.remove}</button>
         {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
@@ -90,7 +90,10 @@
         <Notice tone="neutral">
           {words.by(true, site.closed.by, dayAndTime(site.closed.until))}
           {site.closed.note}
-          {#snippet action()}{#if session.info?.authority}<button class="small" onclick={() => reopen([name])}>
+          {#snippet action()}{#if session.isAdmin && session.info?.authority}<button
+                class="small"
+                onclick={() => reopen([name])}
+              >
                 {words.reopen}
               </button>{/if}{/snippet}
         </Notice>
@@ -102,7 +105,7 @@
           use: isMember(site) && t.siteTabs.use,
           missing: isMember(site) && t.siteTabs.missing,
           activity: isReachable && t.siteTabs.activity,
-          log: isReachable && t.siteTabs.log,
+          log: session.isAdmin && isReachable && t.siteTabs.log,
         }}
       >
         {#snippet children(tab)}

@@ -3,9 +3,10 @@
   import { api, at, body } from '@/api/client';
   import { now } from '@/frame/clock.svelte';
   import { bytes, duration } from '@/frame/format';
-  import { projectLink } from '@/frame/links';
+  import { ifAdmin, projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Card, Copy, Load, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
   import inUse from '@text/inUse';
@@ -45,7 +46,7 @@
       {#if receives.data}
         <dt>{t.receives}</dt>
         <dd class="row">
-          {#each receives.data.projects as project (project)}<a href={projectLink(project)}>{project}</a>
+          {#each receives.data.projects as project (project)}<a href={ifAdmin(projectLink(project))}>{project}</a>
           {:else}{receives.data.all ? t.allProjects : common.none}{/each}
         </dd>
       {/if}
@@ -113,11 +114,12 @@
                 />
               </dd>
             </dl>
-            <div class="row">
-              {#each Object.entries(t.its) as [page, label] (page)}
-                <a class="button small" href={link(`/${page}`, { site: name })}>{label}</a>
-              {/each}
-            </div>
+            {#if session.isAdmin}
+              <div class="row">
+                {#each Object.entries(t.its) as [page, label] (page)}
+                  <a class="button small" href={link(`/${page}`, { site: name })}>{label}</a>
+                {/each}
+              </div>{/if}
           {:else}
             <p class="muted">{t.notAsked}</p>
           {/if}

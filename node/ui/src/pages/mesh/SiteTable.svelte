@@ -3,6 +3,7 @@
   import { SvelteSet } from 'svelte/reactivity';
   import { bytes, dayAndTime, percent } from '@/frame/format';
   import { siteLink } from '@/frame/links';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Card, Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
   import inUse from '@text/inUse';
@@ -56,28 +57,31 @@
 {/snippet}
 
 <Card>
-  <div class={['row spread selection', { pinned: selected.length }]}>
-    <label class="row">
-      <input
-        type="checkbox"
-        disabled={!selectable.length}
-        indeterminate={selected.length > 0 && !isAll}
-        bind:checked={() => isAll, selectAll}
-      />
-      {selected.length ? t.selected(selected.length, selectable.length) : t.selectAll(selectable.length)}
-    </label>
-    <SiteActions sites={selected} />
-  </div>
+  {#if session.isAdmin}
+    <div class={['row spread selection', { pinned: selected.length }]}>
+      <label class="row">
+        <input
+          type="checkbox"
+          disabled={!selectable.length}
+          indeterminate={selected.length > 0 && !isAll}
+          bind:checked={() => isAll, selectAll}
+        />
+        {selected.length ? t.selected(selected.length, selectable.length) : t.selectAll(selectable.length)}
+      </label>
+      <SiteActions sites={selected} />
+    </div>{/if}
   <LocalTable label={t.title} columns={compact ? [t.site] : columns} rows={sites} key={({ node }) => node} {sortBy}>
     {#snippet row(site)}
       <td>
         <div class="site">
-          <input
-            type="checkbox"
-            aria-label={t.select(site.site)}
-            disabled={site.state === 'removed'}
-            bind:checked={() => ticked.has(site.node), (on) => ticked[on ? 'add' : 'delete'](site.node)}
-          />
+          {#if session.isAdmin}
+            <input
+              type="checkbox"
+              aria-label={t.select(site.site)}
+              disabled={site.state === 'removed'}
+              bind:checked={() => ticked.has(site.node), (on) => ticked[on ? 'add' : 'delete'](site.node)}
+            />
+          {/if}
           <div class="row tight names">
             <a href={siteLink(site.site, { node: site.state === 'removed' ? site.node : '' })}>{site.site}</a>
             {#if site.here}<Badge tone="info">{t.here}</Badge>{/if}

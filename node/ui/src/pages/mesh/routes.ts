@@ -5,9 +5,9 @@ import t from '@text/menu';
 export default [
   {
     path: '/mesh',
-    audience: 'admin',
+    audience: 'fleet',
     load: () => import('./Mesh.svelte'),
     menu: { label: t.sites, icon: Network, order: 2 },
   },
-  { path: '/mesh/sites/:name', audience: 'admin', load: () => import('./Site.svelte'), under: '/mesh' },
+  { path: '/mesh/sites/:name', audience: 'fleet', load: () => import('./Site.svelte'), under: '/mesh' },
 ] satisfies PageRoute[];

@@ -3,7 +3,7 @@
   import type { Api } from '@/api/client';
   import { messageOf } from '@/frame/feedback.svelte';
   import { bytes, count, duration } from '@/frame/format';
-  import { artifactLink, siteLink } from '@/frame/links';
+  import { artifactLink, ifAdmin, siteLink } from '@/frame/links';
   import { changedLink } from '@/frame/router.svelte';
   import { Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
@@ -36,7 +36,7 @@
     </td>
     {#if onlyLagging}
       <td>
-        <a href={policyLink(policy.id)}>{policy.name}</a>
+        <a href={ifAdmin(policyLink(policy.id))}>{policy.name}</a>
         <div class="muted small">{policy.project ?? words.allProjects}</div>
       </td>
     {/if}
@@ -50,7 +50,7 @@
         <div class="row tight small">
           <span class="muted">{hasAnswered(at) ? t.missing : t.unconfirmed}</span>
           {#each at.lagging.slice(0, 3) as { repository, tag, digest }, index (index)}
-            <a href={artifactLink(repository, digest)}>{imageName(repository, tag, digest)}</a>
+            <a href={ifAdmin(artifactLink(repository, digest))}>{imageName(repository, tag, digest)}</a>
           {/each}
         </div>
       {/if}

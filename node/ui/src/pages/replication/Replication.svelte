@@ -1,5 +1,6 @@
 <!-- Replication in the whole mesh. -->
 <script lang="ts">
+  import { session } from '@/frame/session.svelte';
   import { Card, Page, Tabs } from '@/parts';
   import menu from '@text/menu';
   import t from '@text/replication';
@@ -9,10 +10,14 @@
   import OutsideRules from './OutsideRules.svelte';
   import Policies from './Policies.svelte';
   import RecentRollouts from './rollouts/RecentRollouts.svelte';
+
+  const tabs: Record<string, string> = $derived(
+    session.isAdmin ? t.tabs : { rollouts: t.tabs.rollouts, lagging: t.tabs.lagging },
+  );
 </script>
 
 <Page title={menu.replication} lead={t.lead}>
-  <Tabs tabs={t.tabs}>
+  <Tabs {tabs}>
     {#snippet children(tab)}
       {#if tab === 'lagging'}
         <Lagging />

@@ -5,7 +5,7 @@ import t from '@text/menu';
 export default [
   {
     path: '/replication',
-    audience: 'admin',
+    audience: 'fleet',
     load: () => import('./Replication.svelte'),
     menu: { label: t.replication, icon: Repeat, order: 3 },
   },

@@ -3,7 +3,7 @@
   import type { Snippet } from 'svelte';
   import { api, body, containing, paged } from '@/api/client';
   import { count, shell, shortDigest } from '@/frame/format';
-  import { artifactLink } from '@/frame/links';
+  import { artifactLink, ifAdmin } from '@/frame/links';
   import { resource, type Freshness } from '@/frame/resource.svelte';
   import { address, changedLink, setQuery } from '@/frame/router.svelte';
   import { Card, Command, Empty, Figure, Load, Notice, PagedTable, Time, type PageQuery } from '@/parts';
@@ -93,9 +93,10 @@
           {/snippet}
           {#snippet row(item)}
             {const { cve_id: id, cvss_v3_score: score, fixed_version: fix, desc: description } = $derived(item)}
+            {const href = $derived(artifactLink(item.repository_name, item.digest, { tab: 'findings' }))}
             <FindingCells finding={{ ...item, id, score, fix, description }} />
             <td>
-              <a href={artifactLink(item.repository_name, item.digest, { tab: 'findings' })}>
+              <a href={project ? href : ifAdmin(href)}>
                 {item.repository_name}{item.tags.length ? `:${item.tags[0]}` : `@${shortDigest(item.digest)}`}
               </a>
               <InUseAt {usage} digest={item.digest} />

@@ -12,10 +12,11 @@
   import Signers from './Signers.svelte';
 
   const may = () => session.isAdmin;
+  const tabs: Record<string, string> = $derived(session.isAdmin ? t.tabs : { findings: t.tabs.findings });
 </script>
 
 <Page title={menu.security} lead={t.lead}>
-  <Tabs tabs={t.tabs}>
+  <Tabs {tabs}>
     {#snippet children(tab)}
       {#if tab === 'gates'}
         <Gates {may} />

@@ -5,7 +5,7 @@ import t from '@text/menu';
 export default [
   {
     path: '/security',
-    audience: 'admin',
+    audience: 'fleet',
     load: () => import('./Security.svelte'),
     menu: { label: t.security, icon: ShieldCheck, order: 7 },
   },

@@ -127,6 +127,16 @@ export default {
     portolan: 'Portolan’s command line',
   },
 
+  viewer: {
+    title: 'Fleet viewer',
+    hint: 'Fleet viewers see all sites, problems, rollouts and findings, with the names of private images. The role lets them change and pull nothing.',
+    yes: 'Yes',
+    no: 'No, unless a group is one',
+    give: 'Make fleet viewer',
+    ask: (name: string) => `Make ${name} a fleet viewer?`,
+    take: 'Remove the role',
+  },
+
   groups: {
     tab: 'Groups',
     search: 'Search groups',

@@ -3,6 +3,7 @@
   import { api, at, body } from '@/api/client';
   import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Card, Empty, Load, LocalTable, Status, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/inUse';
@@ -26,7 +27,7 @@
 </script>
 
 <Card title={t.set(name)}>
-  {#snippet actions()}<button class="danger" onclick={remove}>{t.remove}</button>{/snippet}
+  {#snippet actions()}{#if session.isAdmin}<button class="danger" onclick={remove}>{t.remove}</button>{/if}{/snippet}
   <Load from={found}>
     {#snippet children(set)}
       <dl class="facts">

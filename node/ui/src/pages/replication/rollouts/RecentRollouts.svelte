@@ -1,7 +1,8 @@
 <!-- One row for each repository that policies send to sites: the bar of its newest image, and the versions that sites serve. -->
 <script lang="ts">
-  import { artifactLink } from '@/frame/links';
+  import { artifactLink, ifAdmin } from '@/frame/links';
   import { link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Empty, Load, Time } from '@/parts';
   import t from '@text/rollouts';
   import ReleaseLine from '../../images/releases/ReleaseLine.svelte';
@@ -27,15 +28,19 @@
           {const { repository, tag, digest } = $derived(rollout)}
           <li>
             <RolloutBar {rollout} onclick={() => (opened = rollout)}>
-              <a href={artifactLink(repository, digest)}>{imageName(repository, tag, digest)}</a>
+              <a href={ifAdmin(artifactLink(repository, digest))}>{imageName(repository, tag, digest)}</a>
               <span class="muted small"><Time at={rollout.pushed} otherwise="" /></span>
             </RolloutBar>
-            <ReleaseLine {repository} revision="{digest} {rollout.pushed} {rollout.copying > 0}" />
+            {#if session.isAdmin}
+              <ReleaseLine {repository} revision="{digest} {rollout.pushed} {rollout.copying > 0}" />
+            {/if}
           </li>
         {/each}
       </ul>
     {:else}
-      <Empty text={t.none}><a class="button" href={link('/replication')}>{t.policies}</a></Empty>
+      <Empty text={t.none}>
+        {#if session.isAdmin}<a class="button" href={link('/replication')}>{t.policies}</a>{/if}
+      </Empty>
     {/if}
   {/snippet}
 </Load>

@@ -56,7 +56,7 @@
       >
         {#snippet row({ site, state, reason, until, as_of, last_contact, missing_bytes })}
           <td class="nowrap">
-            {#if session.isAdmin}<a href={siteLink(site)}>{site}</a>{:else}{site}{/if}
+            {#if session.viewsFleet}<a href={siteLink(site)}>{site}</a>{:else}{site}{/if}
           </td>
           <td><Status tone={TONES[state]}>{t.states[state]}</Status></td>
           <td>
