@@ -17,7 +17,7 @@ const OF_MACHINE: &str = "serve,backup,restore,recover,rebuild-index,bundle,impo
 /// The verbs of commands that change something, or that need a secret.
 const CHANGES: &str = "create edit delete add remove set unset enable disable apply passwd admin login-at link \
     link-group import test invite enrol join rebuild replace revoke suspend leave label rename move rollback restore \
-    resolve describe close-site block";
+    resolve describe close-site block fleet-viewer";
 
 /// The leaf commands that read, each with `{}` for its first or required arguments.
 fn reading(command: &clap::Command, path: &str) -> Vec<String> {

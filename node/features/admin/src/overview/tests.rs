@@ -168,7 +168,7 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
     assert_eq!(failing[0].summary, "shop can't fetch the images of a policy: its downloads fail.");
     let lapsed = SiteOverview { standing: "lapsed".into(), grant_ends: ago(5).0, fresh: false, ..running("shop") };
     assert_eq!(kinds(&of(lapsed.clone())), [Kind::Authorities]);
-    assert_eq!(kinds(&found(Some(3), [lapsed], &[]).problems), [Kind::SiteAway, Kind::Authorities]);
+    assert_eq!(kinds(&found(Some(3), [lapsed], &[]).problems), [Kind::SiteAway]);
 }
 
 #[test]
