@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, follow, open, settled, test } from './kit';
 import { pushImage } from './kit/images';
+import { addReplication, makeSample } from './kit/sample';
 import { PASSWORD, type Site } from './kit/site';
 
 const NEW_PASSWORD = 'Rhumb-line-1502';
@@ -268,7 +269,10 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   expect(await office.api('GET', '/mesh/roles?q=name=taster')).toEqual([]);
 });
 
-test('a fleet viewer is offered only pages that work, and no action', async ({ page, sample: { office } }) => {
+test('a fleet viewer is offered only pages that work, and no action', async ({ page, nodes }) => {
+  const sample = await makeSample(nodes);
+  const { office } = sample;
+  await addReplication(sample);
   const login = await makeUser(office, 'vera');
   const seesSites = async () => (await office.request('/api/v2.0/mesh/site-list', {}, login)).ok;
   await open(page, office, '/users?q=vera');
