@@ -10,7 +10,7 @@ export function pairOf(word: string): Api['PermissionPair'] {
   return { resource, action };
 }
 
-/** What a robot can be given. The node lists only the permissions that Harbor has too. */
+/** The permissions of robots and roles. The node lists only the permissions that Harbor has too. */
 export async function loadVocabulary() {
   const { project, system } = await body(api.GET('/permissions'));
   return { project: [...project.map(wordOf), 'release:create'], system: [...system.map(wordOf), 'fleet:read'] };
