@@ -173,8 +173,10 @@ fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) 
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
-    let is_known = is_known || call.authorizer().permit_fleet(&call.principal).is_some();
-    if is_known && !call.services().projects.site_covers_project(site, &key) {
+    // A fleet viewer knows names that are hidden from it here. From an administrator none is hidden.
+    let is_viewer = call.authorizer().permit_fleet(&call.principal).is_some()
+        && call.authorizer().permit_administration(&call.principal).is_err();
+    if (is_known || is_viewer) && !call.services().projects.site_covers_project(site, &key) {
         Err(error::not_found("project"))
     } else {
         Ok(())
