@@ -32,12 +32,32 @@ pub struct Rollout {
     pub unknown: u64,
     /// By state, the most serious first.
     pub sites: Vec<RolloutSite>,
+    /// The same numbers for each region, by name.
+    #[serde(default)]
+    pub regions: Vec<RegionRollout>,
+}
+
+/// The sites of a rollout in one region. The six numbers add up to `total`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RegionRollout {
+    /// Empty for the sites without the label `region`.
+    pub region: String,
+    pub total: u64,
+    pub stored: u64,
+    pub copying: u64,
+    pub waiting: u64,
+    pub failing: u64,
+    pub offline: u64,
+    pub unknown: u64,
 }
 
 /// An image at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutSite {
     pub site: String,
+    /// Empty if the site has no label `region`.
+    #[serde(default)]
+    pub region: String,
     pub state: RolloutState,
     pub site_state: SiteState,
     /// The version that a tag override gives this site. The state is about that version.
@@ -75,6 +95,24 @@ pub enum RolloutState {
 pub struct RecentRollouts {
     /// The newest first. Each lists only the first five sites that do not store the image.
     pub rollouts: Vec<Rollout>,
+    /// The running canaries and holds, the newest first.
+    #[serde(default)]
+    pub overrides: Vec<OverrideRollout>,
+    /// The number of older ones that are left out.
+    #[serde(default)]
+    pub more_overrides: u64,
+}
+
+/// A canary or a hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverrideRollout {
+    /// The selector of its sites.
+    pub at: String,
+    pub hold: bool,
+    /// The other tags of its version.
+    pub version_tags: Vec<String>,
+    /// Its version at its sites, with the first five that do not serve it. `pushed` is the time of the override.
+    pub rollout: Rollout,
 }
 
 /// The sites that match a request.
@@ -97,12 +135,44 @@ pub struct ListedSite {
     /// Null if no figures have arrived. Only authorities receive those of other sites.
     #[serde(default)]
     pub in_use: Option<SiteInUse>,
+    /// Null from a site before 0.6, and at a site that is no authority.
+    #[serde(default)]
+    pub report: Option<LastSiteReport>,
+}
+
+/// The last report that a site sent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LastSiteReport {
+    /// The time when it arrived, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub as_of: Timestamp,
+    /// Whether a newer one should have arrived by now.
+    pub overdue: bool,
+    /// Whether it leaves out images in use or tags.
+    pub truncated: bool,
+    /// The sites whose leaf it is.
+    pub hubs: Vec<String>,
+    /// In bytes; null right after the site has started.
+    pub disk_used: Option<u64>,
+    pub disk_total: Option<u64>,
+    /// The last error that needs an operator; empty if there is none.
+    pub last_error: String,
 }
 
 impl From<SiteOverview> for ListedSite {
     fn from(overview: SiteOverview) -> Self {
         let version = overview.status.as_ref().map(|status| status.version.clone());
-        Self { state: overview.state(), version, replication: SiteReplication::default(), in_use: None, overview }
+        let (replication, in_use, report) = Default::default();
+        Self { state: overview.state(), version, replication, in_use, report, overview }
+    }
+}
+
+impl ListedSite {
+    /// The used and the total bytes of its disk: by its own status while that arrives, else by its report.
+    pub fn disk(&self) -> Option<(u64, u64)> {
+        let stated = self.overview.status.as_ref().map(|it| (it.disk_used, it.disk_total));
+        let reported = self.report.as_ref().and_then(|it| it.disk_used.zip(it.disk_total));
+        stated.filter(|_| self.overview.fresh && self.overview.hearsay.is_none()).or(reported).or(stated)
     }
 }
 
@@ -114,6 +184,9 @@ pub struct SiteReplication {
     /// Wanted images that the site has not reported as stored; null if the number is unknown.
     pub missing_images: Option<u64>,
     pub missing_bytes: Option<u64>,
+    /// Whether it was downloading for a policy, by its last report.
+    #[serde(default)]
+    pub copying: bool,
     /// The time of the oldest report used, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub as_of: Option<Timestamp>,

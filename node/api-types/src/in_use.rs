@@ -138,8 +138,40 @@ pub struct ImageUsage {
     pub sites: BTreeMap<String, Vec<String>>,
     /// The number of sites that are known to have sets.
     pub reporting: u64,
-    /// Sites that did not answer, or whose reports have stopped. Any image may be in use there.
+    /// Sites that are offline or did not answer, or whose reports have stopped. Any image may be in use there.
     pub unknown: Vec<String>,
     /// Sites to which nothing reports its images.
     pub without_reports: Vec<String>,
+}
+
+/// The images in use that have critical findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CriticalImagesInUse {
+    /// Those at the most sites first.
+    pub images: Vec<CriticalImage>,
+    /// The number of further ones.
+    pub more: u64,
+    /// The number of manifests in use that have no verdict, and so may have any finding.
+    pub unscanned: u64,
+    /// The number of sites whose images in use are known.
+    pub known_sites: u64,
+    /// The number of other sites: nothing reports their images, or the reports have stopped.
+    pub unknown_sites: u64,
+}
+
+/// An image with critical findings, and the sites that use it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CriticalImage {
+    /// With the project's name.
+    pub repository: String,
+    pub digest: String,
+    /// Its tags, and those of the indexes that name it.
+    pub tags: Vec<String>,
+    /// The number of critical findings.
+    pub critical: u64,
+    /// The IDs of the first five.
+    pub cves: Vec<String>,
+    pub site_count: u64,
+    /// The first five.
+    pub sites: Vec<String>,
 }

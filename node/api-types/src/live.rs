@@ -79,6 +79,9 @@ pub struct NodeSeries {
     pub step_seconds: u64,
     pub series: SeriesPoints,
     pub totals: SeriesTotals,
+    /// With `fleet`: the number of sites whose amounts are added up. Levels are always those of the answering node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<u64>,
 }
 
 /// One value for each step; null if the node was down.

@@ -1,6 +1,7 @@
 //! The state of the mesh: problems, links, and what a site lacks.
 
 pub mod acknowledgements;
+pub mod history;
 pub mod rules;
 pub mod storage_rules;
 

@@ -91,6 +91,9 @@ pub struct TagSites {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TagSite {
     pub site: String,
+    /// Empty if the site has no label `region`.
+    #[serde(default)]
+    pub region: String,
     pub state: TagSiteState,
     pub site_state: SiteState,
     #[schemars(with = "Option<String>")]
@@ -112,6 +115,10 @@ pub struct TagSite {
     pub in_use: Option<Vec<Digest>>,
     /// Whether those reports have stopped.
     pub in_use_stale: bool,
+    /// The time of the report that stands in for an answer of the site, in milliseconds since 1970.
+    #[serde(default)]
+    #[schemars(with = "Option<u64>")]
+    pub as_of: Option<Timestamp>,
 }
 
 /// Whether a site serves the expected version.

@@ -1,6 +1,6 @@
 //! Images in use: the sets of this site, and the sites at which images run.
 
-use api_types::in_use::{ImageSet, ImageSetReq, ImageSets, ImageUsage};
+use api_types::in_use::{CriticalImagesInUse, ImageSet, ImageSetReq, ImageSets, ImageUsage};
 use auth::PrincipalKind;
 use auth::policy::{Resource, Verb};
 use server::Response;
@@ -36,6 +36,9 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "getImageUsage" => usage(req).await,
         get("/mesh/image-usage", "mesh", FLEET, "The sites at which images are in use.")
             .gives(of::<ImageUsage>);
+    "listCriticalImagesInUse" => critical(req).await,
+        get("/mesh/critical-images-in-use", "mesh", FLEET, "The images in use that have critical findings, at most 20.")
+            .gives(of::<CriticalImagesInUse>);
     "getProjectImageUsage" => project_usage(req).await,
         get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
             .gives(of::<ImageUsage>);
@@ -69,6 +72,12 @@ async fn remove(req: &ApiRequest<'_>) -> Result<Response, Error> {
 async fn usage(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let _turn = forwarding::turn_to_ask_all(req.call).await?;
     ApiRequest::json(&req.call.services().placement.image_usage(req.fleet()?).await?)
+}
+
+async fn critical(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, _turn) = (req.call.services(), req.fleet()?, forwarding::turn_to_ask_all(req.call).await?);
+    let (scope, usage) = (services.scanning.fleet_findings(permit), services.placement.image_usage(permit).await?);
+    ApiRequest::json(&services.scanning.critical_images_in_use(&scope, &usage).await?)
 }
 
 async fn project_usage(req: &ApiRequest<'_>) -> Result<Response, Error> {

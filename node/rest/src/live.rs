@@ -33,8 +33,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/changes", "mesh", Handler, "What has changed since the id `after`, of the things that the caller may see.")
             .with(AFTER).gives(of::<ChangeHints>);
     "getSeries" => series(req),
-        get("/mesh/node/series", "mesh", FLEET, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out.")
-            .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals")]).gives(of::<NodeSeries>);
+        get("/mesh/node/series", "mesh", FLEET, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out. At an authority, `fleet` adds the amounts that other sites have reported.")
+            .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals"), Param::flag("fleet")]).gives(of::<NodeSeries>);
     "getNodeConfiguration" => configuration(req),
         get("/mesh/node/configuration", "mesh", Administrator, "The configuration in effect at this node, and the origin of each value.")
             .gives(of::<NodeConfiguration>);
@@ -78,7 +78,8 @@ fn series(req: &ApiRequest<'_>) -> Result<Response, Error> {
         Some("month") => SeriesRange::Month,
         Some(_) => return Err(error::bad_request("range must be hour, day or month")),
     };
-    let mut history = req.call.services().admin.series(req.fleet()?, range);
+    let mut history =
+        req.call.services().admin.series(req.fleet()?, range, crate::node::flag(&req.call.query()?, "fleet")?);
     if crate::node::flag(&req.call.query()?, "only_totals")? {
         history.series = SeriesPoints::default();
     }

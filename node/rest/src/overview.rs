@@ -4,6 +4,7 @@ use admin::AcknowledgeError;
 use api_types::overview::acknowledgements::{
     AcknowledgeReq, AcknowledgementChanges, CloseSitesReq, ReopenSitesReq, UnacknowledgeReq,
 };
+use api_types::overview::history::ProblemHistory;
 use api_types::overview::{BackupOutcome, MeshLinks, MeshProblems, MeshSummary, MissingImages, SiteProjects};
 use server::Response;
 
@@ -20,6 +21,9 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "listProblems" => list_problems(req).await,
         get("/mesh/problems", "mesh", FLEET, "What is wrong at this site and at others, since when, why, and what to do.")
             .gives(of::<MeshProblems>).list_queries();
+    "getProblemHistory" => history(req).await,
+        get("/mesh/problem-history", "mesh", FLEET, "The problems that have ended in the last 30 days: 100 by default, at most 1,000. `site`, a selector, limits them to some sites, and adds their availability. Only authorities keep a history.")
+            .with(&[Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<ProblemHistory>).list_queries();
     "acknowledgeProblems" => acknowledge(req).await,
         post(Effect::Change, "/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
             .takes(of::<AcknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
@@ -93,6 +97,14 @@ fn list_site_projects(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn list_problems(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&req.call.services().admin.problems(req.fleet()?).await?)
+}
+
+async fn history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
+    let limit =
+        crate::placement::number("limit", query.one("limit")?.filter(|it| !it.is_empty()))?.unwrap_or(100).min(1000);
+    let sites = crate::fleet::selector(query.one("site")?)?;
+    ApiRequest::json(&req.call.services().admin.problem_history(req.fleet()?, sites, limit).await?)
 }
 
 async fn list_links(req: &ApiRequest<'_>) -> Result<Response, Error> {

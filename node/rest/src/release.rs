@@ -25,7 +25,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
     "getTagSites" => sites(req).await,
-        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "Asks each site which version of a tag it serves, and which are in use. For accounts that may pull it; `site`, a selector, needs `release:create`. Metered sites are asked only with `metered`.")
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "The version of a tag that each site serves, and those in use. For accounts that may pull it; `site`, a selector, needs `release:create`. With `metered` every site is asked; otherwise only unmetered sites whose report lacks the answer.")
             .with(&[Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<TagSites>);
 };
 

@@ -14,7 +14,7 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getReplicationStatus" => status(req).await,
-        get("/mesh/replication-status", "placement", FLEET, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
+        get("/mesh/replication-status", "placement", FLEET, "The sites' progress with the replication policies. With `metered` every site is asked; otherwise only unmetered sites that have not reported all as complete.")
             .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
     "runPolicy" => run(req).await,
         post(Effect::Change, "/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")

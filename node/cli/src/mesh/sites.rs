@@ -29,7 +29,7 @@ const SITES: [Field<ListedSite>; 10] = [
     ("PROJECTS", |ListedSite { overview: site, .. }| {
         site.projects.as_ref().map_or_else(|| "unknown".into(), |all| project_list(all, &site.leaving_projects))
     }),
-    ("ERROR", |site| errors(&site.overview)),
+    ("ERROR", errors),
 ];
 
 #[derive(Debug, Args)]
@@ -98,7 +98,12 @@ fn replication(site: &ListedSite) -> String {
     }
 }
 
-fn errors(site: &SiteOverview) -> String {
+fn errors(ListedSite { overview: site, report, .. }: &ListedSite) -> String {
     let limit = or_empty(site.record_limit.as_ref().map(|limit| &limit.problem));
-    [limit, last_error(site)].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
+    let report = report.as_ref().filter(|_| site.hearsay.is_some());
+    [limit, report.map_or_else(|| last_error(site), |it| it.last_error.clone())]
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -192,6 +192,7 @@ impl Admin {
         node.worker("projects that were made twice", &self.duplicates, DuplicateProjects::follow);
         node.worker("changes requested by stolen sites", self, async |this| this.follow_compromised_sites().await);
         node.worker("problems", self, async |this| this.watch_problems().await);
+        node.worker("history of problems", self, async |this| this.record_history().await);
         node.periodic("problem report", overview::report::PERIOD, self, async |this| {
             if this.site.member().is_some() {
                 base::workers::report("this site's problems can't be read", this.sample_problems().await);

@@ -2,7 +2,7 @@
 //!
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
-//! `rollout` and `site_list` show the progress by image and by site.
+//! `reports` brings each site's state to the authorities; `rollout` and `site_list` show it by image and by site.
 //! `in_use` keeps the images that run at this site.
 //!
 //! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
@@ -26,6 +26,7 @@ mod rebuild;
 mod refusals;
 mod release;
 mod repair;
+mod reports;
 mod rollout;
 mod shared_downloads;
 mod site_list;
@@ -61,6 +62,7 @@ pub use matrix::MatrixQuery;
 pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
 pub use release::{TagCommand, TagOverrideKind};
+pub use reports::{NodeHealth, ReportedAmounts};
 pub use rollout::{RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use sync::MANUAL;
@@ -98,6 +100,7 @@ pub struct Placement {
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
     in_use: Arc<in_use::InUse>,
+    reports: Arc<reports::ReportsState>,
 }
 
 impl Placement {
@@ -115,6 +118,7 @@ impl Placement {
             pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
+            reports: Arc::new(reports::ReportsState::new(node.clock.monotonic())),
         })
     }
 
@@ -129,8 +133,8 @@ impl Placement {
         node.job::<prune::PruneJob>(self);
         node.job::<rebuild::RebuildJob>(self);
         node.job::<copies::hand_over::HandOverJob>(self);
-        self.register_reports(&mut node.protocols);
-        self.register_delivery(node);
+        self.register_policy_status(&mut node.protocols);
+        self.register_reports(node);
         node.protocols
             .add(&keep::KEEP, self, async |this, peer, request| keep::serve(&*this, &this.site, peer, request).await);
         node.protocols.add_streaming(&hand_over::HAND_OVER, self, async |this, peer, request, responder| {
@@ -143,7 +147,6 @@ impl Placement {
             this.site.after_adoption(Box::pin(this.follow_placement())).await
         });
         node.worker("tags of proxy caches", self, async |this| this.follow_cached_tags().await);
-        node.worker("reports of sites", self, async |this| this.collect_site_reports().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
         node.worker("leaving projects", self, async |this| {

@@ -1,8 +1,9 @@
 //! The list of sites with their versions and replication, and its filters and orders.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
-use api_types::fleet::{ListedSite, SiteList, SiteReplicationState};
+use api_types::fleet::{LastSiteReport, ListedSite, SiteList, SiteReplicationState};
 use api_types::sites::SiteState;
 use auth::policy::FleetPermit;
 use protocol::pattern::matches;
@@ -74,8 +75,7 @@ impl SiteQuery<'_> {
             SiteOrder::LastContact => (site.overview.last_contact.map(|at| at.0), Vec::new()),
             SiteOrder::Missing => (site.replication.missing_images.or(Some(u64::MAX)), Vec::new()),
             SiteOrder::Disk => {
-                let status = site.overview.status.as_ref();
-                (status.and_then(|it| it.disk_used.saturating_mul(1000).checked_div(it.disk_total)), Vec::new())
+                (site.disk().and_then(|(used, total)| used.saturating_mul(1000).checked_div(total)), Vec::new())
             }
         };
         if self.descending { key(other).cmp(&key(one)) } else { key(one).cmp(&key(other)) }
@@ -88,12 +88,26 @@ impl Placement {
         let (totals, versions) = (self.site_totals().await, self.site_versions());
         let shown = self.site.shown().await.sites;
         let in_use = self.in_use_at(&shown).unwrap_or_default();
+        let (received, names) =
+            (self.received_reports(), BTreeMap::from_iter(shown.iter().map(|it| (it.node.clone(), it.site.clone()))));
         let mut sites: Vec<_> = shown.into_iter().map(ListedSite::from).collect();
         for site in &mut sites {
             site.in_use = in_use.get(&site.overview.node).copied();
             site.version = versions.of(&site.overview);
-            site.replication =
-                site.overview.node.parse().ok().and_then(|it| totals.get(&it).copied()).unwrap_or_default();
+            let key = site.overview.node.parse().ok();
+            site.replication = key.and_then(|it| totals.get(&it).copied()).unwrap_or_default();
+            site.report = key.and_then(|it| received.get(&it)).map(|report| {
+                let (node, health) = (&report.node, report.node.health.as_ref());
+                LastSiteReport {
+                    as_of: report.at,
+                    overdue: report.is_overdue,
+                    truncated: !report.is_complete || node.is_use_truncated || node.are_tags_truncated,
+                    hubs: node.hubs.iter().filter_map(|hub| names.get(hub).cloned()).collect(),
+                    disk_used: health.map(|it| it.disk_used),
+                    disk_total: health.map(|it| it.disk_total),
+                    last_error: health.map(|it| it.last_error.clone()).unwrap_or_default(),
+                }
+            });
             if site.state == SiteState::Removed {
                 site.replication.state = SiteReplicationState::None;
             }
@@ -102,13 +116,15 @@ impl Placement {
         sites
     }
 
-    /// The sites that match a query, after a short wait for fresh reports.
+    /// The sites that match a query.
     pub async fn find_sites(&self, _permit: &FleetPermit, query: &SiteQuery<'_>) -> SiteList {
         self.refresh_reports().await;
         let mut sites = self.site_list().await;
         let total = sites.len() as u64;
         sites.retain(|site| query.includes(site));
-        sites.sort_by(|one, other| query.compare(one, other));
+        if query.descending || !matches!(query.order, SiteOrder::Name) {
+            sites.sort_by(|one, other| query.compare(one, other));
+        }
         SiteList { total, sites }
     }
 }

@@ -35,7 +35,8 @@ pub struct Changeover {
     pub scope: ScopeId,
     /// The repository.
     pub repository: RepositoryName,
-    tag: Tag,
+    /// The tag.
+    pub tag: Tag,
     /// The version to fetch, until it can be pulled without the uplink.
     pub awaited: Option<Digest>,
     /// The version that pulls get, or got until the end.

@@ -1,5 +1,5 @@
 //! A node's figures over a day in steps of ten seconds, and over 30 days in steps of five minutes. State: two rings of
-//! fixed size, 2.3 MiB together.
+//! fixed size, 2.3 MiB together. An authority fills two more with the amounts that other sites report.
 //!
 //! Each row names its step, counted from 1970, and counts only for that step. So a clock that jumps ahead leaves a gap and
 //! costs only the rows that it overwrites, and one that jumps back adds to the steps that it repeats.
@@ -75,9 +75,9 @@ impl Ring {
     }
 }
 
-/// The two rings of figures: fine and coarse.
+/// The rings of figures: a fine and a coarse one for this node, and the same for all other sites.
 #[derive(Default)]
-pub(super) struct History([Ring; 2]);
+pub(super) struct History([Ring; 4]);
 
 impl std::fmt::Debug for History {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -92,18 +92,38 @@ impl History {
         self.0[1].add(step / COARSE, figures);
     }
 
-    pub(super) fn series(&self, range: SeriesRange, now: Timestamp) -> NodeSeries {
-        let (ring, seconds, merged, points) = match range {
-            SeriesRange::Hour => (&self.0[0], STEP.as_secs(), 1, 360),
-            SeriesRange::Day => (&self.0[0], STEP.as_secs(), 6, 1440),
-            SeriesRange::Month => (&self.0[1], STEP.as_secs() * COARSE, 6, 1440),
+    /// Spreads the amounts of another site evenly over the `steps` that end with `last`.
+    pub(super) fn add_reported(&mut self, last: u64, steps: u64, amounts: &[u64]) {
+        let steps = steps.clamp(1, ROWS);
+        for back in 0..steps.min(last) {
+            let share = |at: usize| {
+                let amount = amounts.get(at).filter(|_| !LEVELS.contains(&at)).map_or(0, |it| u128::from(*it));
+                let up_to = |back: u64| (amount * u128::from(back)).div_ceil(steps.into());
+                (up_to(back + 1) - up_to(back)) as u64
+            };
+            let figures = std::array::from_fn(share);
+            self.0[2].add(last - back, &figures);
+            self.0[3].add((last - back) / COARSE, &figures);
+        }
+    }
+
+    /// With `is_fleet`, the amounts of other sites are added.
+    pub(super) fn series(&self, range: SeriesRange, now: Timestamp, is_fleet: bool) -> NodeSeries {
+        let (number, seconds, merged, points) = match range {
+            SeriesRange::Hour => (0, STEP.as_secs(), 1, 360),
+            SeriesRange::Day => (0, STEP.as_secs(), 6, 1440),
+            SeriesRange::Month => (1, STEP.as_secs() * COARSE, 6, 1440),
         };
+        let (ring, others) = (&self.0[number], &self.0[number + 2]);
         // A step is sampled when it ends, so the last one or two are not missing yet.
         let current = now.as_secs() / seconds;
         let last = (current.saturating_sub(2)..=current).rfind(|step| ring.get(*step).is_some()).unwrap_or(current);
         let first = (last / merged + 1).saturating_sub(points);
         let point = |point: u64| {
-            let rows = (point * merged..(point + 1) * merged).filter_map(|step| ring.get(step)).copied();
+            // The rows of others have no levels, so they go first.
+            let rings = [others, ring].into_iter().skip(usize::from(!is_fleet));
+            let steps = || (point * merged..(point + 1) * merged).filter(|step| ring.get(*step).is_some());
+            let rows = rings.flat_map(|ring| steps().filter_map(|step| ring.get(step))).copied();
             rows.reduce(|mut sum, later| {
                 merge(&mut sum, &later);
                 sum
@@ -115,6 +135,7 @@ impl History {
         NodeSeries {
             start: first * merged * seconds * 1000,
             step_seconds: merged * seconds,
+            sites: None,
             series: SeriesPoints {
                 pulls: column(0),
                 pushes: column(1),
@@ -188,7 +209,7 @@ mod tests {
     }
 
     fn after(history: &History, range: SeriesRange, step: u64) -> NodeSeries {
-        history.series(range, Timestamp((step + 1) * 10_000))
+        history.series(range, Timestamp((step + 1) * 10_000), false)
     }
 
     #[test]
@@ -234,7 +255,8 @@ mod tests {
             );
         }
         let file = history.encode().unwrap();
-        let memory = history.0.iter().map(|ring| size_of_val(&*ring.rows) + size_of_val(&*ring.steps)).sum::<usize>();
+        let memory =
+            history.0[..2].iter().map(|ring| size_of_val(&*ring.rows) + size_of_val(&*ring.steps)).sum::<usize>();
         assert!(memory <= 2300 << 10 && file.len() < 1200 << 10, "{memory}, {}", file.len());
         let read = History::decode(&file).unwrap();
         for (range, steps) in [(SeriesRange::Hour, 360), (SeriesRange::Day, ROWS), (SeriesRange::Month, 30 * ROWS)] {
@@ -249,6 +271,18 @@ mod tests {
         for damaged in [&[][..], &[2], &file[..file.len() - 1], &[FORMAT, 2, 1, 0], &[FORMAT, 0, 1, 1, 7]] {
             assert!(History::decode(damaged).is_none());
         }
+    }
+
+    #[test]
+    fn the_fleet_adds_the_amounts_of_other_sites_and_keeps_this_nodes_levels() {
+        let mut history = History::default();
+        (0..3).for_each(|step| history.add(BASE + step, &figures(1, 9)));
+        history.add_reported(BASE + 2, 3, &figures(7, 500));
+        let history = History::decode(&history.encode().unwrap()).unwrap();
+        let [own, fleet] =
+            [false, true].map(|it| history.series(SeriesRange::Hour, Timestamp((BASE + 3) * 10_000), it));
+        assert_eq!((own.totals.pulls, &fleet.series.pulls[357..]), (3, &[Some(3), Some(3), Some(4)][..]));
+        assert_eq!(own.series.stored_bytes, fleet.series.stored_bytes);
     }
 
     #[test]

@@ -72,9 +72,10 @@ impl Samples {
 }
 
 impl Admin {
-    /// The history of this node's figures.
-    pub fn series(&self, _permit: &FleetPermit, range: SeriesRange) -> NodeSeries {
-        self.live.series.samples().history.series(range, self.clock.now())
+    /// The history of this node's figures; with `is_fleet`, plus the amounts that other sites have reported.
+    pub fn series(&self, _permit: &FleetPermit, range: SeriesRange, is_fleet: bool) -> NodeSeries {
+        let sites = is_fleet.then(|| self.placement.reported_health().len() as u64 + 1);
+        NodeSeries { sites, ..self.live.series.samples().history.series(range, self.clock.now(), is_fleet) }
     }
 
     /// Loads the history from its file, before the first sample. If the file is unreadable, the node starts without
@@ -134,6 +135,12 @@ impl Admin {
             traffic.saved_on_uplink + traffic.saved_by_deltas,
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
+        let counters = figures.iter().enumerate().map(|(at, value)| if LEVELS.contains(&at) { 0 } else { *value });
+        for (amounts, time) in self.placement.exchange_amounts(counters.collect()) {
+            let mut samples = self.live.series.samples();
+            samples.history.add_reported(step, time.as_secs() / STEP.as_secs(), &amounts);
+            samples.unsaved.get_or_insert(self.clock.monotonic());
+        }
         self.audit.announce(ChangeTopic::Node);
         if sites.len() > 1 {
             self.audit.announce(ChangeTopic::Mesh);
@@ -172,7 +179,7 @@ mod tests {
         };
         assert_eq!(take(0, 0, 10), None, "a level alone is no reason to write");
         assert_eq!([take(5, 2, 30), take(6, 5, 40)], [Some(30); 2]);
-        let pulls = samples.history.series(SeriesRange::Hour, Timestamp(10_060_000)).series.pulls;
+        let pulls = samples.history.series(SeriesRange::Hour, Timestamp(10_060_000), false).series.pulls;
         assert_eq!(pulls[354..], [Some(0), Some(0), Some(5), None, None, Some(1)]);
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod acknowledgements;
 mod copies;
 mod expiry;
 mod here;
+mod history;
 mod in_use;
 mod leaves;
 mod missing;
@@ -83,6 +84,7 @@ impl Admin {
             status: &status,
             links: &links,
             closed: &closed,
+            reports: &self.placement.reported_health(),
             now,
         }));
         let mut local = self.service_problems(&mesh.site, &status).await?;

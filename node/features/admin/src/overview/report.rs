@@ -1,12 +1,13 @@
 //! The problems that a site reports in its status, so that authorities see them behind a NAT. Every site can read a
-//! status, so it carries only their kinds. State: [`ProblemReport`].
+//! status, so it carries only their kinds; the site's report has their texts. State: [`ProblemReport`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::node::NodeStatus;
 use api_types::overview::{MeshProblem, ProblemKind, ProblemSeverity};
 use api_types::sites::{MeshOverview, SiteOverview};
+use placement::NodeHealth;
 use protocol::Timestamp;
 use protocol::presence::{MAX_ERROR, OPEN_PROBLEMS};
 use storage::error::InternalError;
@@ -18,12 +19,18 @@ use crate::Admin;
 /// The interval between samples. A problem must last this long, because each change costs a status on the uplink.
 pub(crate) const PERIOD: Duration = Duration::from_secs(10);
 
+/// The most problems in a site's report, and the most characters of each.
+const MAX_TEXTS: usize = 8;
+const MAX_TEXT: usize = 300;
+
 /// The kinds of this site's open warnings and errors.
 #[derive(Debug, Default)]
 pub(crate) struct ProblemReport {
     sampled: BTreeSet<ProblemKind>,
     /// The most serious first.
     lasting: Vec<ProblemKind>,
+    /// By ID.
+    texts: BTreeMap<String, String>,
 }
 
 impl ProblemReport {
@@ -33,6 +40,9 @@ impl ProblemReport {
         problems.sort_by_key(|it| (it.severity, it.kind));
         let earlier = std::mem::replace(&mut self.sampled, problems.iter().map(|it| it.kind).collect());
         problems.retain(|it| earlier.contains(&it.kind) || it.since.is_some_and(|since| now.since(since) >= PERIOD));
+        let text = |it: &MeshProblem| format!("{} {}", it.summary, it.cause.as_deref().unwrap_or_default());
+        self.texts =
+            problems.iter().take(MAX_TEXTS).map(|it| (it.id.clone(), format!("{:.MAX_TEXT$}", text(it)))).collect();
         let mut listed = BTreeSet::from_iter(ailment.into_iter().chain([ProblemKind::Disk]));
         self.lasting = problems.iter().map(|it| it.kind).filter(|kind| listed.insert(*kind)).collect();
     }
@@ -64,6 +74,10 @@ impl Admin {
         let closed = self.model.read(Acknowledgements::read).closed_sites(&mesh, now);
         let problems = self.identify_problems(found, &closed);
         self.problem_report.lock().sample(problems, status.problem(now).map(|(kind, _)| kind), now);
+        let (last_error, disk) = (self.problem_for_others(&status), &status.disk);
+        let (disk_used, problems) =
+            (disk.total.saturating_sub(disk.available), self.problem_report.lock().texts.clone());
+        self.placement.report_health(NodeHealth { disk_used, disk_total: disk.total, last_error, problems });
         Ok(())
     }
 }

@@ -1,19 +1,20 @@
 //! The problems of the mesh and its sites: offline and lagging sites, with the causes. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::node::NodeStatus;
 use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
 use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
-use api_types::sites::{MeshOverview, SiteOverview, SiteState};
+use api_types::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
 use api_types::uplink::AllowanceState;
+use placement::NodeHealth;
 use protocol::Timestamp;
 use site::{before, period, some};
 
 use super::here;
-use super::problem::{Problem, counted};
+use super::problem::{Problem, counted, parse_id};
 
 /// Seconds without a reconciliation after which a site is behind. Sites reconcile about once a minute.
 const MAX_LAG: u64 = 600;
@@ -42,6 +43,8 @@ pub(super) struct SiteFacts<'a> {
     /// The links of this site.
     pub(super) links: &'a [MeshLink],
     pub(super) closed: &'a [ClosedSite],
+    /// By node.
+    pub(super) reports: &'a BTreeMap<String, Option<NodeHealth>>,
     pub(super) now: Timestamp,
 }
 
@@ -80,7 +83,7 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     for site in mesh.sites.iter().filter(|site| site.standing != "ended" && (site.here || mesh.alone.is_none())) {
         let mut of_site = by_records(site);
         if site.is_online() {
-            of_site.extend(reported(site));
+            of_site.extend(reported(site, facts.reports.get(&site.node).and_then(Option::as_ref)));
             of_site.extend(lagging(site, facts));
         }
         found.extend(of_site.into_iter().map(|problem| problem.at(&site.site)));
@@ -194,8 +197,12 @@ fn by_records(site: &SiteOverview) -> Vec<Problem> {
 }
 
 /// Returns the problems that a running site reports about itself, or that others report about it.
-fn reported(site: &SiteOverview) -> Vec<Problem> {
+fn reported(site: &SiteOverview, health: Option<&NodeHealth>) -> Vec<Problem> {
     let name = &site.site;
+    let texts = |is_meant: &dyn Fn(Option<Kind>) -> bool| {
+        let all = health.iter().flat_map(|it| &it.problems);
+        Vec::from_iter(all.filter(|(id, _)| is_meant(parse_id(id).map(|(kind, _)| kind))).map(|(_, text)| text))
+    };
     let problem = |cause: &str| {
         let summary = match cause.strip_prefix(api_types::node::REPLICATION) {
             Some("failing") => format!("{name} can't fetch the images of a policy: its downloads fail."),
@@ -207,31 +214,41 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
             name,
         )
     };
-    if let Some(hearsay) = site.hearsay {
+    // The site's own report replaces hearsay, unless that has news of an error.
+    let own = health.filter(|it| site.hearsay.is_some_and(|hearsay| !hearsay.ailing || !it.last_error.is_empty()));
+    let own = own.map(|NodeHealth { disk_used, disk_total, last_error, .. }| SiteReport {
+        disk_used: *disk_used,
+        disk_total: *disk_total,
+        last_error: last_error.clone(),
+        ..SiteReport::default()
+    });
+    if let (Some(hearsay), None) = (site.hearsay, &own) {
         let causes = [(hearsay.ailing, "it has an error"), (hearsay.disk_nearly_full, "its disk is nearly full")];
         let causes: Vec<_> = causes.into_iter().filter_map(|(is, cause)| is.then_some(cause)).collect();
         return Vec::from_iter(
             (!causes.is_empty()).then(|| problem(&format!("Other sites report that {}", causes.join(" and ")))),
         );
     }
-    let Some(status) = &site.status else { return Vec::new() };
+    let Some(status) = own.as_ref().or(site.status.as_ref()) else { return Vec::new() };
     let error = Some(status.ailment()).filter(|error| !error.is_empty());
     if site.here {
         // The node's own status is newer, and has everything else.
         return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(problem));
     }
+    let known = |name| Kind::ALL.iter().copied().find(|kind| kind.name() == name);
+    let open = BTreeSet::from_iter(status.open_problems().map(known));
+    let ailment = |error| problem(error).because(texts(&|kind| !open.contains(&kind) && kind != Some(Kind::Disk)));
     let used = rules::percent_used(status.disk_total.saturating_sub(status.disk_used), status.disk_total);
     let found = [
         status.read_only().map(|cause| here::read_only(name, cause)),
         here::disk(name, used, status.refusing_uploads()),
         here::clock(name, -i64::try_from(status.clock_ahead).unwrap_or(i64::MAX)),
         error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).and_then(|error| {
-            AllowanceState::reported(error).map_or_else(|| Some(problem(error)), |state| here::allowance(name, state))
+            AllowanceState::reported(error).map_or_else(|| Some(ailment(error)), |state| here::allowance(name, state))
         }),
     ];
-    let known = |name| Kind::ALL.iter().copied().find(|kind| kind.name() == name);
-    let open = BTreeSet::from_iter(status.open_problems().map(known));
-    found.into_iter().flatten().chain(open.into_iter().map(|kind| open_problem(name, kind))).collect()
+    let open = open.iter().map(|kind| open_problem(name, *kind).because(texts(&|other| other == *kind)));
+    found.into_iter().flatten().chain(open).collect()
 }
 
 /// A problem of which a site reports only the kind; `None` stands for kinds of a newer version.

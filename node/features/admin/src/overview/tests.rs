@@ -56,7 +56,14 @@ fn found(alone: Option<u64>, others: impl IntoIterator<Item = SiteOverview>, lin
     let (site, grant_ends) = ("hub".into(), u64::MAX);
     let mesh =
         MeshOverview { site, grant_ends, takes_part: true, agreed: Some(1), alone, sites, ..MeshOverview::default() };
-    ranked(sites::problems(&SiteFacts { mesh: &mesh, status: &healthy(), links, closed: &[], now: NOW }))
+    ranked(sites::problems(&SiteFacts {
+        mesh: &mesh,
+        status: &healthy(),
+        links,
+        closed: &[],
+        reports: &Default::default(),
+        now: NOW,
+    }))
 }
 
 fn of(site: SiteOverview) -> Vec<MeshProblem> {
@@ -338,4 +345,27 @@ fn problem_report_fits_into_a_status_with_errors_first() {
     report.sample(all.chain([MeshProblem { severity: Error, ..private_problem(Kind::Worker) }]).collect(), None, NOW);
     assert!(report.text(String::new()).starts_with("open problems: worker, "));
     assert!((0..60).all(|length| report.text("€".repeat(length)).len() <= protocol::presence::MAX_ERROR));
+}
+
+#[test]
+fn a_distant_sites_report_replaces_hearsay_unless_that_is_worse() {
+    for (is_ailing, last_error, disk_used, expected) in [
+        (false, "", 1, None),
+        (false, "", 95, Some("95 % full")),
+        (true, "open problems: backup", 1, Some("The target is full")),
+        (true, "", 1, Some("Other sites report")),
+    ] {
+        let hearsay = Some(api_types::sites::SiteHearsay { ailing: is_ailing, ..Default::default() });
+        let shop = SiteOverview { hearsay, status: None, fresh: false, ..reporting(|_| {}) };
+        let problems = [("backup@shop".to_owned(), "The target is full.".to_owned())].into();
+        let health = placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems };
+        let reports = &[(shop.node.clone(), Some(health))].into();
+        let sites = vec![SiteOverview { site: "hub".into(), node: "hub".into(), ..reporting(|_| {}) }, shop];
+        let mesh = MeshOverview { takes_part: true, sites, ..MeshOverview::default() };
+        let facts = SiteFacts { mesh: &mesh, status: &healthy(), links: &[], closed: &[], reports, now: NOW };
+        let mut found = ranked(sites::problems(&facts)).problems;
+        found.retain(|it| it.site.as_deref() == Some("shop"));
+        assert_eq!(found.len(), usize::from(expected.is_some()), "{found:?}");
+        assert!(expected.is_none_or(|text| format!("{found:?}").contains(text)), "{found:?}");
+    }
 }

@@ -21,8 +21,8 @@ local_table!(ANNOUNCED: BTreeMap<String, MeshProblem> = "announced-problems", JS
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// The time for which a problem must last, or be gone. A site that restarts thus wakes nobody.
-const OPEN_AFTER: Duration = Duration::from_secs(20);
-const RESOLVED_AFTER: Duration = Duration::from_secs(10);
+pub(super) const OPEN_AFTER: Duration = Duration::from_secs(20);
+pub(super) const RESOLVED_AFTER: Duration = Duration::from_secs(10);
 
 /// The same for a problem whose end was not witnessed. After a restart, most take a while to show again.
 const UNWITNESSED: Duration = Duration::from_secs(300);
@@ -32,18 +32,22 @@ const MAX_EVENTS: usize = 100;
 
 /// The problems by their IDs. Times are monotonic.
 #[derive(Debug, Default)]
-struct Watch {
+pub(super) struct Watch {
     /// The present ones, with their first sighting.
     present: BTreeMap<String, Duration>,
     /// The ones that have gone, with the time from which they count as resolved.
     gone: BTreeMap<String, Duration>,
     /// The ones that were sent as opened, and not yet as resolved.
-    announced: BTreeMap<String, MeshProblem>,
+    pub(super) announced: BTreeMap<String, MeshProblem>,
 }
 
 impl Watch {
+    pub(super) fn resumed(announced: BTreeMap<String, MeshProblem>) -> Self {
+        Self { announced, ..Self::default() }
+    }
+
     /// Takes a new list, and notes which of the announced and acknowledged problems have gone.
-    fn observe(&mut self, found: &FoundProblems, acknowledged: &[&String], now: Duration) {
+    pub(super) fn observe(&mut self, found: &FoundProblems, acknowledged: &[&String], now: Duration) {
         let since = |id: &String| (id.clone(), self.present.get(id).copied().unwrap_or(now));
         let present: BTreeMap<_, _> = found.problems.iter().map(|problem| since(&problem.id)).collect();
         // The problems of an unreachable site are unknown, not gone. Those of a renamed site return under new IDs.
@@ -73,7 +77,7 @@ impl Watch {
     }
 
     /// The events that are due. A problem is opened again when it gets worse, or outlasts its acknowledgement.
-    fn events(&mut self, problems: &[MeshProblem], now: Duration) -> Vec<(RegistryEventType, MeshProblem)> {
+    pub(super) fn events(&mut self, problems: &[MeshProblem], now: Duration) -> Vec<(RegistryEventType, MeshProblem)> {
         let resolved: Vec<_> =
             self.announced.keys().filter(|id| self.is_resolved(id, now)).take(MAX_EVENTS).cloned().collect();
         let mut events: Vec<_> =
@@ -98,7 +102,7 @@ impl Admin {
     /// Watches the problems for as long as it is polled.
     pub(crate) async fn watch_problems(&self) {
         let announced = ANNOUNCED.get(self.store.meta(), "").ok().flatten().unwrap_or_default();
-        let mut watch = Watch { announced, ..Watch::default() };
+        let mut watch = Watch::resumed(announced);
         let mut stored = watch.announced.clone();
         loop {
             self.clock.sleep(PERIOD).await;
@@ -153,7 +157,7 @@ mod tests {
         let mut watch = Watch::default();
         let step = |(letter, tick): (char, u64)| {
             if letter == 'r' {
-                watch = Watch { announced: watch.announced.clone(), ..Watch::default() };
+                watch = Watch::resumed(watch.announced.clone());
             }
             let severity = if letter == 'e' { Error } else { Warning };
             let mut problem = Problem::new(ProblemKind::Disk, severity, "", "").at("shop").identified(&[0; 32]);

@@ -2,7 +2,7 @@
 //!
 //! - `sets` stores the reports, and `names` maps their names to repositories.
 //! - `review` compares a set with the disk and the gates, and `fetch` gets the parts that are missing.
-//! - `sites` sends this site's figures to the authorities, and asks other sites for their images.
+//! - `sites` reads the images in use at other sites from their reports, or asks for them.
 //!
 //! Eviction, pruning and retention all spare one list: the [`KeptVersion`]s of the sets.
 //!
@@ -32,6 +32,7 @@ use tokio::sync::Notify;
 use wiring::Registrations;
 
 use self::review::ReviewedSet;
+pub(crate) use self::sites::{Announced, figures_row};
 use crate::Placement;
 
 /// The interval between routine reviews.
@@ -90,13 +91,12 @@ pub(crate) struct InUse {
     copied: Mutex<Option<Digest>>,
     review: Notify,
     fetch: Notify,
-    send: Notify,
 }
 
 impl InUse {
     pub(crate) fn new(config: &Config) -> Self {
-        let (sets, turn, fetches, awaited, copied, review, fetch, send) = Default::default();
-        Self { own_hosts: names::own_hosts(config), sets, turn, fetches, awaited, copied, review, fetch, send }
+        let (sets, turn, fetches, awaited, copied, review, fetch) = Default::default();
+        Self { own_hosts: names::own_hosts(config), sets, turn, fetches, awaited, copied, review, fetch }
     }
 
     /// The caller holds the turn.
@@ -120,7 +120,6 @@ impl Placement {
             this.site.after_adoption(Box::pin(this.fetch_images_in_use())).await
         });
         node.worker("tag overrides", self, async |this| this.follow_overrides().await);
-        node.worker("figures of images in use", self, async |this| this.send_figures().await);
     }
 
     /// The versions in a project that this site's sets protect now.
@@ -169,11 +168,13 @@ impl Placement {
         if self.in_use.sets.lock().as_ref().is_some_and(|before| kept(before) != kept(&sets)) {
             self.store.early_snapshot.notify_one();
         }
-        let before = self.in_use_figures();
+        let (before, has_sets) = (self.in_use_figures(), !sets.is_empty());
         *self.in_use.sets.lock() = Some(sets);
         if before != self.in_use_figures() {
             self.audit.announce(ChangeTopic::Mesh);
         }
-        self.in_use.send.notify_one();
+        if has_sets || before.is_some() {
+            self.reports.changed.notify_one();
+        }
     }
 }

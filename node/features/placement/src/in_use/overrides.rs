@@ -65,8 +65,9 @@ impl Placement {
             self.in_use.fill_queue(&self.in_use.sets());
         }
         let kept = self.kept_for_overrides()?;
-        if std::mem::replace(announced, kept) != *announced {
-            self.in_use.send.notify_one();
+        // The state of an overridden tag is in the site's report.
+        if std::mem::replace(announced, kept) != *announced || !self.registry.changeovers()?.is_empty() {
+            self.reports.changed.notify_one();
         }
         reviewed
     }

@@ -148,7 +148,8 @@ impl Placement {
         set.to_fetch.extend(needs_fetch.then(|| target.clone()));
         if let (Version::Tag(tag), true) = (&target.version, running.is_empty()) {
             let known = set.stored.last_pulled.get(full).copied();
-            running.extend(self.last_pulled(&target.repository, tag, known, &versions));
+            // While the pulls can't be read, the last known version stays.
+            running.extend(self.last_pulled(&target.repository, tag, known, &versions).unwrap_or(known));
             set.stored.last_pulled.extend(running.first().map(|digest| (full.to_owned(), *digest)));
         }
         for digest in &running {
@@ -169,7 +170,7 @@ impl Placement {
             });
             if running.is_empty() || running.contains(&digest) {
                 used.manifests.insert(digest);
-                for part in image.parts {
+                for part in image.parts.into_iter().filter(|it| !it.is_manifest || !it.is_accessory) {
                     let digests = if part.is_manifest { &mut used.manifests } else { &mut used.blobs };
                     digests.insert(part.digest);
                 }
@@ -194,22 +195,21 @@ impl Placement {
         tag: &Tag,
         known: Option<Digest>,
         versions: &[(Digest, ImageParts)],
-    ) -> Option<Digest> {
+    ) -> Result<Option<Digest>, ArtifactError> {
         if versions.len() == 1 && versions.first().map(|(digest, _)| *digest) == known {
-            return known;
+            return Ok(known);
         }
-        let pulled = |digest: Digest| {
+        let (earlier, mut last) = (self.registry.valid_versions(name, tag)?.into_iter().take(MAX_EARLIER), None);
+        for digest in earlier.map(|(digest, _)| digest).chain(versions.iter().map(|(digest, _)| *digest)).chain(known) {
             let reference = Reference::Digest(digest);
-            let at = match self.store.meta().artifact(name, &reference).ok()? {
+            let at = match self.store.meta().artifact(name, &reference)? {
                 Some(pushed) => pushed.pulled,
                 None => self.cache.image(name, &reference).filter(|it| it.uses > 0).map(|it| it.used),
             };
-            Some((at?, digest))
-        };
-        let earlier = self.registry.valid_versions(name, tag).unwrap_or_default().into_iter().take(MAX_EARLIER);
-        let all = earlier.map(|(digest, _)| digest).chain(versions.iter().map(|(digest, _)| *digest)).chain(known);
+            last = last.max(at.map(|at| (at, digest)));
+        }
         let served = versions.last().filter(|(_, parts)| parts.is_whole()).map(|(digest, _)| *digest);
-        all.filter_map(pulled).max().map(|(_, digest)| digest).or(known).or(served)
+        Ok(last.map(|(_, digest)| digest).or(known).or(served))
     }
 
     pub(super) async fn availability(&self, target: &Target) -> Result<Availability, ArtifactError> {

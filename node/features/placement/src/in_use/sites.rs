@@ -1,8 +1,7 @@
-//! Images in use across the mesh. A site with sets sends its figures to the authorities, without names. Digests are asked
-//! for when they are needed, and a site tells only those of projects that the other may hold.
+//! Images in use across the mesh. Views read the sites' reports, and ask only where there is none. A deletion always asks.
+//! A site tells only the digests of projects that the other may hold.
 //!
-//! State: a local value for each site that has sent figures, one that says that this site has sent some, and each
-//! site's [`LastKept`].
+//! State: a local value for each site that has sets, and each site's [`LastKept`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,8 +13,6 @@ use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
 use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{FleetPermit, ProjectPermit};
-use base::backoff::Backoff;
-use base::workers::report;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;
@@ -25,9 +22,12 @@ use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols, Responder, Route};
 use storage::local_table;
-use storage::meta::MetaError;
+use storage::meta::local_table::LocalRow;
+use storage::meta::{MetaError, MetaStore};
 
 use crate::Placement;
+use crate::reports::{REPEAT, REPEAT_METERED, Section};
+use crate::sync::fingerprint;
 
 const IN_USE: PeerProtocol<Request, Frame> = PeerProtocol {
     head: "in-use/1",
@@ -42,15 +42,8 @@ const IN_USE: PeerProtocol<Request, Frame> = PeerProtocol {
 local_table!(FIGURES: SiteInUse = "site-in-use ", JSON, Assume(SiteInUse { figures: InUseFigures::default(), as_of: Timestamp(0) }));
 // By project and node.
 local_table!(LAST_KEPT: LastKept = "site-kept ", JSON, Fail);
+// Only versions before 0.6 write it.
 local_table!(HAS_SENT: bool = "sent-in-use", POSTCARD, Assume(true));
-
-/// Figures are sent at most this often, and repeated at this interval. They are stale after three intervals.
-const PAUSE: Duration = Duration::from_secs(2);
-const REPEAT: Duration = Duration::from_secs(600);
-
-/// The same interval at a metered site, and its pause after an authority did not answer.
-const REPEAT_METERED: Duration = Duration::from_secs(12 * 3600);
-const RETRY_METERED: Duration = Duration::from_secs(2 * 3600);
 
 const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(15) };
 
@@ -60,7 +53,7 @@ const MAX_DIGESTS: usize = 500_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
-    /// The sender's figures; `None` once it has no sets.
+    /// The sender's figures, where either site is before 0.6; `None` once it has no sets.
     Figures(Option<InUseFigures>),
     /// Asks for the manifests and blocked layers in use, in one project or in all. A block may not have arrived yet.
     InUse { project: Option<ScopeId>, blocked: BTreeSet<Digest> },
@@ -99,14 +92,26 @@ struct LastKept {
 const MAX_CHANGED: usize = 2;
 /// The digests of one project that are stored for it.
 const MAX_ANNOUNCED: usize = 20_000;
-const ANNOUNCE_BACKOFF: Backoff = Backoff::seconds(2, 6 * 3600);
 
-/// The protected versions that one authority has fetched, and the back-off after a failure.
-#[derive(Default)]
-struct Announced {
+/// The state of one authority's knowledge of this site's sets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Announced {
+    /// The protected versions that it has fetched.
     versions: BTreeSet<(ScopeId, Digest)>,
-    due: Duration,
-    delay: Duration,
+    /// Whether it is before 0.6, and knows that there are no sets.
+    knows_of_none: bool,
+}
+
+/// The row for a site's reported figures, unless they are stored.
+pub(crate) fn figures_row(
+    meta: &MetaStore,
+    site: NodeKey,
+    figures: Option<InUseFigures>,
+    as_of: Timestamp,
+) -> Option<LocalRow> {
+    let is_stored = FIGURES.get(meta, &site.to_string()).is_ok_and(|stored| stored.map(|it| it.figures) == figures);
+    (!is_stored)
+        .then(|| figures.map_or(FIGURES.removal(site), |figures| FIGURES.row(site, &SiteInUse { figures, as_of })))
 }
 
 /// A site's answer.
@@ -115,19 +120,23 @@ struct Answer {
     /// For [`Request::Kept`], the nodes that it knows to have sets. Only authorities get their figures.
     reporters: BTreeSet<String>,
     reports: Reports,
+    /// Whether asking the site would add nothing.
+    is_whole: bool,
 }
 
 impl Placement {
     /// The figures of these sites, by node. Only an authority has those of others.
     pub fn in_use_at(&self, sites: &[SiteOverview]) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
-        let (received, now) = (self.received_figures()?, self.clock.now());
+        let (received, reports, now) = (self.received_figures()?, self.received_reports(), self.clock.now());
         let of = |site: &SiteOverview| {
             if site.here {
                 return Some(SiteInUse { figures: self.in_use_figures()?, as_of: now });
             }
             let mut last = *received.get(&site.node).filter(|_| site.state() != SiteState::Removed)?;
-            last.figures.stale |=
-                !site.is_online() || now.since(last.as_of) > 3 * if site.metered { REPEAT_METERED } else { REPEAT };
+            let report = site.node.parse().ok().and_then(|key| reports.get(&key)).filter(|it| it.is_current());
+            last.as_of = report.map_or(last.as_of, |it| it.at);
+            let is_old = now.since(last.as_of) > 3 * if site.metered { REPEAT_METERED } else { REPEAT };
+            last.figures.stale |= !site.is_online() || report.is_none() && is_old;
             Some(last)
         };
         Ok(sites.iter().filter_map(|site| Some((site.node.clone(), of(site)?))).collect())
@@ -192,13 +201,45 @@ impl Placement {
         Ok(digests)
     }
 
+    /// The answers that follow from the sites' reports. One is stale unless it is known to be current and whole.
+    async fn reported_use(&self, project: Option<ScopeId>) -> Result<BTreeMap<NodeKey, Answer>, MetaError> {
+        let (mut received, blocks, mut answers) = (self.received_reports(), self.blocks_hash(), BTreeMap::new());
+        received.retain(|_, report| report.node.sets.is_some());
+        let sites = if received.is_empty() { Vec::new() } else { self.site.site_states().await.sites };
+        for site in sites {
+            let Some((key, report)) = site.node.parse().ok().and_then(|key| received.get_key_value(&key)) else {
+                continue;
+            };
+            let node = &report.node;
+            let is_whole = report.is_current() && site.is_online() && node.blocks == blocks && !node.is_use_truncated;
+            let is_stale = node.sets.is_some_and(|it| it.stale) || project.is_some() && node.has_unplaced;
+            let reports = if is_whole && !is_stale { Reports::Current } else { Reports::Stale };
+            answers.insert(*key, Answer { digests: BTreeSet::new(), reporters: BTreeSet::new(), reports, is_whole });
+        }
+        let start = project.map_or_else(|| Section::IN_USE.into(), |_| Section::in_use_key(project));
+        for (site, section) in self.reported_sections(&start)? {
+            if let (Some(answer), Section::InUse(_, digests)) = (answers.get_mut(&site), section) {
+                answer.digests.extend(digests);
+            }
+        }
+        Ok(answers)
+    }
+
+    /// A hash of the blocked digests.
+    pub(crate) fn blocks_hash(&self) -> u64 {
+        let blocked = self.model.read(|snapshot| Arc::clone(snapshot.security().denied()));
+        blocked.keys().map(fingerprint).fold(0, u64::wrapping_add)
+    }
+
     async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {
         let blocked = self.model.read(|snapshot| snapshot.security().denied().keys().take(IN_FRAME).copied().collect());
         let (received, request) = (self.received_figures()?, Request::InUse { project, blocked });
+        let (is_authority, mut answers) = (self.site.administers(), self.reported_use(project).await?);
         let has_sent = |site: &NodeKey| received.contains_key(&site.to_string());
-        let may_have_sets = |site: &NodeKey| has_sent(site) || !self.site.administers();
-        let asked = sites.iter().map(|site| site.key).filter(may_have_sets).collect();
-        let mut answers = self.ask_about_use(asked, &request).await;
+        let may_have_sets = |site: &NodeKey| has_sent(site) || !is_authority;
+        let needs_asking = |site: &NodeKey| may_have_sets(site) && answers.get(site).is_none_or(|it| !it.is_whole);
+        let asked = sites.iter().map(|site| site.key).filter(needs_asking).collect();
+        answers.extend(self.ask_about_use(asked, &request).await);
         let own = self.use_here(&request, &|_| true).await?;
         answers.insert(self.site.records().present().me(), own);
         let mut usage = ImageUsage::default();
@@ -225,47 +266,45 @@ impl Placement {
         Ok(FIGURES.list(self.store.meta(), "")?.into_iter().collect())
     }
 
-    /// Keeps the authorities informed, for as long as the node runs. A site that never had sets sends nothing.
-    pub(super) async fn send_figures(&self) {
-        let (mut sent, mut announced) = (BTreeMap::new(), BTreeMap::new());
-        loop {
-            self.clock.within(REPEAT, self.in_use.send.notified()).await;
-            report("the figures of images in use were not sent", self.send_due_figures(&mut sent).await);
-            report("the images in use were not announced", self.announce_kept(&mut announced).await);
-            self.clock.sleep(PAUSE).await;
-        }
+    /// The protected versions of which an authority may know; `None` if they can't be read.
+    pub(crate) async fn kept_for(&self, site: &NodeKey) -> Option<BTreeSet<(ScopeId, Digest)>> {
+        let (kept, roster) = (self.all_kept_versions().await.ok()?.into_iter(), self.site.records().present());
+        let shown = kept.filter(|it| roster.may_hold(site, &it.scope) && self.cache.proxied(&it.repository).is_none());
+        Some(shown.map(|it| (it.scope, it.digest)).collect())
     }
 
-    /// Has the authorities remember the protected versions, since this site may be silent when they next delete.
-    async fn announce_kept(&self, announced: &mut BTreeMap<NodeKey, Announced>) -> Result<(), MetaError> {
-        let (mut kept, roster) = (self.all_kept_versions().await?, self.site.records().present());
-        kept.retain(|version| self.cache.proxied(&version.repository).is_none());
-        for site in roster.keys().iter().filter(|site| **site != roster.me() && roster.administers(site)) {
-            let versions: BTreeSet<_> =
-                kept.iter().filter(|it| roster.may_hold(site, &it.scope)).map(|it| (it.scope, it.digest)).collect();
-            let last = announced.entry(*site).or_default();
-            let changed: BTreeSet<_> = versions.symmetric_difference(&last.versions).map(|(scope, _)| *scope).collect();
-            if changed.is_empty()
-                || self.clock.monotonic() < last.due
-                || self.site.waits_for_link().await
-                || self.reachable(vec![*site]).await.is_empty()
-            {
-                continue;
+    /// Has an authority remember those versions, since this site may be silent when it next deletes. Returns whether it does.
+    pub(crate) async fn announce_kept(
+        &self,
+        site: NodeKey,
+        versions: Option<BTreeSet<(ScopeId, Digest)>>,
+        last: &mut Announced,
+    ) -> bool {
+        let Some(versions) = versions else { return true };
+        let changed: BTreeSet<_> = versions.symmetric_difference(&last.versions).map(|(scope, _)| *scope).collect();
+        for projects in Vec::from_iter(changed).chunks(MAX_CHANGED) {
+            if self.ask_one_about_use(site, &Request::Changed(projects.to_vec()), &AtomicUsize::new(0)).await.is_err() {
+                return false;
             }
-            for projects in Vec::from_iter(changed).chunks(MAX_CHANGED) {
-                if self
-                    .ask_one_about_use(*site, &Request::Changed(projects.to_vec()), &AtomicUsize::new(0))
-                    .await
-                    .is_err()
-                {
-                    last.delay = ANNOUNCE_BACKOFF.after(last.delay);
-                    last.due = self.clock.monotonic() + last.delay;
-                    break;
-                }
-                last.versions.retain(|(scope, _)| !projects.contains(scope));
-                last.versions.extend(versions.iter().filter(|(scope, _)| projects.contains(scope)));
-                last.delay = Duration::ZERO;
+            last.versions.retain(|(scope, _)| !projects.contains(scope));
+            last.versions.extend(versions.iter().filter(|(scope, _)| projects.contains(scope)));
+        }
+        true
+    }
+
+    /// Sends an authority before 0.6 the one part of a report that it takes.
+    pub(crate) async fn send_figures(
+        &self,
+        site: NodeKey,
+        figures: Option<InUseFigures>,
+        last: &mut Announced,
+    ) -> Result<(), CallError> {
+        if figures.is_some() || !last.knows_of_none {
+            match self.ask_one_about_use(site, &Request::Figures(figures), &AtomicUsize::new(0)).await {
+                Err(CallError::Dropped) if figures.is_none() => {}
+                outcome => drop(outcome?),
             }
+            last.knows_of_none = figures.is_none();
         }
         Ok(())
     }
@@ -282,43 +321,6 @@ impl Placement {
             gone: None,
         };
         LAST_KEPT.put(self.store.meta(), format!("{project} {site}"), &last).await.map_err(io::Error::other)
-    }
-
-    /// `sent` has the figures last sent to each authority, and the monotonic time to repeat them.
-    async fn send_due_figures(
-        &self,
-        sent: &mut BTreeMap<NodeKey, (Option<InUseFigures>, Duration)>,
-    ) -> Result<(), MetaError> {
-        self.loaded_sets().await?;
-        let (meta, figures, now) = (self.store.meta(), self.in_use_figures(), self.clock.monotonic());
-        if HAS_SENT.get(meta, "")?.is_none() {
-            if figures.is_none() {
-                return Ok(());
-            }
-            HAS_SENT.put(meta, "", &true).await?;
-        }
-        let roster = self.site.records().present();
-        let mut due = roster.keys().to_vec();
-        due.retain(|site| *site != roster.me() && roster.administers(site));
-        due.retain(|site| sent.get(site).is_none_or(|(last, at)| *last != figures || now >= *at));
-        if self.site.waits_for_link().await {
-            return Ok(());
-        }
-        let request = Request::Figures(figures);
-        let (repeat, retry) = match self.site.is_metered_here() {
-            // The end of the reports is repeated until all have confirmed it.
-            true if figures.is_some() => (REPEAT_METERED, RETRY_METERED),
-            true | false => (REPEAT, Duration::ZERO),
-        };
-        let answers = self.ask_about_use(due.clone(), &request).await;
-        if figures.is_none() && answers.len() == due.len() {
-            HAS_SENT.remove(meta, "").await?;
-        }
-        for site in due {
-            let pause = if answers.contains_key(&site) { repeat } else { retry };
-            sent.insert(site, (figures, now + pause));
-        }
-        Ok(())
     }
 
     /// Those of the other sites that are not known to be offline.
@@ -357,10 +359,23 @@ impl Placement {
                 Frame::Reporters(more) => reporters.extend(more),
                 Frame::End(reports) => {
                     total.fetch_add(digests.len() + reporters.len(), Ordering::Relaxed);
-                    return Ok(Answer { digests, reporters, reports });
+                    return Ok(Answer { digests, reporters, reports, is_whole: true });
                 }
             }
         }
+    }
+
+    /// The manifests in use here, and the layers that are blocked here or in `blocked`, by project.
+    pub(crate) async fn digests_in_use(
+        &self,
+        blocked: &BTreeSet<Digest>,
+    ) -> Result<BTreeMap<Option<ScopeId>, BTreeSet<Digest>>, MetaError> {
+        let (sets, mut all) = (self.loaded_sets().await?, BTreeMap::<_, BTreeSet<Digest>>::new());
+        for (scope, used) in sets.values().flat_map(|set| &set.used).filter(|(_, used)| !used.manifests.is_empty()) {
+            let layers = used.blobs.iter().filter(|it| blocked.contains(*it) || self.gates.is_denied(it));
+            all.entry(*scope).or_default().extend(used.manifests.iter().chain(layers));
+        }
+        Ok(all)
     }
 
     /// This site's answer, for the projects that `is_shown` admits.
@@ -379,19 +394,22 @@ impl Placement {
             }
             Request::Figures(_) | Request::Kept(_) | Request::Changed(_) => {}
             Request::InUse { project, blocked } => {
-                for (scope, used) in sets.values().flat_map(|set| &set.used) {
+                for (scope, used) in self.digests_in_use(blocked).await? {
                     // An image whose name leads to no project may be one of this project.
-                    is_stale |= project.is_some() && scope.is_none() && !used.manifests.is_empty();
-                    if (project.is_none() || project == scope) && is_shown(*scope) {
-                        digests.extend(&used.manifests);
-                        digests
-                            .extend(used.blobs.iter().filter(|it| blocked.contains(*it) || self.gates.is_denied(it)));
+                    is_stale |= project.is_some() && scope.is_none();
+                    if (project.is_none() || *project == scope) && is_shown(scope) {
+                        digests.extend(used);
                     }
                 }
             }
         }
         let reports = if is_stale { Reports::Stale } else { Reports::Current };
-        Ok(Answer { digests, reporters, reports: if sets.is_empty() { Reports::Absent } else { reports } })
+        Ok(Answer {
+            digests,
+            reporters,
+            reports: if sets.is_empty() { Reports::Absent } else { reports },
+            is_whole: true,
+        })
     }
 
     pub(super) fn register_usage(self: &Arc<Self>, protocols: &mut PeerProtocols) {
@@ -416,7 +434,7 @@ impl Placement {
         }
         let roster = self.site.records().present();
         let is_shown = |scope: Option<ScopeId>| scope.map_or(roster.holds_all(&peer), |it| roster.may_hold(&peer, &it));
-        let Answer { digests, reporters, reports } =
+        let Answer { digests, reporters, reports, .. } =
             self.use_here(&request, &is_shown).await.map_err(io::Error::other)?;
         let mut frames: Vec<_> =
             Vec::from_iter(digests).chunks(IN_FRAME).map(|it| Frame::Digests(it.to_vec())).collect();

@@ -1,7 +1,7 @@
 //! Releases: moving a tag and taking it back, at all sites or at some. `sites` asks each site what it serves.
 
 mod kind;
-mod sites;
+pub(crate) mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -373,7 +373,7 @@ impl Placement {
     }
 
     /// The sites that may serve a repository, by name.
-    async fn serving_sites(&self, project: &model::ProjectEntry, name: &RepositoryName) -> Vec<PlacedSite> {
+    pub(crate) async fn serving_sites(&self, project: &model::ProjectEntry, name: &RepositoryName) -> Vec<PlacedSite> {
         let view = self.content.placement_view().await;
         let placement = view.for_project(project);
         let residency = placement.residency(name.path());
@@ -417,7 +417,7 @@ impl Placement {
     }
 
     /// The tags of these versions, apart from `tag`.
-    fn version_names(
+    pub(crate) fn version_names(
         &self,
         name: &RepositoryName,
         tag: &Tag,

@@ -1,6 +1,6 @@
-//! The version of a tag that each site serves, by the site's own answer.
+//! The version of a tag that each site serves, by the site's report or its answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,8 @@ use site::SiteFilter;
 use site::rpc::{Callers, FanOut, Message, PeerProtocol, PeerProtocols, Route};
 
 use crate::Placement;
+use crate::reports::Section;
+use crate::rollout::Reach;
 
 const SERVED_TAG: PeerProtocol<(ScopeId, RepositoryName, Tag), ServedTag> = PeerProtocol {
     head: "served-tag/1",
@@ -36,10 +38,14 @@ const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(15) }
 /// The most versions in use that a site names.
 const MAX_IN_USE: usize = 16;
 
-/// A site's answer.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// The most wanted tags in a site's report, and the most overridden ones.
+pub(crate) const REPORTED_TAGS: usize = 32;
+const REPORTED_OVERRIDES: usize = 256;
+
+/// A tag at one site.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct ServedTag {
+pub(crate) struct ServedTag {
     /// The version that its records call for.
     expected: Option<Digest>,
     served: Option<Digest>,
@@ -112,41 +118,80 @@ impl Placement {
         })
     }
 
-    /// Asks the sites that may be online, metered ones only with `metered`.
+    /// The overridden and the newest wanted tags for this site's report, and whether any are left out.
+    #[base::boxed]
+    pub(crate) async fn tag_sections(&self) -> (Vec<Section>, bool) {
+        let (changeovers, wanted) = (self.registry.changeovers(), self.wanted_tags());
+        let mut is_truncated =
+            wanted.len() > REPORTED_TAGS || !changeovers.as_ref().is_ok_and(|all| all.len() <= REPORTED_OVERRIDES);
+        let mut changeovers = changeovers.unwrap_or_default();
+        changeovers.sort_by_key(|it| it.ended.is_some());
+        let overridden = changeovers.into_iter().take(REPORTED_OVERRIDES).map(|it| (it.repository, it.tag));
+        let mut sections = Vec::new();
+        for (name, tag) in BTreeSet::from_iter(overridden.chain(wanted.into_iter().take(REPORTED_TAGS))) {
+            let scope = self.model.read(|snapshot| snapshot.project_of_repository(&name).map(|it| it.scope));
+            match (scope, self.served_here(&name, &tag).await) {
+                (Some(scope), Ok(served)) => sections.push(Section::Tag(scope, name, tag, served)),
+                (None, _) | (_, Err(_)) => is_truncated = true,
+            }
+            tokio::task::yield_now().await;
+        }
+        (sections, is_truncated)
+    }
+
+    /// The states of the sites, by node.
+    pub(crate) async fn site_overviews(&self) -> BTreeMap<NodeKey, SiteOverview> {
+        let sites = self.site.site_states().await.sites.into_iter();
+        sites.filter_map(|it| Some((it.node.parse().ok()?, it))).collect()
+    }
+
+    /// The tag at each site. Within `reach`, a site is asked unless it has reported on the expected version.
     pub(crate) async fn served_at_sites(
         &self,
         project: &ProjectEntry,
         (name, tag): (&RepositoryName, &Tag),
-        metered: bool,
+        (overviews, reach): (&BTreeMap<NodeKey, SiteOverview>, Reach),
         filter: Option<&SiteFilter>,
     ) -> Result<Vec<TagSite>, ArtifactError> {
         let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
-        let (mut sites, shown) = (self.serving_sites(project, name).await, self.site.shown().await.sites);
+        let (mut sites, received) = (self.serving_sites(project, name).await, self.received_reports());
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
-        let overviews: BTreeMap<NodeKey, SiteOverview> =
-            shown.into_iter().filter(|it| !it.here).filter_map(|it| Some((it.node.parse().ok()?, it))).collect();
-        let is_asked = |key: &NodeKey| overviews.get(key).is_some_and(|it| it.may_answer() && (metered || !it.metered));
-        let (asked, request) =
-            (sites.iter().map(|site| site.key).filter(is_asked).collect(), (project.scope, name.clone(), tag.clone()));
+        let mut reported = BTreeMap::new();
+        for (site, section) in self.reported_sections(&Section::tag_key(project.scope, name, tag))? {
+            let report = received
+                .get(&site)
+                .filter(|it| it.is_current() && overviews.get(&site).is_some_and(|it| it.is_online()));
+            if let (Some(report), Section::Tag(.., served)) = (report, section) {
+                reported.insert(site, (served, report.at));
+            }
+        }
+        let asked = sites.iter().filter(|site| {
+            let expected = override_at(&overrides, site).map_or(digest, |it| it.digest);
+            let is_known = reported.get(&site.key).is_some_and(|(served, _)| served.expected == expected);
+            overviews.get(&site.key).is_some_and(|it| !it.here && reach.asks(it, is_known))
+        });
+        let (asked, request) = (asked.map(|site| site.key).collect(), (project.scope, name.clone(), tag.clone()));
         let mut answers =
             ROUND.call_many(&*self.clock, asked, |site| self.site.call(&SERVED_TAG, site, &request)).await;
         answers.insert(self.site.records().present().me(), Ok(self.served_here(name, tag).await?));
         let rows = sites.into_iter().map(|site| {
-            let (winner, overview, answer) =
-                (override_at(&overrides, &site), overviews.get(&site.key), answers.remove(&site.key));
+            let (winner, overview) = (override_at(&overrides, &site), overviews.get(&site.key).filter(|it| !it.here));
+            let (served, as_of) = reported.remove(&site.key).filter(|_| !answers.contains_key(&site.key)).unzip();
+            let answer = answers.remove(&site.key).or(served.map(Ok));
             let expected = winner.map_or(digest, |it| it.digest);
             let (state, reason) = match &answer {
                 Some(Ok(answer)) => answer.state(expected, winner.is_some()),
                 Some(Err(site::rpc::CallError::Unreachable(_))) => (State::Unknown, Some("it did not answer".into())),
                 Some(Err(error)) => (State::Unknown, Some(error.to_string())),
                 None if overview.is_some_and(SiteOverview::may_answer) => {
-                    (State::Unknown, Some("it is metered, and was not asked".into()))
+                    (State::Unknown, Some("it has not reported on this tag".into()))
                 }
                 None => (State::Offline, Some("it can't be reached, and may serve an earlier version".into())),
             };
             let ServedTag { served, stored, in_use, in_use_stale, .. } =
                 answer.and_then(Result::ok).unwrap_or_default();
             TagSite {
+                region: site.region().to_owned(),
                 site: site.name,
                 state,
                 site_state: overview.map_or(SiteState::Online, SiteOverview::state),
@@ -159,6 +204,7 @@ impl Placement {
                 last_contact: overview.and_then(|it| it.last_contact),
                 in_use,
                 in_use_stale,
+                as_of,
             }
         });
         Ok(rows.collect())
@@ -183,13 +229,13 @@ impl Placement {
             return Err(ArtifactError::UnknownArtifact);
         }
         let previous = self.previous_version(name, tag).await?;
-        let mut sites = self.served_at_sites(permit.project(), (name, tag), metered, filter).await?;
+        let known = (&self.site_overviews().await, Reach::of(metered));
+        let mut sites = self.served_at_sites(permit.project(), (name, tag), known, filter).await?;
         let (usage, project) = (Permission::new(Resource::Log, Verb::List), AccessTarget::Project(permit.name()));
         if !self.model.read(|snapshot| rights::allows(snapshot, permit.holder(), usage, project)) {
             sites.iter_mut().for_each(|it| (it.in_use, it.in_use_stale) = (None, false));
         }
-        let mut named: std::collections::BTreeSet<_> =
-            overrides.iter().map(|it| it.digest).chain([digest, previous]).flatten().collect();
+        let mut named: BTreeSet<_> = overrides.iter().map(|it| it.digest).chain([digest, previous]).flatten().collect();
         named.extend(sites.iter().flat_map(|it| it.in_use.iter().flatten().chain(&it.served)));
         let versions = self.version_names(name, tag, named)?;
         let overrides = overrides.iter().filter(|_| release.is_some()).map(super::kind::to_response).collect();

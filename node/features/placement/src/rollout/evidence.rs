@@ -26,6 +26,8 @@ pub(super) enum Answer {
 pub(super) struct Evidence {
     pub(super) answer: Answer,
     pub(super) report: Option<ImageReport>,
+    /// Whether the site sends a report when its progress changes.
+    pub(super) is_reporting: bool,
     /// Whether a policy sends the image there.
     pub(super) is_wanted: bool,
     /// The reason why it can never arrive.
@@ -44,11 +46,21 @@ impl Evidence {
         }
     }
 
+    /// Whether the site's report tells that it stores the image, or why it does not.
+    pub(super) fn has_reported(&self) -> bool {
+        self.is_reporting && self.report.as_ref().is_some_and(|it| it.is_stored == Some(true) || it.activity.is_some())
+    }
+
+    /// Whether the site's last report is known to lack the image.
+    fn is_new(&self) -> bool {
+        self.report.as_ref().is_some_and(|it| it.is_stored == Some(false))
+    }
+
     /// The state of an image that is not known to be stored, with the reason.
     fn shortfall(&self, site: &SiteOverview) -> (State, &str) {
         let has_answered = matches!(self.answer, Answer::Incomplete(_));
         let activity = self.report.as_ref().and_then(|report| Some((report.activity?, report.error.as_deref())));
-        let has_news = activity.is_some() && self.report.as_ref().is_some_and(|report| report.is_current);
+        let has_news = self.is_reporting || activity.is_some() && self.report.as_ref().is_some_and(|it| it.is_current);
         if let Some(obstacle) = &self.obstacle {
             return (State::Failing, obstacle);
         } else if let Some(Refusal { kind, reason }) = &self.refusal {
@@ -65,6 +77,9 @@ impl Evidence {
             Some((state, error)) if state.is_failure() => (State::Failing, error.unwrap_or(state.words())),
             Some((ReplicationState::Copying, error)) => (State::Copying, error.unwrap_or("downloading")),
             Some((state, _)) => (State::Waiting, state.words()),
+            None if !has_answered && self.is_reporting && self.is_wanted && self.is_new() => {
+                (State::Waiting, "it has not reported its progress yet")
+            }
             None if !has_answered => (State::Unknown, "it has not reported on this image"),
             None if self.is_wanted => (State::Waiting, "it has not reported its progress yet"),
             None => (State::Waiting, "no policy sends it there; a pull fetches it"),
@@ -86,13 +101,14 @@ impl Evidence {
         bytes.filter(|bytes| *bytes > 0)
     }
 
-    pub(super) fn row(&self, site: &SiteOverview) -> RolloutSite {
+    pub(super) fn row(&self, site: &SiteOverview, region: &str) -> RolloutSite {
         let (state, reason) = (!self.is_stored()).then(|| self.shortfall(site)).unzip();
         let (state, report) = (state.unwrap_or(State::Stored), self.report.as_ref());
         let may_not_know = !site.may_answer() && self.refusal.as_ref().is_some_and(|it| it.kind == RefusalKind::Final);
         let doubt = if may_not_know { "; the site is offline, and may still serve it" } else { "" };
         RolloutSite {
             site: site.site.clone(),
+            region: region.into(),
             state,
             site_state: site.state(),
             override_digest: None,
@@ -137,12 +153,12 @@ mod tests {
             (&distant, Answer::Stored, lacks(ReplicationState::Failing), (State::Stored, Some(0))),
         ] {
             let evidence = Evidence { answer, report, is_wanted: true, size: Some(9), ..Evidence::default() };
-            let row = evidence.row(site);
+            let row = evidence.row(site, "");
             assert_eq!((row.state, row.missing_bytes), expected, "{evidence:?}");
             assert_eq!(row.reason.is_none(), row.state == State::Stored);
             for (kind, state) in [(RefusalKind::Unchecked, State::Unknown), (RefusalKind::Final, State::Failing)] {
                 let refusal = Some(Refusal { kind, reason: String::new() });
-                assert_eq!(Evidence { refusal, ..evidence.clone() }.row(site).state, state);
+                assert_eq!(Evidence { refusal, ..evidence.clone() }.row(site, "").state, state);
             }
         }
     }

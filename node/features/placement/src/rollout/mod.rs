@@ -7,7 +7,7 @@ mod tags;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
+use api_types::fleet::{RecentRollouts, Rollout};
 use auth::policy::{FleetPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
@@ -19,7 +19,8 @@ use site::SiteFilter;
 
 use crate::Placement;
 use crate::sync::cached::bare_image;
-use survey::{Reach, Survey};
+pub(crate) use survey::Reach;
+use survey::{Survey, tally};
 
 /// Rollouts in a list: by default, and at most.
 const RECENT: usize = 5;
@@ -50,6 +51,13 @@ pub struct RolloutQuery<'a> {
     pub limit: Option<usize>,
 }
 
+impl RolloutQuery<'_> {
+    fn includes(&self, name: &RepositoryName) -> bool {
+        self.project.is_none_or(|project| name.project().as_str() == project)
+            && self.repository.is_none_or(|part| name.as_str().contains(part))
+    }
+}
+
 /// An image with the rules that select it.
 #[derive(Debug)]
 struct Release<'a> {
@@ -66,7 +74,7 @@ pub(crate) fn sends(rule: &PlacementRule) -> bool {
 }
 
 impl Placement {
-    /// The rollout of one image. Sites that may be online are asked, metered ones only with `metered`.
+    /// The rollout of one image. With `metered` all sites are asked, otherwise only unmetered ones without a report on it.
     pub async fn rollout(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
@@ -88,20 +96,18 @@ impl Placement {
         if !release.rules.is_empty() {
             self.refresh_reports().await;
         }
-        let reach = if metered { Reach::All } else { Reach::Unmetered };
-        let survey = Survey::new(self, &view, reach, options.map(|options| &options.permit)).await;
-        let rollout = survey.rollout(project, &release, options.and_then(|it| it.sites.as_ref())).await?;
-        Ok(match reference {
-            Reference::Tag(tag) => {
-                let (rollout, filter) =
-                    (Rollout { tag: Some(tag.to_string()), ..rollout }, options.and_then(|it| it.sites.as_ref()));
-                self.with_overrides(rollout, project, (name, tag), (metered, filter)).await?
-            }
-            Reference::Digest(_) => rollout,
-        })
+        let survey = Survey::new(self, &view, Reach::of(metered), options.map(|options| &options.permit)).await;
+        let filter = options.and_then(|it| it.sites.as_ref());
+        let mut rollout = survey.rollout(project, &release, filter).await?;
+        if let Reference::Tag(tag) = reference {
+            rollout.tag = Some(tag.to_string());
+            let known = (&survey.overviews, Reach::of(metered));
+            rollout = self.with_overrides(rollout, project, (name, tag), known, filter).await?;
+        }
+        Ok(tally(rollout, None))
     }
 
-    /// The newest images that policies send to sites, by the sites' reports.
+    /// The newest images that policies send to sites, and the tag overrides, by the sites' reports.
     pub async fn recent_rollouts(
         &self,
         permit: &FleetPermit,
@@ -112,10 +118,7 @@ impl Placement {
         // After a timeout the previous comparison counts: reading a large repository here would take as long as comparing it.
         self.catch_up().await;
         let (mut names, mut newest) = (self.repositories_by_release(), Vec::new());
-        names.retain(|name| {
-            query.project.is_none_or(|project| name.project().as_str() == project)
-                && query.repository.is_none_or(|part| name.as_str().contains(part))
-        });
+        names.retain(|name| query.includes(name));
         for name in names.iter().take(limit) {
             let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
                 continue;
@@ -133,12 +136,11 @@ impl Placement {
         }
         let (survey, mut rollouts) = (Survey::new(self, &view, Reach::Here, Some(permit)).await, Vec::new());
         for (project, release) in &newest {
-            let mut rollout = survey.rollout(project, release, query.sites).await?;
-            rollout.sites.retain(|site| site.state != RolloutState::Stored);
-            rollout.sites.truncate(NAMED);
-            rollouts.extend(rollout.targeted.then_some(rollout));
+            let rollout = survey.rollout(project, release, query.sites).await?;
+            rollouts.extend(rollout.targeted.then(|| tally(rollout, Some(NAMED))));
         }
-        Ok(RecentRollouts { rollouts })
+        let (overrides, more_overrides) = self.override_rollouts(&survey, query).await?;
+        Ok(RecentRollouts { rollouts, overrides, more_overrides })
     }
 
     /// The reasons, as a rollout gives them, why a site lacks these images. Those that no policy sends there have none.

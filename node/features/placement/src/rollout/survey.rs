@@ -1,8 +1,9 @@
 //! Gathers the evidence for rollouts: the sites' states, their reports, and their answers. It lives for one request.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::fleet::{Rollout, RolloutState};
+use api_types::fleet::{RegionRollout, Rollout, RolloutState};
 use api_types::placement::HeldState;
 use api_types::sites::SiteOverview;
 use auth::policy::FleetPermit;
@@ -20,8 +21,9 @@ use super::evidence::{Answer, Evidence};
 use crate::Placement;
 use crate::holders::TIMEOUT;
 use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
+use crate::reports::ReceivedReports;
+use crate::reports::polls::SiteVersions;
 use crate::site_list::natural;
-use crate::sync::collect::SiteVersions;
 use crate::sync::last_known::LastReports;
 
 /// Most sites that are asked although they have reported the image as stored.
@@ -29,10 +31,21 @@ const RECHECKED: usize = 64;
 
 /// The sites that a survey asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(crate) enum Reach {
     Here,
-    Unmetered,
+    /// Those whose report lacks the answer, unless they are metered.
+    Unreported,
     All,
+}
+
+impl Reach {
+    pub(crate) const fn of(metered: bool) -> Self {
+        if metered { Self::All } else { Self::Unreported }
+    }
+
+    pub(crate) fn asks(self, site: &SiteOverview, has_reported: bool) -> bool {
+        site.may_answer() && (self == Self::All || self == Self::Unreported && !site.metered && !has_reported)
+    }
 }
 
 pub(super) struct Survey<'a> {
@@ -41,14 +54,16 @@ pub(super) struct Survey<'a> {
     reach: Reach,
     /// Whether the caller may see the names of policies and the texts of errors.
     shows_details: bool,
-    overviews: BTreeMap<NodeKey, SiteOverview>,
+    pub(super) overviews: BTreeMap<NodeKey, SiteOverview>,
     reports: LastReports,
+    received: ReceivedReports,
     versions: SiteVersions,
 }
 
 /// A site that counts, with the parts that it should store.
-struct Target {
-    site: SiteOverview,
+struct Target<'a> {
+    site: Cow<'a, SiteOverview>,
+    region: &'a str,
     parts: Vec<PartId>,
     evidence: Evidence,
 }
@@ -59,14 +74,28 @@ fn refusal_everywhere(version: LocalVersion) -> Option<Refusal> {
     version.refusal.or(defect.map(|it| Refusal { kind: RefusalKind::LacksEvidence, reason: it.to_string() }))
 }
 
-/// Sorts and counts the sites of a rollout.
-pub(super) fn tally(mut rollout: Rollout) -> Rollout {
-    use RolloutState::{Copying, Failing, Offline, Stored, Unknown, Waiting};
+/// Counts and sorts the sites of a rollout. With `named`, it keeps only so many, of those that lack the image.
+pub(super) fn tally(mut rollout: Rollout, named: Option<usize>) -> Rollout {
+    let (mut regions, mut all) = (BTreeMap::<&str, RegionRollout>::new(), RegionRollout::default());
+    for site in &rollout.sites {
+        for counts in [regions.entry(&site.region).or_default(), &mut all] {
+            counts.total += 1;
+            *match site.state {
+                RolloutState::Stored => &mut counts.stored,
+                RolloutState::Copying => &mut counts.copying,
+                RolloutState::Waiting => &mut counts.waiting,
+                RolloutState::Failing => &mut counts.failing,
+                RolloutState::Offline => &mut counts.offline,
+                RolloutState::Unknown => &mut counts.unknown,
+            } += 1;
+        }
+    }
+    let regions = regions.into_iter().map(|(region, it)| RegionRollout { region: region.into(), ..it }).collect();
+    rollout.sites.retain(|site| named.is_none() || site.state != RolloutState::Stored);
     rollout.sites.sort_by_cached_key(|site| (site.state, natural(&site.site)));
-    let count = |state| rollout.sites.iter().filter(|site| site.state == state).count() as u64;
-    let [stored, copying, waiting, failing, offline, unknown] =
-        [Stored, Copying, Waiting, Failing, Offline, Unknown].map(count);
-    Rollout { total: rollout.sites.len() as u64, stored, copying, waiting, failing, offline, unknown, ..rollout }
+    rollout.sites.truncate(named.unwrap_or(usize::MAX));
+    let RegionRollout { total, stored, copying, waiting, failing, offline, unknown, .. } = all;
+    Rollout { total, stored, copying, waiting, failing, offline, unknown, regions, ..rollout }
 }
 
 impl<'a> Survey<'a> {
@@ -77,11 +106,11 @@ impl<'a> Survey<'a> {
         fleet: Option<&FleetPermit>,
     ) -> Self {
         let (reports, versions) = (placement.known_reports(view).await, placement.site_versions());
-        let sites = placement.site.shown().await.sites;
-        let overviews = sites.into_iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
-        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, versions }
+        let (overviews, received) = (placement.site_overviews().await, placement.received_reports());
+        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, received, versions }
     }
 
+    /// The result is not counted yet: see [`tally`].
     pub(super) async fn rollout(
         &self,
         project: &ProjectEntry,
@@ -148,15 +177,15 @@ impl<'a> Survey<'a> {
             } else {
                 ledger.platform_warning(&parts).map(str::to_owned)
             };
-            targets.insert(site.key, Target { site: overview, parts, evidence });
+            targets.insert(site.key, Target { site: overview, region: site.region(), parts, evidence });
         }
         // Sites tell nothing about a repository to one outside its regions.
         if self.placement.projects.check_region(name).is_ok() {
             self.ask(&ledger, &allowed, &mut targets).await?;
         }
-        let sites = targets.values().map(|target| target.evidence.row(&target.site)).collect();
+        let sites = targets.values().map(|target| target.evidence.row(&target.site, target.region)).collect();
         let policies: BTreeSet<_> = wanted.values().flatten().map(|rule| &rule.policy().name).collect();
-        Ok(tally(Rollout {
+        Ok(Rollout {
             repository: name.to_string(),
             tag: image.tags.first().cloned(),
             digest: image.digest.to_string(),
@@ -166,14 +195,14 @@ impl<'a> Survey<'a> {
             targeted: filter.is_some() || is_sent,
             sites,
             ..Rollout::default()
-        }))
+        })
     }
 
     /// The reason why a site that is known to lack an image lacks it; `None` if no rule sends it there.
     pub(super) fn reason_at(&self, site: &NodeKey, project: &ProjectEntry, release: &Release<'_>) -> Option<String> {
         let reported = self.reported(site, project, release, self.wanted(project, release).get(site)?);
         let overview = self.overview(self.view.sites().iter().find(|it| it.key == *site)?);
-        Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview).reason
+        Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview, "").reason
     }
 
     /// The sites to which rules send the image, each with those rules.
@@ -192,13 +221,14 @@ impl<'a> Survey<'a> {
     }
 
     /// A node that is in no mesh has no overview of itself.
-    fn overview(&self, site: &PlacedSite) -> SiteOverview {
-        self.overviews.get(&site.key).cloned().unwrap_or_else(|| SiteOverview {
+    fn overview(&self, site: &PlacedSite) -> Cow<'_, SiteOverview> {
+        let lone = || SiteOverview {
             site: site.name.clone(),
             here: site.key == *self.view.me(),
             standing: "in".into(),
             ..SiteOverview::default()
-        })
+        };
+        self.overviews.get(&site.key).map_or_else(|| Cow::Owned(lone()), Cow::Borrowed)
     }
 
     /// Policies came with 0.3, and those of proxy caches with 0.4.
@@ -230,7 +260,8 @@ impl<'a> Survey<'a> {
         if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
             (report.error, report.pending_bytes) = (None, None);
         }
-        Evidence { report, is_wanted: !rules.is_empty(), ..Evidence::default() }
+        let is_reporting = self.received.get(site).is_some_and(|it| !it.is_overdue);
+        Evidence { report, is_reporting, is_wanted: !rules.is_empty(), ..Evidence::default() }
     }
 
     /// Asks the sites in batches, the doubtful ones first. No batch begins after the time of two answers.
@@ -238,12 +269,11 @@ impl<'a> Survey<'a> {
         &self,
         ledger: &PartLedger,
         allowed: &BTreeSet<NodeKey>,
-        targets: &mut BTreeMap<NodeKey, Target>,
+        targets: &mut BTreeMap<NodeKey, Target<'_>>,
     ) -> Result<(), ArtifactError> {
         let (mut asked, mut stored) = (Vec::new(), Vec::new());
         for (key, Target { site, evidence, .. }) in targets.iter().filter(|(key, _)| allowed.contains(*key)) {
-            let is_in_reach = self.reach == Reach::All || self.reach == Reach::Unmetered && !site.metered;
-            if site.here || is_in_reach && site.may_answer() {
+            if site.here || self.reach.asks(site, site.is_online() && evidence.has_reported()) {
                 if evidence.is_stored() { &mut stored } else { &mut asked }.push(*key);
             }
         }

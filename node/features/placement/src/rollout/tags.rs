@@ -1,13 +1,16 @@
 //! Rollouts of tags that differ by site, and the status of the tags in a list.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::fleet::{Rollout, RolloutSite, RolloutState as State};
+use api_types::fleet::{OverrideRollout, Rollout, RolloutSite, RolloutState as State};
 use api_types::inspect::RepositoryTag;
-use api_types::release::{TagReach, TagSiteState, TagStatus};
+use api_types::release::{TagReach, TagSite, TagSiteState, TagStatus};
+use api_types::sites::SiteOverview;
 use auth::policy::{AdminPermit, ProjectPermit};
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
+use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
@@ -17,7 +20,34 @@ use site::SiteFilter;
 use storage::error::InternalError;
 
 use super::survey::{Reach, Survey, tally};
+use super::{MAX_RECENT, NAMED, RolloutQuery};
 use crate::Placement;
+
+/// A site's row in the rollout of the version that it should serve.
+fn to_row(site: TagSite) -> RolloutSite {
+    let state = match site.state {
+        TagSiteState::Serving => State::Stored,
+        TagSiteState::Changing => State::Waiting,
+        TagSiteState::Failing => State::Failing,
+        TagSiteState::Offline => State::Offline,
+        TagSiteState::Unknown => State::Unknown,
+    };
+    let TagSite { site, region, site_state, expected, overridden, reason, last_contact, as_of, .. } = site;
+    let override_digest = expected.filter(|_| overridden).map(|it| it.to_string());
+    let missing_bytes = (state == State::Stored).then_some(0);
+    RolloutSite {
+        site,
+        region,
+        state,
+        site_state,
+        override_digest,
+        reason,
+        last_contact,
+        missing_bytes,
+        until: None,
+        as_of,
+    }
+}
 
 impl Placement {
     /// The time at which an override of a tag was last set or ended.
@@ -50,38 +80,63 @@ impl Placement {
         mut rollout: Rollout,
         project: &ProjectEntry,
         (name, tag): (&RepositoryName, &Tag),
-        (metered, filter): (bool, Option<&SiteFilter>),
+        known: (&BTreeMap<NodeKey, SiteOverview>, Reach),
+        filter: Option<&SiteFilter>,
     ) -> Result<Rollout, ArtifactError> {
         let Some(changed) = self.last_override(project.scope, name, tag)? else { return Ok(rollout) };
         let mut rows: BTreeMap<_, _> = rollout.sites.drain(..).map(|row| (row.site.clone(), row)).collect();
-        for site in self.served_at_sites(project, (name, tag), metered, filter).await? {
-            let state = match site.state {
-                TagSiteState::Serving => State::Stored,
-                TagSiteState::Changing => State::Waiting,
-                TagSiteState::Failing => State::Failing,
-                TagSiteState::Offline => State::Offline,
-                TagSiteState::Unknown => State::Unknown,
-            };
-            let is_silent = matches!(state, State::Offline | State::Unknown);
+        for site in self.served_at_sites(project, (name, tag), known, filter).await? {
+            let (is_overridden, served) = (site.overridden, to_row(site));
+            let is_silent = matches!(served.state, State::Offline | State::Unknown);
             let is_unproven = |row: &RolloutSite| {
-                row.state == State::Stored && state != State::Stored && !(is_silent && row.as_of > Some(changed))
+                row.state == State::Stored && served.state != State::Stored && !(is_silent && row.as_of > Some(changed))
             };
-            if site.overridden || rows.get(&site.site).is_some_and(is_unproven) {
-                let row = RolloutSite {
-                    site: site.site.clone(),
-                    state,
-                    site_state: site.site_state,
-                    override_digest: site.expected.filter(|_| site.overridden).map(|it| it.to_string()),
-                    reason: site.reason,
-                    last_contact: site.last_contact,
-                    missing_bytes: (state == State::Stored).then_some(0),
-                    until: None,
-                    as_of: None,
-                };
-                rows.insert(site.site, row);
+            if is_overridden || rows.get(&served.site).is_some_and(is_unproven) {
+                rows.insert(served.site.clone(), served);
             }
         }
-        Ok(tally(Rollout { sites: rows.into_values().collect(), ..rollout }))
+        Ok(Rollout { sites: rows.into_values().collect(), ..rollout })
+    }
+
+    /// The newest canaries and holds at their sites, and the number of older ones.
+    #[base::boxed]
+    pub(super) async fn override_rollouts<'a>(
+        &self,
+        survey: &Survey<'a>,
+        query: RolloutQuery<'a>,
+    ) -> Result<(Vec<OverrideRollout>, u64), ArtifactError> {
+        let mut all: Vec<(_, RepositoryName, Tag, _)> = self.model.read(|snapshot| {
+            let named = snapshot.tag_overrides().all().filter_map(|(scope, it)| {
+                let project = snapshot.project_of(scope)?.clone();
+                let name =
+                    format!("{}/{}", project.name, it.repository).parse().ok().filter(|it| query.includes(it))?;
+                Some((project, name, it.tag.parse().ok()?, it.clone()))
+            });
+            named.collect()
+        });
+        all.sort_by_key(|(.., it)| (it.hold, Reverse(it.updated)));
+        let (more, mut rollouts) = (all.len().saturating_sub(MAX_RECENT) as u64, Vec::new());
+        for (project, name, tag, it) in all.into_iter().take(MAX_RECENT) {
+            let (Some(digest), Ok(own)) = (it.digest, SiteFilter::parse(&it.sites)) else { continue };
+            let (known, filter) = ((&survey.overviews, Reach::Here), query.sites.or(Some(&own)));
+            let mut sites = self.served_at_sites(&project, (&name, &tag), known, filter).await?;
+            sites.retain(|site| site.override_id == Some(it.id));
+            if !sites.is_empty() {
+                let version_tags = self.version_names(&name, &tag, [digest].into())?.into_values().flatten().collect();
+                let rollout = Rollout {
+                    repository: name.to_string(),
+                    tag: Some(it.tag),
+                    digest: digest.to_string(),
+                    pushed: it.updated,
+                    targeted: true,
+                    sites: sites.into_iter().map(to_row).collect(),
+                    ..Rollout::default()
+                };
+                let rollout = tally(rollout, Some(NAMED));
+                rollouts.push(OverrideRollout { at: it.sites, hold: it.hold, version_tags, rollout });
+            }
+        }
+        Ok((rollouts, more))
     }
 
     /// Gives each of a page of tags its status, apart from scans. The reach comes from reports.
@@ -103,7 +158,8 @@ impl Placement {
             }
             let survey = Survey::new(self, &view, Reach::Here, admin.map(|permit| &**permit)).await;
             for release in &releases {
-                let Rollout { stored, total, targeted, .. } = survey.rollout(permit.project(), release, None).await?;
+                let rollout = survey.rollout(permit.project(), release, None).await?;
+                let Rollout { stored, total, targeted, .. } = tally(rollout, Some(0));
                 reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));
             }
         }

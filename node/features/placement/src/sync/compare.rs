@@ -18,10 +18,11 @@ use super::last_known::MAX_NAMED;
 use super::work_queue::{Attempts, Missing, Share};
 use super::{NEWEST, PolicyKey};
 use crate::Placement;
+use crate::release::sites::REPORTED_TAGS;
 use crate::rollout::sends;
 
 /// A hash that is the same in all versions.
-pub(super) fn fingerprint(value: &impl serde::Serialize) -> u64 {
+pub(crate) fn fingerprint(value: &impl serde::Serialize) -> u64 {
     blake3::hash(&serde_json::to_vec(value).unwrap_or_default())
         .as_bytes()
         .first_chunk()
@@ -130,6 +131,12 @@ impl Placement {
                     share.held.insert(image.digest, image.pushed);
                 }
             }
+            let is_wanted =
+                |it: &&PlacedImage| share.held.contains_key(&it.digest) || share.missing.contains_key(&it.digest);
+            let tags =
+                selected.iter().copied().filter(is_wanted).flat_map(|it| it.tags.iter().map(|tag| (it.pushed, tag)));
+            let tags = tags.filter_map(|(at, tag)| Some((at, tag.parse().ok()?)));
+            share.tags = tags.take(if is_cache { 0 } else { REPORTED_TAGS + 1 }).collect();
             self.judge_newest(name, images, rule, share).await?;
             if is_cache && rule.is_active() && view.site(view.me()).is_some_and(|here| rule.selects_site(here)) {
                 self.note_unresolved_tags(name, rule, share);

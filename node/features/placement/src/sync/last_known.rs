@@ -36,7 +36,7 @@ const WALK: Duration = Duration::from_secs(3);
 
 /// The newest images that a site stores for a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredImages {
+pub(crate) struct StoredImages {
     hashes: Vec<u64>,
     /// Those of them that did not pass its gates and blocks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -136,7 +136,7 @@ pub(crate) struct LastReports {
 }
 
 impl LastReports {
-    fn get(&self, site: &NodeKey, key: &PolicyKey) -> Option<&LastReport> {
+    pub(super) fn get(&self, site: &NodeKey, key: &PolicyKey) -> Option<&LastReport> {
         self.sites.get(site)?.get(key)
     }
 
@@ -165,9 +165,13 @@ impl LastReports {
             )
         };
         if self.get(&site, &key).is_none_or(|old| essence(old) != essence(&report) || report.at > old.at.plus(RENEW)) {
-            self.sites.entry(site).or_default().insert(key, report);
-            self.changed.insert(site);
+            self.replace(site, key, report);
         }
+    }
+
+    pub(super) fn replace(&mut self, site: NodeKey, key: PolicyKey, report: LastReport) {
+        self.sites.entry(site).or_default().insert(key, report);
+        self.changed.insert(site);
     }
 
     /// Whether polling the site again would probably return nothing new. A waiting site is polled after `again`.

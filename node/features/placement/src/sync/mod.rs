@@ -3,24 +3,22 @@
 //! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
 //! changed repository (`compare`). The result goes into the `work_queue`. While a policy has work, a
 //! `job` claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
-//! budget (`meter`). `status` reports on this site, and `delivery` sends that to the authorities. `last_known` stores
-//! the reports of others, and `totals` sums them up. `sites` polls for reports, and `collect` does so for those that are
-//! missing. `cached` adapts all this to proxy caches.
+//! budget (`meter`). `status` has this site's progress, and `reported` puts that into its report. `last_known` stores
+//! the progress of others, `totals` sums it up, and `sites` asks for it. `cached` adapts all this to proxy caches.
 //!
 //! Only those reports, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
 pub(crate) mod cached;
 mod changes;
-pub(crate) mod collect;
 mod compare;
-mod delivery;
 mod follow;
 mod image;
 pub(crate) mod job;
 pub(crate) mod last_known;
 mod meter;
 mod pulled;
+mod reported;
 pub(crate) mod sites;
 mod starts;
 mod status;
@@ -40,13 +38,14 @@ use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
 use tokio::sync::{Notify, watch};
 
+pub(crate) use self::compare::fingerprint;
 use crate::Placement;
 
 /// The schedule of a policy that only starts manually.
 pub const MANUAL: &str = "manual";
 
 /// The scope of a policy (`None`: the whole mesh) and its id.
-type PolicyKey = (Option<ScopeId>, u32);
+pub(crate) type PolicyKey = (Option<ScopeId>, u32);
 
 /// A key that no policy has: their ids begin at 1.
 const NO_POLICY: PolicyKey = (None, 0);
@@ -65,12 +64,6 @@ pub(super) struct SyncState {
     /// Repositories that were pulled, or checked at their upstream, since the last comparison.
     touched: Mutex<BTreeSet<RepositoryName>>,
     tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
-    /// Signals that this site's reports may have changed.
-    progressed: Notify,
-    /// Orders a round of reports.
-    collect: Notify,
-    /// The end of the last such round.
-    collected: watch::Sender<Option<Duration>>,
     totals: tokio::sync::Mutex<totals::CachedTotals>,
     wake: Notify,
     /// The numbers of catch-up requests made and completed.

@@ -1,4 +1,4 @@
-//! The progress of policies at all sites. Sites are polled on request, and by an authority that lacks their reports.
+//! The progress of policies at all sites. A site is asked unless its stored report has the answer.
 //!
 //! A site reports only on scopes that the requesting site may hold. With each policy it sends a fingerprint of its
 //! state, so that a response which predates a push or an edit is recognised.
@@ -22,12 +22,12 @@ use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 
-use super::collect::VERSION;
 use super::last_known::{LastReport, StoredImages};
 use super::status::MAX_LAGGING;
 use super::work_queue::{PolicyWork, WorkQueue};
 use super::{NO_POLICY, PolicyKey};
 use crate::Placement;
+use crate::reports::polls::VERSION;
 
 const PLACEMENT: PeerProtocol<Question, Report> = PeerProtocol {
     head: "placement/1",
@@ -78,9 +78,9 @@ impl Question {
 
 /// One frame of a response. There is one per requested policy, in the same order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// `None` if the site does not know the policy, or has not evaluated its latest changes.
-    pub(super) basis: Option<u64>,
+    pub(crate) basis: Option<u64>,
     pub(super) figures: PolicyAtSite,
     pub(super) stored: Option<StoredImages>,
     /// The version of the site. Only 0.3.0 answers without it.
@@ -114,10 +114,11 @@ impl WorkQueue {
 
 /// The sites that a round polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(crate) enum Asked {
     All,
+    /// The unmetered sites, apart from those that have reported all as complete.
     Unmetered,
-    /// The unmetered online sites whose last report is out of date, or is this old and not final.
+    /// The unmetered online sites that send no reports, if their last answer is out of date, or is this old and not final.
     Outdated(Duration),
 }
 
@@ -126,7 +127,7 @@ type Answer = Result<BTreeMap<PolicyKey, Report>, State>;
 
 impl Placement {
     /// The policies with this name and project, each with the name of its project.
-    pub(super) fn policies_named(
+    pub(crate) fn policies_named(
         &self,
         name: Option<&str>,
         project: Option<&str>,
@@ -160,7 +161,7 @@ impl Placement {
     }
 
     /// Asks sites for their versions, which come with any report. Sites that the round did not get to are left out.
-    pub(super) async fn ask_versions(&self, sites: Vec<NodeKey>) -> Vec<(NodeKey, Option<String>)> {
+    pub(crate) async fn ask_versions(&self, sites: Vec<NodeKey>) -> Vec<(NodeKey, Option<String>)> {
         let question = Question { policies: vec![(NO_POLICY, Timestamp(0))], start: None };
         let questions = sites.into_iter().map(|site| (site, question.clone())).collect();
         let version = |answer: Answer| {
@@ -189,7 +190,7 @@ impl Placement {
     }
 
     #[base::boxed]
-    pub(super) async fn ask_sites(
+    pub(crate) async fn ask_sites(
         &self,
         mut policies: Vec<(PolicyKey, Option<String>, PlacementRule)>,
         start: Option<Timestamp>,
@@ -208,11 +209,13 @@ impl Placement {
         let shown: BTreeMap<NodeKey, _> =
             shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
         let (began, is_caught_up) = (self.clock.now(), self.catch_up().await);
+        let received = self.received_reports();
+        let is_reporting = |site: &NodeKey| received.get(site).is_some_and(|it| !it.is_overdue);
         for site in view.sites() {
             let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
             let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
             match shown.get(&site.key) {
-                _ if question.policies.is_empty() => {}
+                _ if question.policies.is_empty() || is_background && is_reporting(&site.key) => {}
                 _ if site.key == me => {
                     self.start_as_asked(&question).await;
                     let reports = self.reports(&question, is_caught_up, &|_| true);
@@ -225,17 +228,21 @@ impl Placement {
                 Some(_) | None => questions.push_back((site.key, question)),
             }
         }
-        let bases = self.bases(&policies, &Vec::from_iter(questions.iter().map(|(site, _)| *site)), &may_hold);
-        let mut last =
-            self.last_reports(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()).collect()).await;
-        if let Asked::Outdated(again) = asked {
-            questions.retain(|(site, question)| {
-                !question
-                    .policies
-                    .iter()
-                    .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again)))
-            });
-        }
+        let sites = Vec::from_iter(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()));
+        let (bases, mut last) = (self.bases(&policies, &sites, &may_hold), self.last_reports(sites).await);
+        questions.retain(|(site, question)| {
+            let again = match asked {
+                Asked::Outdated(again) => again,
+                Asked::Unmetered
+                    if is_caught_up && is_reporting(site) && shown.get(site).is_some_and(|it| it.is_online()) =>
+                {
+                    Duration::ZERO
+                }
+                Asked::Unmetered | Asked::All => return true,
+            };
+            let is_known = |(key, _): &(_, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again));
+            !question.policies.iter().all(is_known) || answers.insert(*site, Err(State::NotAsked)).is_some()
+        });
         answers.extend(self.ask_all(questions, turn).await);
         for (site, answer) in answers.iter().filter(|(site, _)| **site != me && is_caught_up) {
             for (key, _, rule) in &policies {
@@ -246,8 +253,14 @@ impl Placement {
             }
         }
         self.save_reports(&view, &last).await;
+        let current = |site: &NodeKey, key: &PolicyKey| {
+            last.get(site, key).filter(|it| is_caught_up && bases.get(&(*site, *key)) == Some(&it.basis))
+        };
         let is_silent = |site: &&PlacedSite| match answers.get(&site.key) {
             Some(Err(State::Away | State::Silent)) => true,
+            Some(Err(State::NotAsked)) => {
+                policies.iter().any(|(key, _, rule)| selects(site, key, rule) && current(&site.key, key).is_none())
+            }
             Some(_) => false,
             None => policies.iter().any(|(key, _, rule)| selects(site, key, rule)),
         };
@@ -273,6 +286,18 @@ impl Placement {
                         let is_doubtful = !current && matches!(figures.state, State::Complete | State::Refused);
                         let state = if is_doubtful { State::CatchingUp } else { figures.state };
                         PolicyAtSite { current, state, as_of: None, ..figures.clone() }
+                    }
+                    Some(Err(State::NotAsked))
+                        if is_reporting(&site.key) && shown.get(&site.key).is_some_and(|it| it.is_online()) =>
+                    {
+                        match (current(&site.key, &key), last.on(&site.key, &key, &rule), known()) {
+                            (Some(it), ..) => PolicyAtSite { current: true, as_of: Some(it.at), ..it.figures.clone() },
+                            // Pushes that the policy does not select leave a metered site's report as it is.
+                            (None, Some(it), now) if (now.wanted, now.held) == (it.figures.wanted, it.figures.held) => {
+                                PolicyAtSite { as_of: Some(it.at), ..it.figures.clone() }
+                            }
+                            (None, _, now) => PolicyAtSite { state: State::CatchingUp, ..now },
+                        }
                     }
                     Some(Err(state)) => PolicyAtSite { state: *state, ..known() },
                     Some(Ok(None)) | None => known(),
@@ -401,7 +426,7 @@ impl Placement {
         question.policies.iter().map(report).collect()
     }
 
-    pub(crate) fn register_reports(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+    pub(crate) fn register_policy_status(self: &Arc<Self>, protocols: &mut PeerProtocols) {
         protocols.add_streaming(&PLACEMENT, self, Self::answer_site);
     }
 

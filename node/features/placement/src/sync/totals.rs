@@ -36,7 +36,8 @@ fn of_policy(report: &LastReport, tally: Option<&Tally>, shared: (u64, u64)) -> 
         Summary::Complete
     };
     let (missing, bytes) = (missing.saturating_sub(shared.0), bytes.saturating_sub(shared.1));
-    SiteReplication { state, wanted, missing_images: Some(missing), missing_bytes: Some(bytes), as_of: Some(report.at) }
+    let (copying, as_of) = (figures.state == State::Copying, Some(report.at));
+    SiteReplication { state, wanted, missing_images: Some(missing), missing_bytes: Some(bytes), copying, as_of }
 }
 
 /// Zero is a result only if every policy is complete.
@@ -51,6 +52,7 @@ fn sum(policies: &[SiteReplication]) -> SiteReplication {
         wanted: total(|it| Some(it.wanted)).unwrap_or(0),
         missing_images: total(|it| it.missing_images),
         missing_bytes: total(|it| it.missing_bytes),
+        copying: policies.iter().any(|it| it.copying),
         as_of: policies.iter().filter_map(|it| it.as_of).min(),
     }
 }

@@ -103,6 +103,8 @@ pub(super) struct Share {
     pub(super) last_release: Option<Timestamp>,
     /// In a large repository, the [`super::NEWEST`] images that the policy selects.
     pub(super) newest: Option<Vec<Digest>>,
+    /// The newest tags of the wanted images, each with the push of its image.
+    pub(super) tags: Vec<(Timestamp, protocol::Tag)>,
 }
 
 impl Share {
@@ -120,6 +122,7 @@ impl Share {
             is_pending: false,
             last_release,
             newest,
+            tags: Vec::new(),
         }
     }
 

@@ -4,6 +4,7 @@
 mod advisories;
 pub(crate) mod export;
 mod follow;
+mod in_use;
 mod index;
 pub(crate) mod overview;
 mod reports;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use api_types::findings::VulnerabilityItem;
 use artifacts::LIST_TAGS;
-use auth::policy::{Permission, ProjectPermit, Resource, SystemPermit, Verb, Visibility, VisibleRepositories};
+use auth::policy::{
+    FleetPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, Visibility, VisibleRepositories,
+};
 use base::workers::yield_now;
 use content::ArtifactError;
 use model::ProjectEntry;
@@ -218,6 +220,13 @@ impl Scanning {
         let repositories = if is_hub { VisibleRepositories::Everything } else { VisibleRepositories::Nothing };
         let projects = self.model.read(|snapshot| snapshot.projects().cloned().collect());
         FindingScope { projects, tags: repositories.clone(), repositories }
+    }
+
+    /// All images, for those who may view the fleet.
+    #[must_use]
+    pub fn fleet_findings(&self, _permit: &FleetPermit) -> FindingScope {
+        let projects = self.model.read(|snapshot| snapshot.projects().cloned().collect());
+        FindingScope { projects, tags: VisibleRepositories::Everything, repositories: VisibleRepositories::Everything }
     }
 
     /// The images of a project in whose repositories the caller has [`READ_FINDINGS`].

@@ -65,6 +65,8 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     // They follow enabled policies, and the example is disabled: see `tests/it/mesh/sync/fleet.rs`.
     "listRollouts",
     "listSites",
+    "getProblemHistory",
+    "listCriticalImagesInUse",
     "getSession",
     "getSeries",
     "getTraffic",

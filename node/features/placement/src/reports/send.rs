@@ -1,0 +1,259 @@
+//! Sends this site's report to each authority: when it changes, and otherwise at long intervals.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base::backoff::Backoff;
+use protocol::identity::NodeKey;
+use protocol::overlay::Role;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use serde_json::json;
+use site::rpc::{CallError, FanOut};
+
+use super::polls::VERSION;
+use super::{MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NodeReport, REPORT, Request, Section, repeat_interval};
+use crate::Placement;
+use crate::in_use::Announced;
+use crate::sync::fingerprint;
+
+/// The delay after a change, so that a short download is reported once: at an ordinary site, and at a metered one.
+const DELAY: Duration = Duration::from_secs(2);
+const METERED_DELAY: Duration = Duration::from_secs(8);
+
+const RETRY: Backoff = Backoff::seconds(4, 600);
+const METERED_RETRY: Backoff = Backoff { factor: 4, ..Backoff::seconds(5, 6 * 3600) };
+
+/// The interval of checks without a signal: while a delivery is pending, and otherwise.
+const RECHECK: Duration = Duration::from_secs(3);
+const ROUTINE: Duration = Duration::from_secs(30);
+
+const ROUND: FanOut = FanOut { concurrency: 8, round: Duration::MAX };
+
+/// The most bytes of policies and sections in one request.
+const MAX_BODIES: usize = 180 * 1024;
+
+/// Hashes of a report's contents, by the haste that their change deserves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Contents {
+    urgent: u64,
+    /// Also the hubs, the disk, and the records from which the policies' progress follows.
+    all: u64,
+    counters: u64,
+}
+
+/// The state of the delivery to one authority.
+#[derive(Clone, Debug, Default)]
+struct Delivery {
+    /// The contents and the time of the last complete delivery.
+    last: Option<(Contents, Duration)>,
+    /// The hashes of the parts that it has stored.
+    stored: BTreeSet<u64>,
+    announced: Announced,
+    failures: u32,
+    due: Duration,
+    /// The contents that it has answered and not stored. Newer ones need not wait for `due`.
+    declined: Option<u64>,
+}
+
+impl Delivery {
+    /// The time at which a request is due. Lesser changes reach an authority a few times a second at most, whatever the
+    /// number of sites, and cause no request on a metered line.
+    fn next(&self, contents: Contents, sites: usize, is_metered: bool) -> Duration {
+        let per_site = |millis: u64| Duration::from_millis(millis * sites as u64);
+        match self.last {
+            _ if self.failures > 0 && self.declined.is_none_or(|it| it == contents.all) => self.due,
+            Some((last, at)) if self.failures == 0 && last.urgent == contents.urgent => match is_metered {
+                false if last.all != contents.all => at + per_site(200),
+                false if last.counters != contents.counters => at + per_site(1000).max(ROUTINE),
+                true | false => at + repeat_interval(sites, is_metered),
+            },
+            Some(_) | None => Duration::ZERO,
+        }
+    }
+}
+
+impl Placement {
+    pub(super) async fn send_reports(&self) {
+        let (mut deliveries, mut pause) = (BTreeMap::<NodeKey, Delivery>::new(), Duration::ZERO);
+        loop {
+            self.clock.within(pause, self.reports.changed.notified()).await;
+            self.clock.sleep(if self.site.is_metered_here() { METERED_DELAY } else { DELAY }).await;
+            let roster = self.site.records().present();
+            let authorities = roster.keys().iter().filter(|it| **it != roster.me() && roster.administers(it));
+            let authorities = Vec::from_iter(authorities.copied());
+            let own = if authorities.is_empty() { Default::default() } else { self.own_report().await };
+            let round = ROUND.call_many(&*self.clock, authorities, |site| {
+                let (mut delivery, own) = (deliveries.get(&site).cloned().unwrap_or_default(), &own);
+                Box::pin(async move { Ok((self.deliver(site, own, &mut delivery).await, delivery)) })
+            });
+            let outcomes = Vec::from_iter(round.await.into_iter().filter_map(|(site, it)| Some((site, it.ok()?))));
+            let next = outcomes.iter().map(|(_, (next, _))| next.saturating_sub(self.clock.monotonic())).min();
+            pause = next.unwrap_or(ROUTINE).clamp(RECHECK, ROUTINE);
+            deliveries = outcomes.into_iter().map(|(site, (_, delivery))| (site, delivery)).collect();
+        }
+    }
+
+    /// The report for an authority of all projects, without the policies. `None`: the sections can't be read.
+    #[base::boxed]
+    async fn own_report(&self) -> (NodeReport, Option<Vec<Section>>) {
+        let picture = match self.site.member() {
+            Some(member) => member.online().await,
+            None => None,
+        };
+        let hubs = picture.iter().flat_map(|it| &it.sites).filter(|it| it.role == Some(Role::Hub));
+        let (hubs, health) = (hubs.map(|it| it.key.to_string()).collect(), self.reports.health.lock().clone());
+        let mut node = NodeReport { version: VERSION.into(), health, hubs, ..NodeReport::default() };
+        let blocks = self.blocks_hash();
+        let Ok(used) = self.digests_in_use(&BTreeSet::new()).await else { return (node, None) };
+        (node.sets, node.has_unplaced) = (self.in_use_figures(), used.contains_key(&None));
+        node.blocks = node.sets.map_or(0, |_| blocks);
+        let (mut sections, mut room) = (Vec::new(), MAX_IN_USE);
+        for (scope, digests) in used {
+            let count = if sections.len() < MAX_PARTS / 2 { digests.len().min(MAX_IN_PROJECT).min(room) } else { 0 };
+            (node.is_use_truncated, room) = (node.is_use_truncated || count < digests.len(), room - count);
+            sections.extend((count > 0).then(|| Section::InUse(scope, digests.into_iter().take(count).collect())));
+        }
+        let (tags, is_truncated) = self.tag_sections().await;
+        node.are_tags_truncated = is_truncated;
+        (node, Some(sections.into_iter().chain(tags).collect()))
+    }
+
+    /// The whole report for one authority, of the projects that both sites may hold.
+    fn request_for(
+        &self,
+        site: &NodeKey,
+        (node, sections): &(NodeReport, Option<Vec<Section>>),
+        is_metered: bool,
+    ) -> (Request, Contents) {
+        let roster = self.site.records().present();
+        let is_shared = |scope: &ScopeId| roster.may_hold(site, scope) && roster.may_hold(&roster.me(), scope);
+        let is_shown = |section: &&Section| match section {
+            Section::InUse(scope, _) => scope.as_ref().map_or(roster.holds_all(site), is_shared),
+            Section::Tag(scope, name, ..) => is_shared(scope) && self.projects.check_region_of(site, name).is_ok(),
+        };
+        let mut node = node.clone();
+        node.health.iter_mut().filter(|_| !roster.holds_all(site)).for_each(|it| it.problems.clear());
+        let bodies = Vec::from_iter(sections.iter().flatten().filter(is_shown).map(|it| (fingerprint(it), json!(it))));
+        let section_hashes = sections.as_ref().map(|_| bodies.iter().map(|(hash, _)| *hash).collect());
+        let reports = self.policy_reports(site);
+        let essences = Vec::from_iter(reports.iter().map(|(essence, ..)| *essence));
+        // Every push changes the basis, also one that the policy does not select.
+        let hashed = reports
+            .into_iter()
+            .take(MAX_PARTS)
+            .map(|(essence, key, report)| (essence ^ report.basis.filter(|_| !is_metered).unwrap_or(0), key, report));
+        let policies = Vec::from_iter(hashed);
+        let policy_hashes = policies.iter().map(|(hash, ..)| *hash).collect();
+        let (counters, urgent) =
+            (self.reports.counters.lock().clone(), fingerprint(&json!([node.urgent_hash(), essences, section_hashes])));
+        let all = fingerprint(&json!([urgent, node.hash(), policy_hashes]));
+        let contents = Contents { urgent, all, counters: counters.values.iter().fold(0, |a, b| b.wrapping_add(a)) };
+        (Request { node, counters, policy_hashes, section_hashes, policies, sections: bodies }, contents)
+    }
+
+    /// Makes a request if one is due. Returns the time of the next.
+    #[base::boxed]
+    async fn deliver(
+        &self,
+        site: NodeKey,
+        own: &(NodeReport, Option<Vec<Section>>),
+        delivery: &mut Delivery,
+    ) -> Duration {
+        let is_metered = self.site.is_metered_here() || self.site.is_metered(&site);
+        let (request, mut contents) = self.request_for(&site, own, is_metered);
+        let (sites, kept) = (self.site.records().present().count(), self.kept_for(&site).await);
+        // Once the allowance is used up, only the images in use are worth a request: they must not be deleted.
+        if self.site.background_paused_until().is_some() {
+            contents.urgent = fingerprint(&request.node.sets);
+        }
+        contents.urgent ^= fingerprint(&kept);
+        let (now, next) = (self.clock.monotonic(), delivery.next(contents, sites, is_metered));
+        if now < next && delivery.failures == 0 {
+            return next;
+        } else if self.site.waits_for_link().await || self.reachable(vec![site]).await.is_empty() {
+            // An outage is no reason to wait once it is over.
+            delivery.due = Duration::ZERO;
+            return now + 3 * RECHECK;
+        } else if now < next {
+            return next;
+        }
+        let (figures, is_read) = (request.node.sets, request.section_hashes.is_some());
+        let is_announced = self.announce_kept(site, kept, &mut delivery.announced).await;
+        let outcome = match self.send_parts(site, request, &mut delivery.stored).await {
+            Err(CallError::Dropped) if is_read => {
+                self.send_figures(site, figures, &mut delivery.announced).await.map(|()| true)
+            }
+            outcome => outcome,
+        };
+        let now = self.clock.monotonic();
+        if is_announced && matches!(outcome, Ok(true)) {
+            (delivery.last, delivery.failures) = (Some((contents, now)), 0);
+        } else {
+            delivery.failures = delivery.failures.saturating_add(1);
+            delivery.due = now + if is_metered { METERED_RETRY } else { RETRY }.delay(delivery.failures);
+            delivery.declined = outcome.is_ok().then_some(contents.all);
+        }
+        delivery.next(contents, sites, is_metered)
+    }
+
+    /// Sends each part that is not `stored` once. Returns whether the authority has all now.
+    async fn send_parts(
+        &self,
+        site: NodeKey,
+        mut request: Request,
+        stored: &mut BTreeSet<u64>,
+    ) -> Result<bool, CallError> {
+        let (policies, sections) = (std::mem::take(&mut request.policies), std::mem::take(&mut request.sections));
+        let all = &request.policy_hashes | &request.section_hashes.clone().unwrap_or_default();
+        let mut sent = BTreeSet::new();
+        loop {
+            let mut room = MAX_BODIES;
+            let mut fits = |hash: u64, bytes: &dyn Fn() -> usize| {
+                let is_due = !stored.contains(&hash) && !sent.contains(&hash);
+                let left = is_due.then(|| room.checked_sub(bytes())).flatten();
+                left.inspect(|left| room = *left).is_some() && sent.insert(hash)
+            };
+            request.sections =
+                sections.iter().filter(|it| fits(it.0, &|| json!(it).to_string().len())).cloned().collect();
+            request.policies =
+                policies.iter().filter(|it| fits(it.0, &|| json!(it).to_string().len())).cloned().collect();
+            let is_empty = request.sections.is_empty() && request.policies.is_empty();
+            let lacking = self.site.call(&REPORT, site, &request).await?;
+            let has_lost_parts = !stored.is_disjoint(&lacking);
+            *stored = &all - &lacking;
+            if (&lacking & &all).is_subset(&sent) || is_empty && !has_lost_parts {
+                return Ok(lacking.is_empty());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_due_by_the_kind_of_change() {
+        let (same, seconds) = (Contents::default(), Duration::from_secs);
+        let delivered = Delivery { last: Some((same, seconds(0))), ..Delivery::default() };
+        let failed = Delivery { failures: 1, due: seconds(4), ..delivered.clone() };
+        let declined = Delivery { declined: Some(0), ..failed.clone() };
+        let [urgent, lesser, counted] =
+            [(1, 1, 0), (0, 1, 0), (0, 0, 1)].map(|(urgent, all, counters)| Contents { urgent, all, counters });
+        // The seconds for 10 sites, for 5,000, and on a metered line.
+        for (delivery, contents, expected) in [
+            (&Delivery::default(), same, [0, 0, 0]),
+            (&delivered, urgent, [0, 0, 0]),
+            (&delivered, lesser, [2, 1000, 43_200]),
+            (&delivered, counted, [30, 5000, 43_200]),
+            (&delivered, same, [600, 5000, 43_200]),
+            (&failed, urgent, [4, 4, 4]),
+            (&declined, same, [4, 4, 4]),
+            (&declined, urgent, [0, 0, 0]),
+        ] {
+            let next = [(10, false), (5000, false), (10, true)].map(|it| delivery.next(contents, it.0, it.1).as_secs());
+            assert_eq!(next, expected, "{delivery:?}, {contents:?}");
+        }
+    }
+}
