@@ -17,6 +17,7 @@ mod bucket;
 mod client;
 mod cluster;
 mod contest;
+mod dashboard;
 mod data;
 mod footprint;
 mod gate;

@@ -2,6 +2,7 @@
 //! and renew, over QUIC from this process.
 
 use std::error::Error;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -37,7 +38,8 @@ const CHANGES: (u32, Duration) = (10, Duration::from_millis(1500));
 
 /// A site that has joined, and does not run.
 #[derive(Clone, Debug)]
-struct Member {
+pub(crate) struct Member {
+    address: Ipv4Addr,
     secret: NodeSecret,
     root: NodeKey,
     chain: Vec<StoredRecord>,
@@ -58,15 +60,19 @@ impl Admission for Member {
 }
 
 impl Member {
-    fn endpoint(&self) -> Result<Endpoint, Box<dyn Error>> {
-        let (config, clock) = (EndpointConfig::new("0.0.0.0:0".parse()?), Arc::new(RealClock::new()));
+    pub(crate) fn endpoint(&self) -> Result<Endpoint, Box<dyn Error>> {
+        let (config, clock) = (EndpointConfig::new((self.address, 0).into()), Arc::new(RealClock::new()));
         Ok(Endpoint::open(config, &self.secret, Arc::new(self.clone()), clock, &RealEntropy)?)
     }
 
     async fn join(token: &str) -> Result<Self, Box<dyn Error>> {
+        Self::join_from(token, Ipv4Addr::UNSPECIFIED).await
+    }
+
+    pub(crate) async fn join_from(token: &str, address: Ipv4Addr) -> Result<Self, Box<dyn Error>> {
         let (secret, token) =
             (NodeSecret::from_seed(blake3::hash(token.as_bytes()).into()), token.parse::<InvitationToken>()?);
-        let mut member = Self { secret, root: token.root, chain: Vec::new() };
+        let mut member = Self { address, secret, root: token.root, chain: Vec::new() };
         // A real node repeats its dial too.
         let mut attempts = 1..30;
         let (_endpoint, link) = loop {

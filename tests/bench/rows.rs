@@ -38,6 +38,7 @@ pub(crate) enum Row {
     Surveys,
     Mesh,
     Membership,
+    Dashboard,
     Newcomer,
     Rest,
     Growth,
@@ -262,6 +263,14 @@ pub(crate) const ROWS: &[Entry] = &[
         method: "5,000 sites join over QUIC, and do not run. The first authority is lost, and the second renews all for \
                  three years, under libfaketime and with a `gc.history` of 10 s. The measured shops are real metered \
                  nodes; their CPU at rest is subtracted.",
+    },
+    Entry {
+        row: Row::Dashboard,
+        name: "dashboard",
+        measure: crate::dashboard::run,
+        disk: |_| GIB,
+        method: "5,000 sites in eight regions join a real authority over QUIC, report 20 stored images and five in use, \
+                 and do not run.",
     },
     Entry {
         row: Row::Newcomer,

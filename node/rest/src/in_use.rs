@@ -37,8 +37,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/image-usage", "mesh", FLEET, "The sites at which images are in use.")
             .gives(of::<ImageUsage>);
     "listCriticalImagesInUse" => critical(req).await,
-        get("/mesh/critical-images-in-use", "mesh", FLEET, "The images in use that have critical findings, at most 20.")
-            .gives(of::<CriticalImagesInUse>);
+        get("/mesh/critical-images-in-use", "mesh", FLEET, "The images in use that have critical findings, at most 20, by the sites' reports.")
+            .gives(of::<CriticalImagesInUse>).list_queries();
     "getProjectImageUsage" => project_usage(req).await,
         get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
             .gives(of::<ImageUsage>);
@@ -75,9 +75,10 @@ async fn usage(req: &ApiRequest<'_>) -> Result<Response, Error> {
 }
 
 async fn critical(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, _turn) = (req.call.services(), req.fleet()?, forwarding::turn_to_ask_all(req.call).await?);
-    let (scope, usage) = (services.scanning.fleet_findings(permit), services.placement.image_usage(permit).await?);
-    ApiRequest::json(&services.scanning.critical_images_in_use(&scope, &usage).await?)
+    let (services, permit) = (req.call.services(), req.fleet()?);
+    let (scope, (usage, sites)) =
+        (services.scanning.fleet_findings(permit), services.placement.reported_image_usage(permit).await?);
+    ApiRequest::json(&services.scanning.critical_images_in_use(&scope, &usage, sites).await?)
 }
 
 async fn project_usage(req: &ApiRequest<'_>) -> Result<Response, Error> {

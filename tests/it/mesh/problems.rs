@@ -38,10 +38,10 @@ fn acknowledgements_and_closures_are_shared_durable_and_audited() {
     cli(&kiosk, &format!("backup {}/absent/file", kiosk.data().display())).expect_failure();
     until_problem(&kiosk, "backup@kiosk", false);
 
-    // The hub hears of this one, and only the shop knows its cause.
+    // The hub hears of this one, and the shop's report brings its cause.
     cli(&shop, &format!("backup {}/absent/file", shop.data().display())).expect_failure();
     let reported = wait::until("the shop's report", SOON, || {
-        let is_it = |it: &&Value| it["summary"] == "shop reports a problem: Failed back-up.";
+        let is_it = |it: &&Value| it["summary"] == "shop reports a problem: Failed back-up." && it["cause"].is_string();
         run(&hub, "problem list")["problems"].as_array()?.iter().find(is_it).cloned()
     });
     assert_eq!(reported["command"], "portolan problem show backup --site shop");
@@ -119,6 +119,10 @@ fn an_outage_is_one_event_however_many_sites_send() {
         ["PROBLEM_RESOLVED", "site_away@shop"],
     ];
     assert_eq!(events.collect::<Value>(), json!(expected));
+
+    wait::until("the end of the outage in the history", SOON, || {
+        get(&hub, "problem-history?site=shop")["sites"][0]["gaps"][0]["until"].as_u64()
+    });
 
     // The project's administrator can neither read these events nor subscribe to them.
     enrol(&hub.admin(), "ann");

@@ -100,7 +100,7 @@ impl Placement {
                 let (node, health) = (&report.node, report.node.health.as_ref());
                 LastSiteReport {
                     as_of: report.at,
-                    overdue: report.is_overdue,
+                    overdue: !report.is_reporting(),
                     truncated: !report.is_complete || node.is_use_truncated || node.are_tags_truncated,
                     hubs: node.hubs.iter().filter_map(|hub| names.get(hub).cloned()).collect(),
                     disk_used: health.map(|it| it.disk_used),

@@ -136,12 +136,18 @@ fn no_site_removes_an_image_in_use_and_an_offline_site_is_unknown() {
     report["interval_seconds"] = json!(1);
     put(&shop.admin(), "cluster", &report).expect(200);
     until_problem(shop, "stale_image_set@shop");
-    let usage = hub.admin().get(path).json();
-    assert_eq!((&usage["sites"][&ran.digest], &usage["unknown"]), (&json!(["shop"]), &json!(["shop"])));
+    wait::until("the stale report", SOON, || {
+        (hub.admin().get(path).json()["unknown"] == json!(["shop"])).then_some(())
+    });
 
+    // The last report of an offline site still names its images, also after a restart.
     sites.shop.stop();
+    sites.hub.stop();
+    sites.hub.restart();
     let usage = sites.hub.admin().get(path).json();
-    assert_eq!((&usage["sites"], &usage["unknown"]), (&json!({}), &json!(["shop"])));
+    assert_eq!((&usage["sites"], &usage["unknown"]), (&json!({ &ran.digest: ["shop"] }), &json!(["shop"])));
+    let critical = sites.hub.admin().get("/api/v2.0/mesh/critical-images-in-use").expect(200).json();
+    assert_eq!(json!([critical["images"], critical["unscanned"], critical["known_sites"]]), json!([[], 1, 0]));
     run(&sites.hub, "project set library tag_fallback=false");
     assert_eq!(delete_untagged(&sites.hub), 0);
     wait::until("stale figures", SOON, || (figures(&sites.hub)["stale"] == true).then_some(()));

@@ -16,7 +16,7 @@ const COARSE: u64 = 30;
 /// Steps in each ring.
 const ROWS: u64 = 8640;
 
-/// The figures of one step, in the order of [`SeriesPoints`]. The order is that of the file: add new figures at the end.
+/// The figures of one step, in the order of [`SeriesPoints`]. The order is that of the file.
 pub(super) type Figures = [u64; 16];
 
 /// The positions of the levels. The last value counts, and from [`PEAKS`] on the highest. All other figures are amounts.
@@ -171,12 +171,14 @@ impl History {
         }
     }
 
-    /// The content of the file: the format, and then the ring, the step and the figures of each row.
+    /// The content of the file: the format, and then the ring, the step and the figures of each row. The amounts of other
+    /// sites follow this node's figures in the same row, where versions before 0.6 skip them.
     pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
         let mut bytes = vec![FORMAT];
-        for (number, ring) in self.0.iter().enumerate() {
+        for (number, ring) in self.0[..2].iter().enumerate() {
             for (step, figures) in ring.steps.iter().zip(&ring.rows).filter(|(step, _)| **step > 0) {
-                bytes = postcard::to_extend(&(number, step, figures.as_slice()), bytes)?;
+                let figures = Vec::from_iter(figures.iter().chain(self.0[number + 2].get(*step).into_iter().flatten()));
+                bytes = postcard::to_extend(&(number, step, figures), bytes)?;
             }
         }
         Ok(bytes)
@@ -189,7 +191,10 @@ impl History {
         while !rest.is_empty() {
             let ((number, step, figures), after): ((usize, u64, Vec<u64>), _) = postcard::take_from_bytes(rest).ok()?;
             figures.get(..LEVELS.end)?;
-            history.0.get_mut(number)?.add(step, &std::array::from_fn(|at| figures.get(at).copied().unwrap_or(0)));
+            let rings = history.0.iter_mut().skip(Some(number).filter(|it| *it < 2)?).step_by(2);
+            for (ring, figures) in rings.zip(figures.chunks(Figures::default().len())) {
+                ring.add(step, &std::array::from_fn(|at| figures.get(at).copied().unwrap_or(0)));
+            }
             rest = after;
         }
         Some(history)

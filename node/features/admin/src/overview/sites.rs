@@ -214,8 +214,14 @@ fn reported(site: &SiteOverview, health: Option<&NodeHealth>) -> Vec<Problem> {
             name,
         )
     };
-    // The site's own report replaces hearsay, unless that has news of an error.
-    let own = health.filter(|it| site.hearsay.is_some_and(|hearsay| !hearsay.ailing || !it.last_error.is_empty()));
+    // The site's own report replaces hearsay, unless that is worse.
+    let own = health.filter(|it| {
+        let used = rules::percent_used(it.disk_total.saturating_sub(it.disk_used), it.disk_total);
+        site.hearsay.is_some_and(|hearsay| {
+            (!hearsay.ailing || !it.last_error.is_empty())
+                && (!hearsay.disk_nearly_full || here::disk(name, used, None).is_some())
+        })
+    });
     let own = own.map(|NodeHealth { disk_used, disk_total, last_error, .. }| SiteReport {
         disk_used: *disk_used,
         disk_total: *disk_total,

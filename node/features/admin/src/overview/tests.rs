@@ -355,7 +355,7 @@ fn a_distant_sites_report_replaces_hearsay_unless_that_is_worse() {
         (true, "open problems: backup", 1, Some("The target is full")),
         (true, "", 1, Some("Other sites report")),
     ] {
-        let hearsay = Some(api_types::sites::SiteHearsay { ailing: is_ailing, ..Default::default() });
+        let hearsay = Some(SiteHearsay { ailing: is_ailing, ..Default::default() });
         let shop = SiteOverview { hearsay, status: None, fresh: false, ..reporting(|_| {}) };
         let problems = [("backup@shop".to_owned(), "The target is full.".to_owned())].into();
         let health = placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems };

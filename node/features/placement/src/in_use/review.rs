@@ -38,6 +38,8 @@ pub(super) struct Target {
 pub(super) struct UsedDigests {
     pub(super) manifests: BTreeSet<Digest>,
     pub(super) blobs: BTreeSet<Digest>,
+    /// Whether the digest of some image is not known.
+    pub(super) has_unknown: bool,
 }
 
 /// A set with the result of its last review.
@@ -109,7 +111,9 @@ impl Placement {
                     let path = model::ImageName::split(&image).repository;
                     let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
                     in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
-                    set.used.entry(None).or_default().manifests.extend(running);
+                    let used = set.used.entry(None).or_default();
+                    used.has_unknown |= running.is_empty();
+                    used.manifests.extend(running);
                     (None, (InUseState::Unavailable, Some(reason), None))
                 }
             };
@@ -161,6 +165,7 @@ impl Placement {
             }
         }
         let used = set.used.entry(Some(target.scope)).or_default();
+        used.has_unknown |= versions.is_empty();
         for (digest, image) in versions {
             in_use.insert(KeptVersion {
                 scope: target.scope,

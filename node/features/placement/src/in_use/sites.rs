@@ -13,6 +13,7 @@ use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
 use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{FleetPermit, ProjectPermit};
+use base::backoff::Backoff;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;
@@ -92,12 +93,15 @@ struct LastKept {
 const MAX_CHANGED: usize = 2;
 /// The digests of one project that are stored for it.
 const MAX_ANNOUNCED: usize = 20_000;
+const ANNOUNCE_BACKOFF: Backoff = Backoff::seconds(2, 6 * 3600);
 
 /// The state of one authority's knowledge of this site's sets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Announced {
-    /// The protected versions that it has fetched.
+    /// The protected versions that it has fetched, and the back-off after a failure.
     versions: BTreeSet<(ScopeId, Digest)>,
+    due: Duration,
+    delay: Duration,
     /// Whether it is before 0.6, and knows that there are no sets.
     knows_of_none: bool,
 }
@@ -145,13 +149,20 @@ impl Placement {
     /// The sites at which any image is in use.
     pub async fn image_usage(&self, _permit: &FleetPermit) -> Result<ImageUsage, MetaError> {
         let sites = self.content.placement_view().await.sites().to_vec();
-        self.usage_at(sites, None).await
+        self.usage_at(sites, None, true).await
+    }
+
+    /// The same from the stored reports alone, and the number of all sites.
+    pub async fn reported_image_usage(&self, _permit: &FleetPermit) -> Result<(ImageUsage, u64), MetaError> {
+        let sites = self.content.placement_view().await.sites().to_vec();
+        let count = sites.len() as u64;
+        Ok((self.usage_at(sites, None, false).await?, count))
     }
 
     /// The sites at which the images of a project are in use.
     pub async fn image_usage_in(&self, permit: &ProjectPermit) -> Result<ImageUsage, MetaError> {
         let sites = self.content.placement_view().await.sites_for(permit.project()).cloned().collect();
-        self.usage_at(sites, Some(permit.project().scope)).await
+        self.usage_at(sites, Some(permit.project().scope), true).await
     }
 
     /// The versions in a project that any site's sets protect, and the sites with sets that did not answer. For a site that is
@@ -212,7 +223,8 @@ impl Placement {
             };
             let node = &report.node;
             let is_whole = report.is_current() && site.is_online() && node.blocks == blocks && !node.is_use_truncated;
-            let is_stale = node.sets.is_some_and(|it| it.stale) || project.is_some() && node.has_unplaced;
+            let is_stale =
+                node.sets.is_some_and(|it| it.stale) || node.has_unknown || project.is_some() && node.has_unplaced;
             let reports = if is_whole && !is_stale { Reports::Current } else { Reports::Stale };
             answers.insert(*key, Answer { digests: BTreeSet::new(), reporters: BTreeSet::new(), reports, is_whole });
         }
@@ -231,13 +243,19 @@ impl Placement {
         blocked.keys().map(fingerprint).fold(0, u64::wrapping_add)
     }
 
-    async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {
+    async fn usage_at(
+        &self,
+        sites: Vec<PlacedSite>,
+        project: Option<ScopeId>,
+        may_ask: bool,
+    ) -> Result<ImageUsage, MetaError> {
         let blocked = self.model.read(|snapshot| snapshot.security().denied().keys().take(IN_FRAME).copied().collect());
         let (received, request) = (self.received_figures()?, Request::InUse { project, blocked });
         let (is_authority, mut answers) = (self.site.administers(), self.reported_use(project).await?);
         let has_sent = |site: &NodeKey| received.contains_key(&site.to_string());
         let may_have_sets = |site: &NodeKey| has_sent(site) || !is_authority;
-        let needs_asking = |site: &NodeKey| may_have_sets(site) && answers.get(site).is_none_or(|it| !it.is_whole);
+        let needs_asking =
+            |site: &NodeKey| may_ask && may_have_sets(site) && answers.get(site).is_none_or(|it| !it.is_whole);
         let asked = sites.iter().map(|site| site.key).filter(needs_asking).collect();
         answers.extend(self.ask_about_use(asked, &request).await);
         let own = self.use_here(&request, &|_| true).await?;
@@ -266,30 +284,26 @@ impl Placement {
         Ok(FIGURES.list(self.store.meta(), "")?.into_iter().collect())
     }
 
-    /// The protected versions of which an authority may know; `None` if they can't be read.
-    pub(crate) async fn kept_for(&self, site: &NodeKey) -> Option<BTreeSet<(ScopeId, Digest)>> {
-        let (kept, roster) = (self.all_kept_versions().await.ok()?.into_iter(), self.site.records().present());
-        let shown = kept.filter(|it| roster.may_hold(site, &it.scope) && self.cache.proxied(&it.repository).is_none());
-        Some(shown.map(|it| (it.scope, it.digest)).collect())
-    }
-
-    /// Has an authority remember those versions, since this site may be silent when it next deletes. Returns whether it does.
-    pub(crate) async fn announce_kept(
-        &self,
-        site: NodeKey,
-        versions: Option<BTreeSet<(ScopeId, Digest)>>,
-        last: &mut Announced,
-    ) -> bool {
-        let Some(versions) = versions else { return true };
+    /// Has an authority remember the protected versions, since this site may be silent when it next deletes.
+    #[base::boxed]
+    pub(crate) async fn announce_kept(&self, site: NodeKey, last: &mut Announced) {
+        let (Ok(mut kept), roster) = (self.all_kept_versions().await, self.site.records().present()) else { return };
+        kept.retain(|it| roster.may_hold(&site, &it.scope) && self.cache.proxied(&it.repository).is_none());
+        let versions = BTreeSet::from_iter(kept.into_iter().map(|it| (it.scope, it.digest)));
         let changed: BTreeSet<_> = versions.symmetric_difference(&last.versions).map(|(scope, _)| *scope).collect();
+        if changed.is_empty() || self.clock.monotonic() < last.due || !self.can_call(site).await {
+            return;
+        }
         for projects in Vec::from_iter(changed).chunks(MAX_CHANGED) {
             if self.ask_one_about_use(site, &Request::Changed(projects.to_vec()), &AtomicUsize::new(0)).await.is_err() {
-                return false;
+                last.delay = ANNOUNCE_BACKOFF.after(last.delay);
+                last.due = self.clock.monotonic() + last.delay;
+                return;
             }
             last.versions.retain(|(scope, _)| !projects.contains(scope));
             last.versions.extend(versions.iter().filter(|(scope, _)| projects.contains(scope)));
+            last.delay = Duration::ZERO;
         }
-        true
     }
 
     /// Sends an authority before 0.6 the one part of a report that it takes.
@@ -378,6 +392,10 @@ impl Placement {
         Ok(all)
     }
 
+    pub(crate) fn has_unknown_in_use(&self) -> bool {
+        self.in_use.sets().values().flat_map(|set| set.used.values()).any(|used| used.has_unknown)
+    }
+
     /// This site's answer, for the projects that `is_shown` admits.
     async fn use_here(
         &self,
@@ -394,6 +412,7 @@ impl Placement {
             }
             Request::Figures(_) | Request::Kept(_) | Request::Changed(_) => {}
             Request::InUse { project, blocked } => {
+                is_stale |= self.has_unknown_in_use();
                 for (scope, used) in self.digests_in_use(blocked).await? {
                     // An image whose name leads to no project may be one of this project.
                     is_stale |= project.is_some() && scope.is_none();
@@ -426,6 +445,7 @@ impl Placement {
             let as_of = self.clock.now();
             let row = figures.map_or(FIGURES.removal(peer), |figures| FIGURES.row(peer, &SiteInUse { figures, as_of }));
             self.store.meta().put_locals(vec![row]).await.map_err(io::Error::other)?;
+            self.expire_report(peer).await.map_err(io::Error::other)?;
             self.audit.announce(ChangeTopic::Mesh);
         } else if let Request::Changed(projects) = &request {
             for project in projects.iter().take(MAX_CHANGED) {

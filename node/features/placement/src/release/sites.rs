@@ -231,6 +231,7 @@ impl Placement {
         let previous = self.previous_version(name, tag).await?;
         let known = (&self.site_overviews().await, Reach::of(metered));
         let mut sites = self.served_at_sites(permit.project(), (name, tag), known, filter).await?;
+        sites.iter_mut().filter(|_| release.is_none()).for_each(|site| site.region.clear());
         let (usage, project) = (Permission::new(Resource::Log, Verb::List), AccessTarget::Project(permit.name()));
         if !self.model.read(|snapshot| rights::allows(snapshot, permit.holder(), usage, project)) {
             sites.iter_mut().for_each(|it| (it.in_use, it.in_use_stale) = (None, false));

@@ -17,8 +17,8 @@ use std::time::Duration;
 use api_types::in_use::InUseFigures;
 use base::cost::Mutex;
 use protocol::identity::NodeKey;
+use protocol::presence::MAX_ERROR;
 use protocol::record::ScopeId;
-use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -29,13 +29,13 @@ use wiring::Registrations;
 
 use crate::Placement;
 use crate::release::sites::ServedTag;
-use crate::sync::sites::Report;
+use crate::sync::sites::{MAX_VERSION, Report};
 use crate::sync::{PolicyKey, fingerprint};
 
 const REPORT: PeerProtocol<Request, Lacking> = PeerProtocol {
     head: "report/1",
     callers: Callers::Members,
-    request: Message::json(250 * 1024).checked(Request::is_bounded),
+    request: Message::json(250 * 1024).checked(Request::is_bounded).after_ready(),
     reply: Message::json(64 * 1024),
     route: Route::Routine,
     timeout: Duration::from_secs(30),
@@ -73,6 +73,9 @@ struct Request {
 impl Request {
     fn is_bounded(&self) -> bool {
         self.policy_hashes.len().max(self.section_hashes.as_ref().map_or(0, BTreeSet::len)) <= MAX_PARTS
+            && self.node.version.len() <= MAX_VERSION
+            && self.node.health.as_ref().is_none_or(|it| it.last_error.len() <= MAX_ERROR)
+            && self.counters.values.len() <= 64
             && json!([self.node, self.counters]).to_string().len() <= MAX_BYTES
     }
 }
@@ -90,6 +93,10 @@ pub(crate) struct NodeReport {
     pub(crate) sets: Option<InUseFigures>,
     /// Whether an image is in use whose name leads to no project.
     pub(crate) has_unplaced: bool,
+    /// Whether an image is in use whose digest is not known.
+    pub(crate) has_unknown: bool,
+    /// Whether its allowance is used up, so that it holds changes back.
+    pub(crate) is_paused: bool,
     /// A hash of the blocks for which it has named the layers in use.
     pub(crate) blocks: u64,
     pub(crate) is_use_truncated: bool,
@@ -103,8 +110,9 @@ impl NodeReport {
             let percent = it.percent_used().filter(|percent| *percent >= 75);
             json!([percent, it.last_error, Vec::from_iter(it.problems.keys())])
         });
-        let is_truncated = [self.is_use_truncated, self.are_tags_truncated];
-        fingerprint(&json!([self.version, health, self.sets, self.has_unplaced, self.blocks, is_truncated]))
+        let flags =
+            [self.has_unplaced, self.has_unknown, self.is_paused, self.is_use_truncated, self.are_tags_truncated];
+        fingerprint(&json!([self.version, health, self.sets, self.blocks, flags]))
     }
 
     /// A hash of the facts whose change is worth a write.
@@ -183,7 +191,7 @@ pub(crate) struct ReceivedReport {
     pub(crate) at: Timestamp,
     /// Whether all its sections are stored.
     pub(crate) is_complete: bool,
-    #[serde(skip)]
+    /// Whether its repeats have stopped, or the site has gone back to an older version.
     pub(crate) is_overdue: bool,
     /// The monotonic time of its arrival, unless that was before this node's start.
     #[serde(skip)]
@@ -191,9 +199,14 @@ pub(crate) struct ReceivedReport {
 }
 
 impl ReceivedReport {
-    /// Whether the sections stand for the site's answer, as long as it is online.
+    /// Whether the site sends its changes, as long as it is online.
+    pub(crate) const fn is_reporting(&self) -> bool {
+        !self.is_overdue && !self.node.is_paused
+    }
+
+    /// Whether the sections then stand for its answer.
     pub(crate) const fn is_current(&self) -> bool {
-        self.is_complete && !self.is_overdue
+        self.is_complete && self.is_reporting()
     }
 }
 
@@ -257,16 +270,20 @@ impl Placement {
         std::mem::take(&mut self.reports.amounts.lock())
     }
 
-    /// The disk and the problems of the sites whose reports are not overdue, by node.
+    /// The disk and the problems of the sites that send their changes, by node.
     pub fn reported_health(&self) -> BTreeMap<String, Option<NodeHealth>> {
-        let current = self.received_reports().into_iter().filter(|(_, it)| !it.is_overdue);
+        let current = self.received_reports().into_iter().filter(|(_, it)| it.is_reporting());
         current.map(|(site, it)| (site.to_string(), it.node.health.clone())).collect()
     }
 
     fn with_received<T>(&self, read: impl FnOnce(&mut ReceivedReports) -> T) -> T {
         let stored = || {
             let rows = NODES.list(self.store.meta(), "").unwrap_or_default().into_iter();
-            rows.filter_map(|(site, report)| Some((site.parse().ok()?, Arc::new(report)))).collect()
+            // Rows from a snapshot may lack changes that their sites will not send again.
+            let is_healed = !matches!(self.store.recovery(), Ok(None));
+            let checked =
+                |it: ReceivedReport| Arc::new(ReceivedReport { is_overdue: it.is_overdue || is_healed, ..it });
+            rows.filter_map(|(site, report)| Some((site.parse().ok()?, checked(report)))).collect()
         };
         read(self.reports.received.lock().get_or_insert_with(stored))
     }
@@ -276,17 +293,7 @@ impl Placement {
         if self.store.meta().is_follower() || !self.site.administers() {
             return ReceivedReports::new();
         }
-        let (sites, now) = (self.site.records().present().count(), self.clock.monotonic());
-        let is_metered_here = self.site.is_metered_here();
-        self.with_received(|all| {
-            for (site, report) in all.iter_mut().filter(|(_, it)| !it.is_overdue) {
-                let age = now.saturating_sub(report.arrived.as_ref().map_or(self.reports.started, |(at, _)| *at));
-                if age > 3 * REPEAT && age > 3 * repeat_interval(sites, is_metered_here || self.site.is_metered(site)) {
-                    Arc::make_mut(report).is_overdue = true;
-                }
-            }
-            all.clone()
-        })
+        self.with_received(|all| all.clone())
     }
 
     /// The stored sections whose keys begin with `start`, each with its site.

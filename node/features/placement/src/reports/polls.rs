@@ -73,7 +73,7 @@ impl Placement {
                     self.poll_versions(&mut asked, is_watched).await;
                 }
             }
-            report("the reports of removed sites can't be deleted", self.remove_orphaned_reports().await);
+            report("the stored reports can't be reviewed", self.review_reports().await);
             self.reports.polled.send_replace(Some(self.clock.monotonic()));
             self.clock.sleep(PAUSE).await;
         }

@@ -16,7 +16,7 @@ use storage::meta::local_table::LocalRow;
 
 use super::{
     Counters, Lacking, MAX_BYTES, MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NODES, ReceivedReport, ReportedAmounts,
-    Request, SECTIONS, Section,
+    Request, SECTIONS, Section, repeat_interval,
 };
 use crate::Placement;
 use crate::in_use::figures_row;
@@ -119,7 +119,9 @@ impl Placement {
         let ago = now.saturating_sub(last.map_or(self.reports.started, |(at, _)| *at));
         let amounts = amounts(&counters, last.map(|(_, counters)| counters), ago);
         let report = ReceivedReport { node, at, is_complete, is_overdue: false, arrived: Some((now, counters)) };
-        let is_same = |it: Arc<ReceivedReport>| it.node.hash() == report.node.hash() && it.is_complete == is_complete;
+        let is_same = |it: Arc<ReceivedReport>| {
+            it.node.hash() == report.node.hash() && it.is_complete == is_complete && !it.is_overdue
+        };
         let is_news = !rows.is_empty() || !before.is_some_and(is_same);
         if is_news {
             rows.push(NODES.row(site, &report));
@@ -136,14 +138,34 @@ impl Placement {
         Ok(lacking)
     }
 
-    /// Removes the reports of sites that have left the mesh.
-    pub(super) async fn remove_orphaned_reports(&self) -> Result<(), MetaError> {
-        let (meta, roster) = (self.store.meta(), self.site.records().present());
-        for site in self.received_reports().into_keys().filter(|site| roster.place(site).is_none()) {
-            let keys = INDEXES.get(meta, &site.to_string())?.unwrap_or_default().sections.into_keys();
-            let sections = keys.map(|key| SECTIONS.removal(format!("{key}{site}")));
-            meta.put_locals(sections.chain([INDEXES.removal(site), NODES.removal(site)]).collect()).await?;
-            self.with_received(|all| all.remove(&site));
+    /// Marks a site's report as overdue, until its next one.
+    pub(crate) async fn expire_report(&self, site: NodeKey) -> Result<(), MetaError> {
+        let row = self.with_received(|all| {
+            let report = Arc::make_mut(all.get_mut(&site).filter(|it| !it.is_overdue)?);
+            report.is_overdue = true;
+            Some(NODES.row(site, report))
+        });
+        match row {
+            Some(row) => self.store.meta().put_locals(vec![row]).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Expires the reports whose repeats have stopped, and removes those of sites that have left the mesh.
+    pub(super) async fn review_reports(&self) -> Result<(), MetaError> {
+        let (meta, roster, now) = (self.store.meta(), self.site.records().present(), self.clock.monotonic());
+        for (site, report) in self.received_reports() {
+            let age = now.saturating_sub(report.arrived.as_ref().map_or(self.reports.started, |(at, _)| *at));
+            if roster.place(&site).is_none() {
+                let keys = INDEXES.get(meta, &site.to_string())?.unwrap_or_default().sections.into_keys();
+                let sections = keys.map(|key| SECTIONS.removal(format!("{key}{site}")));
+                meta.put_locals(sections.chain([INDEXES.removal(site), NODES.removal(site)]).collect()).await?;
+                self.with_received(|all| all.remove(&site));
+            } else if age
+                > 3 * repeat_interval(roster.count(), self.site.is_metered_here() || self.site.is_metered(&site))
+            {
+                self.expire_report(site).await?;
+            }
         }
         Ok(())
     }

@@ -104,9 +104,11 @@ impl Placement {
         let hubs = picture.iter().flat_map(|it| &it.sites).filter(|it| it.role == Some(Role::Hub));
         let (hubs, health) = (hubs.map(|it| it.key.to_string()).collect(), self.reports.health.lock().clone());
         let mut node = NodeReport { version: VERSION.into(), health, hubs, ..NodeReport::default() };
+        node.is_paused = self.site.background_paused_until().is_some();
         let blocks = self.blocks_hash();
         let Ok(used) = self.digests_in_use(&BTreeSet::new()).await else { return (node, None) };
         (node.sets, node.has_unplaced) = (self.in_use_figures(), used.contains_key(&None));
+        node.has_unknown = self.has_unknown_in_use();
         node.blocks = node.sets.map_or(0, |_| blocks);
         let (mut sections, mut room) = (Vec::new(), MAX_IN_USE);
         for (scope, digests) in used {
@@ -124,7 +126,6 @@ impl Placement {
         &self,
         site: &NodeKey,
         (node, sections): &(NodeReport, Option<Vec<Section>>),
-        is_metered: bool,
     ) -> (Request, Contents) {
         let roster = self.site.records().present();
         let is_shared = |scope: &ScopeId| roster.may_hold(site, scope) && roster.may_hold(&roster.me(), scope);
@@ -139,11 +140,8 @@ impl Placement {
         let reports = self.policy_reports(site);
         let essences = Vec::from_iter(reports.iter().map(|(essence, ..)| *essence));
         // Every push changes the basis, also one that the policy does not select.
-        let hashed = reports
-            .into_iter()
-            .take(MAX_PARTS)
-            .map(|(essence, key, report)| (essence ^ report.basis.filter(|_| !is_metered).unwrap_or(0), key, report));
-        let policies = Vec::from_iter(hashed);
+        let hashed = reports.into_iter().take(MAX_PARTS);
+        let policies = Vec::from_iter(hashed.map(|(essence, key, it)| (essence ^ it.basis.unwrap_or(0), key, it)));
         let policy_hashes = policies.iter().map(|(hash, ..)| *hash).collect();
         let (counters, urgent) =
             (self.reports.counters.lock().clone(), fingerprint(&json!([node.urgent_hash(), essences, section_hashes])));
@@ -160,26 +158,24 @@ impl Placement {
         own: &(NodeReport, Option<Vec<Section>>),
         delivery: &mut Delivery,
     ) -> Duration {
+        self.announce_kept(site, &mut delivery.announced).await;
         let is_metered = self.site.is_metered_here() || self.site.is_metered(&site);
-        let (request, mut contents) = self.request_for(&site, own, is_metered);
-        let (sites, kept) = (self.site.records().present().count(), self.kept_for(&site).await);
-        // Once the allowance is used up, only the images in use are worth a request: they must not be deleted.
-        if self.site.background_paused_until().is_some() {
-            contents.urgent = fingerprint(&request.node.sets);
+        let ((request, mut contents), sites) = (self.request_for(&site, own), self.site.records().present().count());
+        let (figures, is_read) = (request.node.sets, request.section_hashes.is_some());
+        // Retention must learn that the site has sets, whatever the allowance.
+        if request.node.is_paused {
+            contents.urgent = fingerprint(&figures);
         }
-        contents.urgent ^= fingerprint(&kept);
         let (now, next) = (self.clock.monotonic(), delivery.next(contents, sites, is_metered));
         if now < next && delivery.failures == 0 {
             return next;
-        } else if self.site.waits_for_link().await || self.reachable(vec![site]).await.is_empty() {
+        } else if !self.can_call(site).await {
             // An outage is no reason to wait once it is over.
             delivery.due = Duration::ZERO;
             return now + 3 * RECHECK;
         } else if now < next {
             return next;
         }
-        let (figures, is_read) = (request.node.sets, request.section_hashes.is_some());
-        let is_announced = self.announce_kept(site, kept, &mut delivery.announced).await;
         let outcome = match self.send_parts(site, request, &mut delivery.stored).await {
             Err(CallError::Dropped) if is_read => {
                 self.send_figures(site, figures, &mut delivery.announced).await.map(|()| true)
@@ -187,7 +183,7 @@ impl Placement {
             outcome => outcome,
         };
         let now = self.clock.monotonic();
-        if is_announced && matches!(outcome, Ok(true)) {
+        if matches!(outcome, Ok(true)) {
             (delivery.last, delivery.failures) = (Some((contents, now)), 0);
         } else {
             delivery.failures = delivery.failures.saturating_add(1);
@@ -197,7 +193,13 @@ impl Placement {
         delivery.next(contents, sites, is_metered)
     }
 
-    /// Sends each part that is not `stored` once. Returns whether the authority has all now.
+    /// Whether a routine call to a site is worth a dial.
+    pub(crate) async fn can_call(&self, site: NodeKey) -> bool {
+        !self.site.waits_for_link().await && !self.reachable(vec![site]).await.is_empty()
+    }
+
+    /// Sends each part that is not `stored` once. Returns whether the authority has all now. Only one that does not know
+    /// the protocol gives [`CallError::Dropped`].
     async fn send_parts(
         &self,
         site: NodeKey,
@@ -219,7 +221,9 @@ impl Placement {
             request.policies =
                 policies.iter().filter(|it| fits(it.0, &|| json!(it).to_string().len())).cloned().collect();
             let is_empty = request.sections.is_empty() && request.policies.is_empty();
-            let lacking = self.site.call(&REPORT, site, &request).await?;
+            let mut call = self.site.open_call(&REPORT, site).await?;
+            call.send(&request, true).await.map_err(|_| CallError::Malformed)?;
+            let lacking = call.reply().await.map_err(|_| CallError::Malformed)?;
             let has_lost_parts = !stored.is_disjoint(&lacking);
             *stored = &all - &lacking;
             if (&lacking & &all).is_subset(&sent) || is_empty && !has_lost_parts {

@@ -104,6 +104,8 @@ impl Placement {
             let known = (&survey.overviews, Reach::of(metered));
             rollout = self.with_overrides(rollout, project, (name, tag), known, filter).await?;
         }
+        // Labels are not for everybody who may pull.
+        rollout.sites.iter_mut().filter(|_| options.is_none()).for_each(|site| site.region.clear());
         Ok(tally(rollout, None))
     }
 

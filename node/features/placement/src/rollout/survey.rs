@@ -260,7 +260,7 @@ impl<'a> Survey<'a> {
         if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
             (report.error, report.pending_bytes) = (None, None);
         }
-        let is_reporting = self.received.get(site).is_some_and(|it| !it.is_overdue);
+        let is_reporting = self.received.get(site).is_some_and(|it| it.is_reporting());
         Evidence { report, is_reporting, is_wanted: !rules.is_empty(), ..Evidence::default() }
     }
 

@@ -108,6 +108,16 @@ impl LastReport {
         Some(Self { created: policy.created, updated: policy.updated, at, basis: basis?, figures, stored })
     }
 
+    /// The figures of a site that would have reported any progress: only its lag has grown.
+    pub(super) fn figures_at(&self, now: Timestamp) -> PolicyAtSite {
+        let mut figures = PolicyAtSite { as_of: Some(self.at), ..self.figures.clone() };
+        let own = (figures.held < figures.wanted).then_some(&mut figures.lag_seconds);
+        for lag in figures.lagging.iter_mut().map(|it| &mut it.lag_seconds).chain(own) {
+            *lag = lag.saturating_add(now.since(self.at).as_secs());
+        }
+        figures
+    }
+
     pub(super) fn names_all_stored(&self) -> bool {
         self.stored.as_ref().is_some_and(|stored| stored.cut_at.is_none())
     }

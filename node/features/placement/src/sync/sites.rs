@@ -48,7 +48,7 @@ const LOOKS: usize = 15;
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The most bytes of a site's version.
-const MAX_VERSION: usize = 64;
+pub(crate) const MAX_VERSION: usize = 64;
 
 /// The policies that a status covers, and the sites to poll.
 #[derive(Clone, Copy, Debug, Default)]
@@ -210,7 +210,7 @@ impl Placement {
             shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
         let (began, is_caught_up) = (self.clock.now(), self.catch_up().await);
         let received = self.received_reports();
-        let is_reporting = |site: &NodeKey| received.get(site).is_some_and(|it| !it.is_overdue);
+        let is_reporting = |site: &NodeKey| received.get(site).is_some_and(|it| it.is_reporting());
         for site in view.sites() {
             let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
             let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
@@ -291,10 +291,10 @@ impl Placement {
                         if is_reporting(&site.key) && shown.get(&site.key).is_some_and(|it| it.is_online()) =>
                     {
                         match (current(&site.key, &key), last.on(&site.key, &key, &rule), known()) {
-                            (Some(it), ..) => PolicyAtSite { current: true, as_of: Some(it.at), ..it.figures.clone() },
+                            (Some(it), ..) => PolicyAtSite { current: true, ..it.figures_at(began) },
                             // Pushes that the policy does not select leave a metered site's report as it is.
                             (None, Some(it), now) if (now.wanted, now.held) == (it.figures.wanted, it.figures.held) => {
-                                PolicyAtSite { as_of: Some(it.at), ..it.figures.clone() }
+                                it.figures_at(began)
                             }
                             (None, _, now) => PolicyAtSite { state: State::CatchingUp, ..now },
                         }

@@ -19,8 +19,8 @@ const REST: u32 = 2;
 pub(super) type CachedTotals = (BTreeMap<NodeKey, SiteReplication>, Duration);
 
 /// The figures of one policy at one site. `tally` updates a report that is out of date. `shared` are the
-/// missing images and bytes that another policy counts.
-fn of_policy(report: &LastReport, tally: Option<&Tally>, shared: (u64, u64)) -> SiteReplication {
+/// missing images and bytes that another policy counts. A site that `is_reporting` would tell of an older image that it lacks.
+fn of_policy(report: &LastReport, tally: Option<&Tally>, shared: (u64, u64), is_reporting: bool) -> SiteReplication {
     let figures = &report.figures;
     let (wanted, missing, bytes) = match tally {
         Some(tally) => (tally.wanted, tally.missing.max(tally.wanted.saturating_sub(figures.held)), tally.bytes),
@@ -30,7 +30,7 @@ fn of_policy(report: &LastReport, tally: Option<&Tally>, shared: (u64, u64)) -> 
         Summary::Failing
     } else if missing > 0 {
         Summary::Behind
-    } else if figures.state == State::CatchingUp || tally.is_some() && !report.names_all_stored() {
+    } else if figures.state == State::CatchingUp || tally.is_some() && !is_reporting && !report.names_all_stored() {
         Summary::Unknown
     } else {
         Summary::Complete
@@ -91,12 +91,14 @@ impl Placement {
         }
         let tallies = self.tally_in_time(&view, &outdated, &reports).await;
         let mut all: BTreeMap<_, _> = sites.into_iter().map(|site| (site, Vec::new())).collect();
+        let received = self.received_reports();
         for (key, report, needs_tally) in rows {
+            let is_reporting = received.get(&key.0).is_some_and(|it| it.is_reporting());
             let shared = tallies.as_ref().and_then(|all| all.get(&key)).map_or((0, 0), |tally| tally.shared);
             all.entry(key.0).or_default().push(match (report, &tallies) {
-                (Some(report), _) if !needs_tally => of_policy(report, None, shared),
+                (Some(report), _) if !needs_tally => of_policy(report, None, shared, is_reporting),
                 (Some(report), Some(all)) => {
-                    of_policy(report, Some(all.get(&key).unwrap_or(&Tally::default())), shared)
+                    of_policy(report, Some(all.get(&key).unwrap_or(&Tally::default())), shared, is_reporting)
                 }
                 (None, _) | (_, None) => SiteReplication::default(),
             });

@@ -22,6 +22,7 @@ impl Scanning {
         &self,
         scope: &FindingScope,
         usage: &ImageUsage,
+        all_sites: u64,
     ) -> Result<CriticalImagesInUse, ArtifactError> {
         let (mut critical, mut scanned) = (Vec::new(), HashSet::new());
         if !usage.sites.is_empty() {
@@ -52,7 +53,7 @@ impl Scanning {
         let digests = usage.sites.keys().filter_map(|digest| digest.parse::<Digest>().ok());
         let unscanned = digests.filter(|it| !scanned.contains(it) && !self.gates.is_denied(it)).count() as u64;
         let unknown_sites = (usage.unknown.len() + usage.without_reports.len()) as u64;
-        let known_sites = usage.reporting.saturating_sub(usage.unknown.len() as u64);
+        let known_sites = all_sites.saturating_sub(unknown_sites);
         Ok(CriticalImagesInUse { images, more, unscanned, known_sites, unknown_sites })
     }
 }

@@ -5,6 +5,9 @@ use super::*;
 /// The digest that a pull got with all its layers, or the request that failed.
 type Pulled = Result<String, String>;
 
+/// The kinds of problems that the soak's fleet does have.
+const TRUE_ALARMS: [&str; 3] = ["root_key", "copies", "conflicts"];
+
 impl Soak {
     pub(super) fn pull(&self, at: usize, reference: &str) -> Pulled {
         let web = self.node(at).web().signed_in(&self.probe[0], &self.probe[1]);
@@ -39,6 +42,47 @@ impl Soak {
         }
     }
 
+    fn console(&self, route: &str) -> Value {
+        self.hq().admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
+    }
+
+    /// With every fault mended, all sites are online and report, and the head office raises no alarm about any.
+    fn check_silence(&self) {
+        let alarms = || {
+            let (list, found) = (self.console("site-list"), self.console("problems"));
+            let is_silent =
+                |it: &&Value| it["state"] == "online" && (it["here"] == true || it["report"]["overdue"] == false);
+            let sites =
+                list["sites"].as_array().unwrap().iter().filter(|it| it["state"] != "removed" && !is_silent(it));
+            let is_false =
+                |it: &&Value| it["severity"] != "notice" && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind);
+            Vec::from_iter(sites.chain(found["problems"].as_array().unwrap().iter().filter(is_false)).cloned())
+        };
+        if wait::within(SOON, || alarms().is_empty().then_some(())).is_none() {
+            panic!("false alarms: {:#}", Value::from(alarms()));
+        }
+    }
+
+    /// The routes that the console reads come to agree with a shop's own answers, which the caller holds against pulls.
+    fn check_console(&self, shop: &str, policy: &Value, answers: &[(Value, String)]) {
+        let row = |list: Value| list["sites"].as_array().unwrap().iter().find(|it| it["site"] == shop).cloned();
+        for (answer, tag) in answers.iter().filter(|(_, tag)| self.newest(PLACED).any(|it| it.tag == *tag)) {
+            let is_stored = answer["stored"] == 1;
+            wait::until(&format!("the reports on {tag} at {shop}, stored: {is_stored}"), SOON, || {
+                let grid = self.console(&format!("rollouts?site={shop}&repository={APP}&limit=50"));
+                let cell = grid["rollouts"].as_array()?.iter().find(|it| it["digest"] == answer["digest"])?;
+                let rollout = row(self.console(&format!("projects/library/rollout?image={APP}:{tag}")))?;
+                let served = row(self.console(&format!("projects/library/repositories/app/tags/{tag}/sites")))?;
+                let is_served = served["state"] == "serving" && served["stored"] == true;
+                ([cell["stored"] == 1, rollout["state"] == "stored", is_served] == [is_stored; 3]).then_some(())
+            });
+        }
+        if policy["state"] == "complete" {
+            let state = || row(self.console("site-list")).map(|it| it["replication"]["state"].clone());
+            wait::until("a complete shop in the list", SOON, || state().filter(|it| it == "complete"));
+        }
+    }
+
     /// Every site lists what is alive and nothing else, and one of them serves all of it that passes.
     pub(super) fn check_online(&mut self) {
         self.settle();
@@ -62,6 +106,7 @@ impl Soak {
             let status = node.admin().get("/api/v2.0/mesh/node/status").json();
             assert!(status["workers"].as_array().unwrap().iter().all(|it| it["panics"] == 0), "{status}");
         }
+        self.check_silence();
         let at = self.pick(ALL);
         for version in &self.live {
             let is_final = |pulled: &Pulled| !pulled.as_ref().is_err_and(|why| why.ends_with("(503)"));
@@ -86,6 +131,7 @@ impl Soak {
         let asked = tags(self.hq(), APP).into_iter().filter(|tag| tag == "stable" || asked.contains(tag));
         let rollouts: Vec<_> =
             asked.map(|tag| (run(self.hq(), &format!("rollout {APP}:{tag} --site {name}")), tag)).collect();
+        self.check_console(&name, &policy, &rollouts);
         let site = &mut self.sites[at];
         site.host.link().cut();
         site.crash();
