@@ -294,7 +294,7 @@ test('a fleet viewer is offered only pages that work, and no action', async ({ p
   const main = page.getByRole('main');
   const actions = /^(Invite|Edit|Rename|Remove|Revoke|Suspend|Delete|Fetch|New|Add|Acknowledge|Mark|Reopen)\b/;
   const site = (tab: string) => `/mesh/sites/shop-hamburg?tab=${tab}`;
-  const paths = ['/', '/mesh', '/mesh?tab=links', '/replication', '/replication?tab=lagging', '/security'];
+  const paths = ['/', '/mesh', '/mesh?tab=links', '/replication', '/security'];
   for (const path of [...paths, ...['overview', 'use', 'missing', 'activity'].map(site)]) {
     await page.goto(`${office.url}/ui${path}`);
     await settled(page);

@@ -21,15 +21,29 @@ async function makeShops(nodes: Nodes, count: number) {
 test('a rollout names the shops that lack a release, and follows their return', async ({ page, nodes }) => {
   const { office, shops } = await makeShops(nodes, 4);
   await office.api('POST', '/mesh/policies', { name: 'releases', sites: ['tier=store'], scope: 'g' });
-  await open(page, office, '/');
+  const asked: string[] = [];
+  page.on('request', (request) => {
+    if (
+      request.headers()['portolan-site'] ||
+      /\/mesh\/(links|.+\/sites|.+\/rollout|replication-status)\b/.test(request.url())
+    )
+      asked.push(request.url());
+  });
+  await open(page, office, '/replication');
   await pushImage(office, 'library/till:v1', { steps: [['ADD v1', 2 ** 20]] });
   await expect(page.getByRole('button', { name: '4 of 4 sites' })).toBeVisible(NOTICED);
   await expect(async () => {
-    await page.reload();
+    await page.goto(`${office.url}/ui/`);
     await expect(page.getByRole('link', { name: /^Traffic between/ })).toContainText(/4\sMiB.*5 of 5 sites/s, {
       timeout: 8_000,
     });
   }).toPass(NOTICED);
+  await expect(page.getByRole('button', { name: '1 finished' })).toBeVisible();
+  await expect(page.getByRole('heading', { name: 'Activity at all 5 sites' })).toBeVisible();
+  expect(asked, 'Home and the grid ask no site').toEqual([]);
+  await page.getByLabel('Site of the charts').fill('shop-1');
+  await expect(page.getByRole('heading', { name: 'Stored content' })).toBeVisible();
+  await expect.poll(() => asked).toContainEqual(expect.stringContaining('/series'));
 
   await shops[2].stop();
   await pushImage(office, 'library/till:v2', { steps: [['ADD v2', 2 ** 20]] });

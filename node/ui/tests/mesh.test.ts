@@ -21,7 +21,7 @@ test('three sites are cut and healed while the pages of both sides are open', as
   const ship = await nodes.join(office, 'ship', { labels: { region: 'sea' } });
   await nodes.join(office, 'shop', { labels: { region: 'north' } });
   await open(page, office, '/mesh');
-  await expect(page.getByRole('region', { name: /^Map of 3 sites and [23] links/ })).toBeVisible();
+  await expect(page.getByRole('region', { name: 'Map of 3 sites' })).toBeVisible();
   await expect(siteRow(page, 'ship')).toContainText('Online');
 
   await open(aboard, ship, '/mesh');
@@ -55,6 +55,8 @@ test('three sites are cut and healed while the pages of both sides are open', as
   await expect(page.getByText('The site stores every tagged image.')).toBeVisible();
   await page.getByRole('link', { name: 'Sites', exact: true }).first().click();
   await expect(siteRow(page, 'ship')).toContainText('Online');
+  await page.getByRole('link', { name: 'ship: Healthy' }).click();
+  await expect(page.getByText(/^The site was .*online for/)).toBeVisible(noticed);
 });
 
 test('the page of a site asks it through the mesh, and links have figures', async ({ page, sample }) => {

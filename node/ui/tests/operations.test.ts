@@ -102,10 +102,6 @@ test('a relayed link is named as such', async ({ page, sample: { office } }) => 
     measured: 1,
   };
   await page.route('**/mesh/links', (route) => route.fulfill({ json: { links: [link], silent: [] } }));
-  await open(page, office, '/mesh');
-  const map = page.getByRole('region', { name: /^Map of/ });
-  await map.getByRole('link', { name: 'plant-porto' }).hover();
-  await expect(map.getByRole('status')).toContainText('Relay');
   await open(page, office, '/mesh?tab=links');
   await expect(page.getByRole('row', { name: /plant-porto/ })).toContainText('Relay');
 });

@@ -80,7 +80,7 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/mesh', 'Invite a site'],
     ['/mesh/sites/shop-hamburg', 'Revoke'],
     ['/upstreams', 'Add an upstream'],
-    ['/replication', 'New policy'],
+    ['/replication?tab=policies', 'New policy'],
     ['/replication?tab=outside', 'New rule'],
     ['/security?tab=signers', 'Add a signer'],
     ['/security?tab=scanners', 'Add a scanner'],

@@ -64,10 +64,14 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
     await expectServed(version, own);
   }
 
-  await open(page, office, '/');
-  await page.getByRole('link', { name: 'Served as prod' }).click();
+  await open(page, office, '/images/library/till?tab=sites');
   await expectServed('v1', 'v1');
   await tryAtFirstShop('v3');
+  await page.getByRole('link', { name: 'Home' }).click();
+  const canary = page.getByRole('row', { name: /till:prod Canary v3 at wave=1/ });
+  await canary.getByRole('button', { name: '1 of 1 site' }).click(NOTICED);
+  await agree(page, /1 of 1 site.*By an override/s, 'Close');
+  await canary.getByRole('link').click();
   await press(page, 'End the override for wave=1');
   await agree(page, 'from v3 to v1', 'End');
   await expectServed('v1', 'v1');
@@ -110,6 +114,9 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await page.getByRole('link', { name: 'Tags', exact: true }).click();
   await expect(row(page, 'v3')).toContainText(/Blocked\s*Immutable/);
   await expect(row(page, 'v2')).toContainText('2 of 2 sites', NOTICED);
+  await page.getByRole('link', { name: 'v1', exact: true }).click();
+  await expect(page.getByText('In use at shop-1')).toBeVisible();
+  await page.goBack();
   await page.getByRole('link', { name: 'v3', exact: true }).click();
   await expect(page.getByRole('button', { name: '0 of 2 sites' })).toBeVisible();
   await expect(page.getByRole('button', { name: /block/i })).toHaveText(['Unblock']);

@@ -21,7 +21,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await press('Save');
   await expect(dialog).toHaveCount(0);
 
-  await open(page, office, '/replication');
+  await open(page, office, '/replication?tab=policies');
   await page.getByRole('button', { name: 'New policy' }).click();
   await dialog.getByLabel('Name', { exact: true }).fill('releases');
   await dialog.getByLabel('Project', { exact: true }).selectOption('shop');
@@ -43,7 +43,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await expect(page.getByRole('row', { name: /releases/ })).toContainText(/Complete\s*1 of 1/, { timeout: 60_000 });
 
   // A change after the preview needs a new one.
-  await page.getByRole('link', { name: 'releases' }).click();
+  await page.getByRole('link', { name: 'releases', exact: true }).click();
   await page.getByRole('button', { name: 'Edit' }).click();
   await press('2. Sites');
   await press('eu');
@@ -62,20 +62,16 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await expect.poll(() => store.run('project', 'policy', 'shop', 'show', 'releases')).toMatch(/1000000|1 ?MB/);
   await pushImage(office, 'shop/till:v2', { steps: [['ADD larger /', 3_000_000]] });
 
-  await open(page, office, '/replication?tab=lagging');
   await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/Budget used up.*shop\/till:v2/s, {
     timeout: 60_000,
   });
-  await page.getByRole('link', { name: 'Images and sites' }).click();
-  await page
-    .getByRole('row', { name: /till:v1/ })
-    .getByRole('button', { name: 'Not allowed' })
-    .click();
-  await expect(dialog).toContainText(/at depot-us.*releases/s);
+  await open(page, office, '/replication');
+  await page.getByRole('button', { name: /^eu: 0\/1/ }).click();
+  await expect(dialog.getByRole('row', { name: /store-1/ })).toContainText(/budget/i);
   await press('Close');
 
   await page.getByRole('link', { name: 'Policies' }).click();
-  await page.getByRole('link', { name: 'releases' }).click();
+  await page.getByRole('link', { name: 'releases', exact: true }).click();
   await page.getByRole('button', { name: 'Roll back to version 1' }).click();
   await press('Roll back');
   await expect(dialog).toHaveCount(0);

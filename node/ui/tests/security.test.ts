@@ -136,6 +136,7 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await pulls(office, 'release/till:old', /CVE-2099-0001/);
   await page.goto(`${office.url}/ui/images/release/till@old`);
   await expect(main).toContainText(/are denied at.*openssl 3\.1\.4-r5, fixed in 3\.1\.4-r6/s);
+  await expect(main.getByRole('link', { name: /\d critical/i })).toBeVisible();
   await press(page, /^Make an exception/);
   await expect(dialog.getByLabel('Vulnerability', { exact: true })).toHaveValue('CVE-2099-0001');
   await dialog.getByLabel('Reason').fill('The till speaks no TLS');

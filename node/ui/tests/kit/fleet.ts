@@ -8,10 +8,12 @@ const REGIONS = ['north', 'south', 'west', 'east', 'coast', 'islands', 'alps', '
 const IMAGE_BYTES = 9 * 2 ** 20;
 const minutesAgo = (minutes: number) => Date.now() - minutes * 60_000;
 
-/** Two hubs, then shops. Every thirteenth shop is offline, beginning with shop-3. */
+/** Two hubs, then their leaves. Every thirteenth shop is offline, beginning with shop-3, and every thirtieth downloads. */
 function siteOf(number: number, size: number): Api['ListedSite'] {
   const shop = number - 1;
   const isOffline = shop % 13 === 3;
+  const copying = shop % 30 === 4 && !isOffline;
+  const isBehind = isOffline || copying;
   const version = number % 9 === 8 ? '0.3.0' : '0.4.0';
   return {
     site: ['hq', 'hub'][number] ?? `shop-${shop}`,
@@ -26,10 +28,18 @@ function siteOf(number: number, size: number): Api['ListedSite'] {
     state: isOffline ? 'offline' : 'online',
     version,
     replication: {
-      state: shop < 1 ? 'none' : isOffline ? 'behind' : 'complete',
+      state: shop < 1 ? 'none' : isBehind ? 'behind' : 'complete',
       wanted: 4,
-      missing_images: Number(isOffline),
-      missing_bytes: isOffline ? IMAGE_BYTES : 0,
+      missing_images: Number(isBehind),
+      missing_bytes: isBehind ? IMAGE_BYTES : 0,
+      copying,
+    },
+    report: {
+      as_of: minutesAgo(1),
+      overdue: false,
+      truncated: false,
+      hubs: shop < 1 ? [] : [number % 2 ? 'hub' : 'hq'],
+      last_error: '',
     },
     status: {
       version,
@@ -43,39 +53,63 @@ function siteOf(number: number, size: number): Api['ListedSite'] {
   };
 }
 
-function rolloutOf(tag: number, shops: Api['ListedSite'][]): Api['Rollout'] {
-  const sites = shops.map(({ site, state, last_contact }): Api['RolloutSite'] => ({
+function countsOf(sites: Api['RolloutSite'][]) {
+  const counts = { total: sites.length, stored: 0, copying: 0, waiting: 0, failing: 0, offline: 0, unknown: 0 };
+  for (const { state } of sites) counts[state]++;
+  return counts;
+}
+
+/** Offline shops lack till:v4. */
+function rolloutOf(tag: number, shops: Api['ListedSite'][], listed?: number): Api['Rollout'] {
+  const sites = shops.map(({ site, state, labels, last_contact }): Api['RolloutSite'] => ({
     site,
+    region: labels.region,
     site_state: state,
     last_contact,
     ...(state === 'offline' && tag === 4
       ? { state, reason: 'the site is offline', missing_bytes: IMAGE_BYTES }
       : { state: 'stored' }),
   }));
-  const offline = sites.filter(({ state }) => state === 'offline').length;
-  const image = {
-    repository: 'shop/till',
+  return {
+    repository: tag > 2 ? 'shop/till' : 'shop/scale',
     tag: `v${tag}`,
     digest: digestOf(tag),
     bytes: IMAGE_BYTES,
-  };
-  const counts = {
-    total: sites.length,
-    stored: sites.length - offline,
-    offline,
-    copying: 0,
-    waiting: 0,
-    failing: 0,
-    unknown: 0,
-  };
-  return {
-    ...image,
-    ...counts,
+    ...countsOf(sites),
+    regions: REGIONS.map((region) => ({ region, ...countsOf(sites.filter((it) => it.region === region)) })).filter(
+      ({ total }) => total,
+    ),
     pushed: minutesAgo(4 + (4 - tag) * 3_000),
     policies: ['releases'],
     targeted: true,
-    sites,
+    sites: sites.slice(0, listed),
   };
+}
+
+function rolloutsOf(shops: Api['ListedSite'][]): Api['RecentRollouts'] {
+  const rollout = { ...rolloutOf(4, shops.slice(0, 2)), tag: 'prod' };
+  return {
+    rollouts: [4, 3, 2, 1].map((tag) => rolloutOf(tag, shops, 5)),
+    overrides: [{ at: 'shop-1,shop-2', hold: false, version_tags: ['v4'], rollout }],
+  };
+}
+
+function criticalOf(shops: Api['ListedSite'][]): Api['CriticalImagesInUse'] {
+  const image = { repository: 'shop/till', digest: digestOf(3), tags: ['v3'], critical: 1, cves: ['CVE-2099-0001'] };
+  const images = [{ ...image, site_count: shops.length, sites: shops.slice(0, 5).map(({ site }) => site) }];
+  return { images, more: 0, unscanned: 1, known_sites: shops.length, unknown_sites: 2 };
+}
+
+/** shop-3 joined 20 days ago. It was offline for eight minutes, within two hours in which the first site was down. */
+function historyOf(): Api['ProblemHistory'] {
+  const [since, before, from, until, after] = [28_800, 9_060, 9_008, 9_000, 8_932].map(minutesAgo);
+  const gaps = [
+    { offline: false, from: before, until: after },
+    { offline: true, from, until },
+  ];
+  const problem = { kind: 'site_away', severity: 'warning', site: 'shop-3', since: from, advice: '' } as const;
+  const problems = [{ problem: { ...problem, summary: 'shop-3 is offline.' }, ended: until }];
+  return { since, problems, more: 0, sites: [{ site: 'shop-3', since, gaps }] };
 }
 
 const digestOf = (version: number) => `sha256:${`${version}`.repeat(64)}`;
@@ -149,28 +183,12 @@ function problemsOf(offline: Api['ListedSite'][]): Api['MeshProblems'] {
 
 export async function simulateFleet(page: Page, size: number) {
   const sites = () => Array.from({ length: size }, (_, number) => siteOf(number, size));
-  const links = () =>
-    sites()
-      .filter(({ fresh }) => fresh)
-      .flatMap(({ site }, number, online) =>
-        [1, 7, 12, 18]
-          .filter((step) => step < size / 2)
-          .map((step): Api['MeshLink'] => ({
-            from: site,
-            to: online[(number + step) % online.length].site,
-            path: number % 10 ? 'quic' : 'tcp',
-            round_trip_micros: 9_000 + number * 90,
-            loss: 0,
-            sent_per_second: number % 40 ? 300 : 2 ** 21,
-            received_per_second: 200,
-            measured: Date.now(),
-          })),
-      );
   const answers = {
     'site-list': () => ({ total: size, sites: sites() }),
-    links: () => ({ links: links(), silent: [] }),
     problems: () => problemsOf(sites().filter(({ fresh }) => !fresh)),
-    rollouts: () => ({ rollouts: [4, 3, 2, 1].map((tag) => rolloutOf(tag, sites().slice(2))) }),
+    'problem-history': historyOf,
+    'critical-images-in-use': () => criticalOf(sites().slice(2)),
+    rollouts: () => rolloutsOf(sites().slice(2)),
     audit: () => auditOf(sites()),
     'projects/shop/repositories/till/tags/prod/sites': () => tagSitesOf(sites().slice(2)),
     'projects/shop/rollout': () => rolloutOf(4, sites().slice(2)),

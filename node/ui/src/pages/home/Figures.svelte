@@ -10,26 +10,25 @@
   import t from '@text/home';
   import mesh from '@text/mesh';
   import type { Site } from '../mesh/sites';
-  import { askedSites, loadTotals } from './totals';
 
   let { sites, node }: { sites: Site[]; node: Pick<Api['NodeStatus'], 'counts' | 'disk'> } = $props();
 
   const summary = resource(() => body(api.GET('/mesh/summary')), { topics: ['images'] });
   const upstreams = resource(() => body(api.GET('/mesh/upstreams')), { topics: ['node'] });
-  // As text, so that a new list with the same sites starts no load.
-  const asked = $derived(JSON.stringify(askedSites(sites)));
-  const totals = resource(() => loadTotals(JSON.parse(asked)), { every: 30_000 });
+  const query = { range: 'day', only_totals: true, fleet: true };
+  const day = resource(() => body(api.GET('/mesh/node/series', { params: { query } })), { every: 30_000 });
+  const totals = $derived(day.data?.totals);
 
   const isMesh = $derived(sites.length > 1);
   const states = $derived(sites.map(({ state }) => state));
   const progress = $derived(sites.map(({ replication }) => replication.state).filter((state) => state !== 'none'));
-  const versions = $derived(sites.flatMap(({ version }) => version ?? []).sort(byName));
+  const versions = $derived(sites.flatMap(({ version }) => version ?? []));
   const tightest = $derived(
     upstreams.data
       ?.flatMap(({ name, rate_limit }) => (rate_limit ? { name, ...rate_limit } : []))
       .sort((a, b) => a.remaining - b.remaining)[0],
   );
-  const period = $derived(isMesh && totals.data ? t.lastDayAt(totals.data.sites, sites.length) : t.lastDay);
+  const period = $derived(isMesh && day.data ? t.lastDayAt(day.data.sites ?? 1, sites.length) : t.lastDay);
 
   const share = (all: string[], good: string, total = all.length) =>
     t.ofAll(count(all.filter((it) => it === good).length), count(total));
@@ -42,7 +41,7 @@
       .join(', ');
 </script>
 
-<div class="figures" aria-busy={!totals.data && !totals.error}>
+<div class="figures" aria-busy={!totals && !day.error}>
   <Figure
     label={t.sites}
     value={share(states, 'online')}
@@ -56,9 +55,9 @@
       tone={progress.length ? toneOf(progress, 'complete', 'failing') : undefined}
       value={progress.length ? share(progress, 'complete') : common.none}
       note={progress.length ? rest(progress, 'complete', mesh.replicationStates) || t.noneBehind : t.noPolicy}
-      href={progress.length ? link('/mesh', { sort: 'replication' }) : link('/replication')}
+      href={progress.length ? link('/mesh', { sort: 'replication' }) : link('/replication', { tab: 'policies' })}
     />
-    {const newest = $derived(versions.at(-1) ?? common.unknown)}
+    {const newest = $derived([...new Set(versions)].sort(byName).at(-1) ?? common.unknown)}
     <Figure
       label={mesh.version}
       value={newest}
@@ -75,7 +74,7 @@
   {#if isMesh}
     <Figure
       label={t.betweenSites}
-      value={totals.data ? bytes(totals.data.traffic) : common.none}
+      value={totals ? bytes(totals.peer_bytes) : common.none}
       note={period}
       href={link('/mesh', { tab: 'links' })}
     />
@@ -89,7 +88,7 @@
   {/if}
   <Figure
     label={t.saved}
-    value={totals.data ? bytes(totals.data.saved) : common.none}
+    value={totals ? bytes(totals.cache_saved_bytes + (totals.uplink_saved_bytes ?? 0)) : common.none}
     note={period}
     href={ifAdmin(isMesh ? link('/downloads', { tab: 'traffic' }) : link('/upstreams'))}
   />

@@ -1,14 +1,14 @@
-<!-- The mesh at a glance: its figures, problems, newest rollouts and traffic. -->
+<!-- The mesh at a glance: first what needs a person, then its figures, map and traffic. It asks no other site. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { resource } from '@/frame/resource.svelte';
-  import { link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Load, Page } from '@/parts';
+  import { Load, Page } from '@/parts';
   import t from '@text/home';
-  import rollouts from '@text/rollouts';
-  import { watchProblems, watchSites } from '../mesh/sites';
-  import RecentRollouts from '../replication/rollouts/RecentRollouts.svelte';
+  import SiteMap from '../mesh/map/SiteMap.svelte';
+  import { judged, watchProblems, watchSites } from '../mesh/sites';
+  import ReleaseGrid from '../replication/rollouts/ReleaseGrid.svelte';
+  import CriticalImages from './CriticalImages.svelte';
   import Figures from './Figures.svelte';
   import Problems from './Problems.svelte';
   import PushLines from './PushLines.svelte';
@@ -21,29 +21,24 @@
 </script>
 
 <Page title={t.title} lead={t.lead(session.info?.site ?? '')}>
-  <Load from={list}>
-    <Load from={status}>
-      {#snippet children(node)}
-        <Figures {sites} {node} />
-      {/snippet}
-    </Load>
-  </Load>
-
   <div class="columns">
     <div class="problems">
       <Load from={problems}>
         {#snippet children(found)}<Problems {found} />{/snippet}
       </Load>
     </div>
-    {#if isMesh}
-      <Card title={rollouts.recent}>
-        {#snippet actions()}<a class="small" href={link('/replication', { tab: 'rollouts' })}>
-            {rollouts.more}
-          </a>{/snippet}
-        <RecentRollouts limit={4} />
-      </Card>
-    {/if}
+    <CriticalImages />
   </div>
+  {#if isMesh}<ReleaseGrid brief />{/if}
+
+  <Load from={list}>
+    <Load from={status}>
+      {#snippet children(node)}
+        <Figures {sites} {node} />
+      {/snippet}
+    </Load>
+    {#if isMesh && (problems.data || problems.error)}<SiteMap sites={judged(sites, problems.data)} />{/if}
+  </Load>
 
   {#if session.isAdmin && status.data && !status.data.counts.manifests && !status.data.counts.blobs}<PushLines
       title={t.firstPush}
@@ -52,7 +47,7 @@
   {#await import('./Activity.svelte')}
     <div aria-busy="true"></div>
   {:then { default: Activity }}
-    {#if list.data}<Activity {isMesh} />{/if}
+    {#if list.data}<Activity {sites} />{/if}
   {/await}
 </Page>
 

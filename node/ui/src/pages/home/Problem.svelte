@@ -23,7 +23,7 @@
     conflicts: [t.places.conflicts, link('/conflicts')],
     pending_joins: [t.places.joining, link('/mesh', { tab: 'joining' })],
     unseen_pushes: [t.places.deleted, link('/deleted')],
-    replication: [t.places.replication, link('/replication', { tab: 'lagging' })],
+    replication: [t.places.replication, link('/replication')],
     job_failed: [t.places.jobs, link('/jobs')],
     scanner_database: [t.places.scanners, link('/security', { tab: 'scanners' })],
     directory: [t.places.identity, link('/identity')],

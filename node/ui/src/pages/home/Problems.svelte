@@ -2,11 +2,12 @@
 <script lang="ts">
   import type { Api } from '@/api/client';
   import { byName, count, someOf } from '@/frame/format';
-  import { link } from '@/frame/router.svelte';
+  import { link, setQuery } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Badge, Card, Status, Time } from '@/parts';
+  import { Badge, Card, Dialog, Status, Time } from '@/parts';
   import t from '@text/problems';
   import AcknowledgeDialog from './AcknowledgeDialog.svelte';
+  import EndedProblems from './EndedProblems.svelte';
   import Fold from './Fold.svelte';
   import Problem from './Problem.svelte';
 
@@ -25,6 +26,12 @@
   );
   const total = (key: 'open' | 'acknowledged') => groups.reduce((sum, group) => sum + group[key], 0);
   let asked = $state<{ sites?: string[]; problems?: string[]; summary?: string }>();
+  let showsEnded = $state(false);
+
+  function closeEnded() {
+    setQuery({ 'ended-q': '', 'ended-page': '' });
+    showsEnded = false;
+  }
 </script>
 
 {#snippet lines(problems: Api['MeshProblem'][], all = problems.length)}
@@ -47,9 +54,9 @@
 {/snippet}
 
 <Card title={t.title}>
-  {#snippet actions()}{#if !site && total('open')}<span class="muted small">
-        {t.openCount(total('open'))}
-      </span>{/if}{/snippet}
+  {#snippet actions()}
+    {#if !site}<button class="small" onclick={() => (showsEnded = true)}>{t.history.title}</button>{/if}
+  {/snippet}
   {#if !site && !total('open')}
     <Status tone={groups.length ? 'neutral' : 'good'} wraps>{groups.length ? t.allAcknowledged : t.none}</Status>
   {/if}
@@ -101,6 +108,7 @@
   </ul>
 </Card>
 
+{#if showsEnded}<Dialog title={t.history.title} wide onclose={closeEnded}><EndedProblems /></Dialog>{/if}
 {#if asked}<AcknowledgeDialog {...asked} onclose={() => (asked = undefined)} />{/if}
 
 <style>

@@ -11,6 +11,7 @@
   import LabelBadge from '../projects/LabelBadge.svelte';
   import BlockButton from '../security/BlockButton.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
+  import Exposure from './Exposure.svelte';
   import History from './History.svelte';
   import { isDigest, isUnread, loadArtifact, typeName } from './image';
   import { loadPlace } from './place.svelte';
@@ -21,9 +22,12 @@
   const repository = $derived(`${project}/${path}`);
   const tag = $derived(isDigest(reference) ? undefined : reference);
   const here = loadPlace(() => ({ project, repository }));
-  const found = resource(() => loadArtifact(repository, reference, { with_tag: true, with_label: true }), {
-    topics: ['images', 'access'],
-  });
+  const found = resource(
+    () => loadArtifact(repository, reference, { with_tag: true, with_label: true, with_scan_overview: true }),
+    {
+      topics: ['images', 'access'],
+    },
+  );
 
   const wording = $derived(found.data?.type === 'IMAGE' ? 'open' : 'openArtifact');
 
@@ -46,6 +50,7 @@
   {#snippet badges()}
     {#if found.data}
       <Badge>{typeName(isUnread(found.data) ? '' : found.data.type, found.data.manifest_media_type)}</Badge>
+      <Exposure {project} artifact={found.data} />
       {#each found.data.labels as label, index (index)}<LabelBadge {label} />{/each}
     {/if}
   {/snippet}

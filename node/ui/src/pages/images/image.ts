@@ -30,8 +30,12 @@ export function splitImageName(name: string): { repository: string; reference: s
   return repository ? { repository, reference } : undefined;
 }
 
-export function loadArtifact(repository: string, reference: string, { with_tag = false, with_label = false } = {}) {
-  const params = { path: artifactPath(repository, reference), query: { with_tag, with_label } };
+export function loadArtifact(
+  repository: string,
+  reference: string,
+  { with_tag = false, with_label = false, with_scan_overview = false } = {},
+) {
+  const params = { path: artifactPath(repository, reference), query: { with_tag, with_label, with_scan_overview } };
   return body(api.GET(ARTIFACT, { params }));
 }
 

@@ -10,7 +10,6 @@
   import InviteDialog from './InviteDialog.svelte';
   import Joining from './Joining.svelte';
   import Links from './Links.svelte';
-  import Regions from './map/Regions.svelte';
   import SiteMap from './map/SiteMap.svelte';
   import SiteFilters from './SiteFilters.svelte';
   import { filtered, judged, watchProblems, watchSites } from './sites';
@@ -28,7 +27,6 @@
   const mesh = resource(async () => (isInviting ? body(api.GET('/mesh/sites')) : null));
 
   const phone = new MediaQuery('max-width: 40rem');
-  const mostOnMap = $derived(phone.current ? 8 : 60);
   const sites = $derived(judged(list.data ?? [], problems.data));
   const shown = $derived(filtered(sites));
   const mapped = $derived(shown.filter(({ state }) => state !== 'removed'));
@@ -49,11 +47,7 @@
               {t.lone}
             </Notice>{/if}
           <Load from={problems}>
-            {#if mapped.length > mostOnMap}
-              <Regions sites={mapped} {mostOnMap} />
-            {:else if mapped.length > 1}
-              <SiteMap sites={mapped} />
-            {/if}
+            {#if mapped.length > 1}<SiteMap sites={mapped} />{/if}
           </Load>
           <SiteTable sites={shown} compact={phone.current} />
         </Load>

@@ -5,12 +5,13 @@
   import { dayAndTime } from '@/frame/format';
   import { address, link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Badge, Empty, Field, FormDialog, Load, Notice, Page, Tabs } from '@/parts';
+  import { Badge, Card, Empty, Field, FormDialog, Load, Notice, Page, Tabs } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
   import words from '@text/problems';
   import AcknowledgeDialog, { reopen } from '../home/AcknowledgeDialog.svelte';
   import Activity from '../home/Activity.svelte';
+  import EndedProblems from '../home/EndedProblems.svelte';
   import Problems from '../home/Problems.svelte';
   import ImagesInUse from './inUse/ImagesInUse.svelte';
   import { labelWords, parseLabels, wordsOf } from './labels';
@@ -115,6 +116,9 @@
             {:else if site.troubles.length}
               <Notice tone={site.tone}>{site.troubles.join(', ')}</Notice>
             {/if}
+            {#if session.info?.authority && isMember(site)}
+              <Card title={words.history.ofSite}><EndedProblems site={name} /></Card>
+            {/if}
             <SiteFacts {site} {isReachable} />
           {:else if tab === 'use'}
             <ImagesInUse {site} {isReachable} />
@@ -123,7 +127,7 @@
           {:else if tab === 'log'}
             <SiteLog site={name} />
           {:else}
-            <Activity site={name} />
+            <Activity {site} />
           {/if}
         {/snippet}
       </Tabs>

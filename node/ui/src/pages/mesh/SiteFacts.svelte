@@ -3,7 +3,7 @@
   import { api, at, body } from '@/api/client';
   import { now } from '@/frame/clock.svelte';
   import { bytes, duration } from '@/frame/format';
-  import { ifAdmin, projectLink } from '@/frame/links';
+  import { ifAdmin, projectLink, siteLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
@@ -16,7 +16,7 @@
   import { labelWords } from './labels';
   import LinkTable from './LinkTable.svelte';
   import SiteReplication from './SiteReplication.svelte';
-  import { isMember, watchLinks, type JudgedSite } from './sites';
+  import { healthOf, isMember, watchLinks, type JudgedSite } from './sites';
   import UplinkUsage from './UplinkUsage.svelte';
 
   let { site, isReachable }: { site: JudgedSite; isReachable: boolean } = $props();
@@ -63,6 +63,24 @@
         <dd><Time at={site.last_contact} otherwise={common.never} /></dd>
         <dt>{t.connection}</dt>
         <dd>{site.path ? `${paths[site.path] ?? site.path} ${site.remote ?? ''}` : t.notConnected}</dd>
+      {/if}
+      {#if site.report?.hubs.length}
+        <dt>{t.hubs}</dt>
+        <dd class="row">
+          {#each site.report.hubs as hub, index (index)}<a href={siteLink(hub)}>{hub}</a>{/each}
+        </dd>
+      {/if}
+      {#if site.report && !site.here}
+        <dt>{t.lastReport}</dt>
+        <dd class="row">
+          <Time at={site.report.as_of} />
+          {#if site.report.overdue}<Badge tone="warning">{t.overdue}</Badge>{/if}
+          {#if site.report.truncated}<Badge>{t.truncated}</Badge>{/if}
+        </dd>
+      {/if}
+      {#if healthOf(site).error}
+        <dt>{t.lastError}</dt>
+        <dd>{healthOf(site).error}</dd>
       {/if}
       <dt>{t.replication}</dt>
       <dd><SiteReplication {site} /></dd>

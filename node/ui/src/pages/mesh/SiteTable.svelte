@@ -12,7 +12,7 @@
   import { labelWords } from './labels';
   import SiteActions from './SiteActions.svelte';
   import SiteReplication from './SiteReplication.svelte';
-  import { REPLICATION_TONES, STATE_TONES, type JudgedSite } from './sites';
+  import { healthOf, REPLICATION_TONES, STATE_TONES, type JudgedSite } from './sites';
 
   let { sites, compact }: { sites: JudgedSite[]; compact: boolean } = $props();
 
@@ -33,7 +33,7 @@
     use: ({ in_use }) => (in_use ? in_use.figures.pullable - in_use.figures.total : 1),
     contact: ({ state, last_contact }) => (state === 'online' ? Number.MAX_VALUE : (last_contact ?? 0)),
     version: ({ version }) => version ?? '',
-    disk: ({ status }) => (status?.disk_total ? status.disk_used / status.disk_total : -1),
+    disk: (site) => (healthOf(site).total ? healthOf(site).used / healthOf(site).total : -1),
   };
 
   const ticked = new SvelteSet<string>();
@@ -111,8 +111,8 @@
         </td>
         <td class={{ muted: !site.version }}>{site.version ?? common.unknown}</td>
         <td class="small">
-          {#if site.status?.disk_total}
-            {const { disk_used: used, disk_total: total } = $derived(site.status)}
+          {const { used, total } = $derived(healthOf(site))}
+          {#if total}
             <div title={t.diskUsed(bytes(used), bytes(total))}>
               <Meter value={used} max={total} text={percent(Math.round((100 * used) / total) / 100)} />
             </div>

@@ -18,6 +18,13 @@ export const watchProblems = () =>
 
 export const isMember = ({ state }: Site) => state !== 'removed';
 
+/** Its disk and last error: by its own status while that arrives, else by its report. */
+export function healthOf({ status, report, fresh, hearsay }: Site) {
+  const { disk_used, disk_total, last_error } =
+    (!(fresh && !hearsay && status) && report?.disk_total ? report : status) ?? {};
+  return { used: disk_used ?? 0, total: disk_total ?? 0, error: last_error };
+}
+
 /** Every `NAME=VALUE` that one of the sites has. */
 export const labelsOf = (sites: Site[]) => [...new Set(sites.flatMap(({ labels }) => labelWords(labels)))].sort(byName);
 
@@ -49,16 +56,18 @@ export interface JudgedSite extends Site {
 /** The sites with their problems, the worst first. */
 export function judged(sites: Site[], found?: Api['MeshProblems']): JudgedSite[] {
   const rank = ({ tone, state }: JudgedSite) => (state === 'removed' ? TONES.length : TONES.indexOf(tone));
+  // Only the groups name all their sites: the list of problems is cut.
+  const groups = (found?.groups ?? [])
+    .filter(({ severity }) => severity !== 'notice')
+    .map((group) => ({ group, sites: new Set(group.sites) }));
+  const groupsOf = ({ site }: Site) => groups.flatMap(({ group, sites }) => (sites.has(site) ? group : []));
   return sites
-    .map((site) => judge(site, site.state === 'removed' ? undefined : found))
+    .map((site) => (isMember(site) ? judge(site, groupsOf(site), found) : judge(site, [])))
     .sort((a, b) => rank(a) - rank(b) || byName(a.site, b.site));
 }
 
-function judge(site: Site, found?: Api['MeshProblems']): JudgedSite {
+function judge(site: Site, groups: Api['ProblemGroup'][], found?: Api['MeshProblems']): JudgedSite {
   const closed = found?.closed_sites?.find((it) => it.site === site.site)?.acknowledged;
-  // Only the groups name all their sites: the list of problems is cut.
-  const groups =
-    found?.groups?.filter(({ sites, severity }) => severity !== 'notice' && sites.includes(site.site)) ?? [];
   const severities = groups.map(
     (group) => (found!.problems.find((it) => it.kind === group.kind && it.site === site.site) ?? group).severity,
   );

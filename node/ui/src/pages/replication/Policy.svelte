@@ -30,6 +30,7 @@
   const name = $derived(found.data?.policy.name);
   const project = $derived(found.data?.project);
   const status = resource(async () => (name ? loadStatus({ policy: name, project }) : undefined), PROGRESS);
+  const policies = link('/replication', { tab: 'policies' });
   let isEditing = $state(false);
 
   const run = () =>
@@ -43,15 +44,14 @@
       title: t.remove(name ?? ''),
       text: t.policies.removeText,
       submit: common.delete,
-      action: () =>
-        api.DELETE('/mesh/policies/{policy_id}', { params: policyPath(id) }).then(() => go(link('/replication'))),
+      action: () => api.DELETE('/mesh/policies/{policy_id}', { params: policyPath(id) }).then(() => go(policies)),
     });
 </script>
 
 <Page
   title={name ?? t.policy}
   lead={found.data?.policy.description}
-  trail={[{ label: menu.replication, href: link('/replication') }]}
+  trail={[{ label: menu.replication, href: policies }]}
 >
   {#snippet badges()}
     {#if found.data?.policy.disabled}<Badge>{t.policies.disabled}</Badge>{/if}
@@ -59,7 +59,6 @@
   {#snippet actions()}
     {#if found.data}
       {#if found.data.policy.mode === 'scheduled'}<button onclick={run}>{t.policies.run}</button>{/if}
-      <a class="button" href={link('/replication', { tab: 'images', policy: id })}>{t.tabs.images}</a>
       <button onclick={() => (isEditing = true)}>{common.edit}</button>
       <button onclick={remove}>{common.delete}</button>
     {/if}

@@ -4,42 +4,28 @@
   import { messageOf } from '@/frame/feedback.svelte';
   import { bytes, count, duration } from '@/frame/format';
   import { artifactLink, ifAdmin, siteLink } from '@/frame/links';
-  import { changedLink } from '@/frame/router.svelte';
   import { Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
   import words from '@text/replication';
   import { shortened } from '../security/security';
-  import { badness, hasAnswered, hasFigures, imageName, policyLink, STATE_TONES } from './policies';
+  import { badness, hasAnswered, hasFigures, imageName, STATE_TONES } from './policies';
 
-  /** With `onlyLagging`, each row names its policy. */
-  let { policies, onlyLagging = false }: { policies: Api['PolicyStatus'][]; onlyLagging?: boolean } = $props();
+  let { policies }: { policies: Api['PolicyStatus'][] } = $props();
 
   const t = words.progress;
   const rows = $derived(
     policies
       .flatMap((policy) => policy.sites.map((at) => ({ policy, at: at as Required<Api['PolicyAtSite']> })))
-      .filter(({ at }) => !onlyLagging || !['complete', 'disabled'].includes(at.state))
       .sort((one, other) => badness(one.at.state) - badness(other.at.state)),
   );
 </script>
 
-<LocalTable
-  label={t.title}
-  name="sites"
-  columns={[words.site, ...(onlyLagging ? [words.policy] : []), words.state, t.held, t.lag, t.budget]}
-  {rows}
->
+<LocalTable label={t.title} name="sites" columns={[words.site, words.state, t.held, t.lag, t.budget]} {rows}>
   {#snippet row({ policy, at })}
     <td>
       <a href={siteLink(at.site)}>{at.site}</a>
       {#if at.region}<div class="muted small">{at.region}</div>{/if}
     </td>
-    {#if onlyLagging}
-      <td>
-        <a href={ifAdmin(policyLink(policy.id))}>{policy.name}</a>
-        <div class="muted small">{policy.project ?? words.allProjects}</div>
-      </td>
-    {/if}
     <td>
       <Status tone={STATE_TONES[at.state]}>{words.states[at.state]}</Status>
       {#if at.until}<div class="muted small">{t.continues} <Time at={at.until} /></div>{/if}
@@ -54,9 +40,6 @@
           {/each}
         </div>
       {/if}
-      {#if at.state === 'not_asked'}<div class="small">
-          <a href={changedLink({ metered: 1 })}>{t.askMetered}</a>
-        </div>{/if}
     </td>
     <td>
       {#if hasFigures(at)}
@@ -78,5 +61,5 @@
       {#if at.month_saved_bytes}<div class="muted small">{t.deltaNote(bytes(at.month_saved_bytes))}</div>{/if}
     </td>
   {/snippet}
-  {#snippet empty()}<Empty text={onlyLagging ? t.nothing : words.policies.noSites} />{/snippet}
+  {#snippet empty()}<Empty text={words.policies.noSites} />{/snippet}
 </LocalTable>

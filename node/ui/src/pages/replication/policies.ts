@@ -2,7 +2,7 @@
 import { api, body, type Api } from '@/api/client';
 import { shortDigest } from '@/frame/format';
 import type { Freshness } from '@/frame/resource.svelte';
-import { address, link } from '@/frame/router.svelte';
+import { link } from '@/frame/router.svelte';
 import type { Tone } from '@/parts';
 
 type State = Api['ReplicationState'];
@@ -43,10 +43,8 @@ export const hasFigures = (at: Api['PolicyAtSite']) => hasAnswered(at) || !!at.a
 /** Other sites make progress without an event here. */
 export const PROGRESS: Freshness = { topics: ['replication', 'access'], every: 5_000 };
 
-export function loadStatus(query: { policy?: string; project?: string } = {}) {
-  const metered = !!address.value('metered');
-  return body(api.GET('/mesh/replication-status', { params: { query: { ...query, metered } } }));
-}
+export const loadStatus = (query: { policy?: string; project?: string }) =>
+  body(api.GET('/mesh/replication-status', { params: { query } }));
 
 export const policyLink = (id: number) => link(`/replication/policies/${id}`);
 export const policyPath = (id: number | string) => ({ path: { policy_id: String(id) } });

@@ -5,7 +5,6 @@
   import { Card, Load, Notice, Time } from '@/parts';
   import words from '@text/security';
   import type { Place } from '../images/image';
-  import InUseAt from '../mesh/inUse/InUseAt.svelte';
   import { watchUsage } from '../mesh/inUse/usage';
   import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
   import ScanLog from './ScanLog.svelte';
@@ -43,7 +42,6 @@
         </button>
       {/if}
     {/snippet}
-    <InUseAt {usage} {digest} />
     <UsageGaps {usage} />
     <Load from={found}>
       {#snippet children(scan)}

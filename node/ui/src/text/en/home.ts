@@ -4,6 +4,22 @@ export default {
   title: 'Home',
   lead: (site: string) => `The mesh as ${site} sees it.`,
 
+  critical: {
+    title: 'Critical CVEs in use',
+    all: 'All critical findings',
+    none: 'No image in use has a critical CVE.',
+    noneKnown: 'None known.',
+    unknown: 'Unknown: no site reports its images in use.',
+    gaps: (more: number, unscanned: number, sites: number) =>
+      [
+        more && `${counted(more, 'more image')} not listed.`,
+        unscanned && `${counted(unscanned, 'image')} in use not scanned.`,
+        sites && `The images in use are unknown at ${counted(sites, 'site')}.`,
+      ]
+        .filter(Boolean)
+        .join(' '),
+  },
+
   sites: 'Sites online',
   ofAll: (part: string, all: string) => `${part} of ${all}`,
   inState: (number: number, state: string) => `${number} ${state.toLowerCase()}`,
@@ -26,7 +42,10 @@ export default {
 
   activity: 'Activity',
   activityAt: (site: string) => `Activity at ${site}`,
-  allCharts: 'All charts',
+  activityOf: (sites: number, all: number) =>
+    `Activity at ${sites < all ? `${sites} of` : 'all'} ${counted(all, 'site')}`,
+  siteFilter: 'Site of the charts',
+  allSites: 'All sites',
   range: 'Time range',
   ranges: { hour: 'Last hour', day: 'Last 24 hours', month: 'Last 30 days' },
   siteTraffic: 'Traffic with other sites',

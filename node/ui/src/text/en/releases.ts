@@ -3,7 +3,6 @@ import { counted } from './frame';
 
 export default {
   title: 'What runs where',
-  titleOf: (tag: string) => `Served as ${tag}`,
 
   own: (tag: string, version: string) => `${tag} is ${version}`,
   deleted: (tag: string) => `${tag} has no version of its own`,
@@ -20,12 +19,12 @@ export default {
   overridden: 'Override',
   needsUplink: 'Not stored: a pull needs the uplink',
   lastContact: 'Last contact',
+  lastReport: 'Last report',
   inUse: 'In use:',
   noReport: 'No report',
   unused: 'None',
   stale: 'Outdated report',
   search: 'Search sites and versions',
-  metered: 'Ask metered sites',
   noSites: 'No site has this project.',
 
   overrides: 'Overrides',

@@ -3,13 +3,7 @@ import { counted } from './frame';
 
 export default {
   lead: 'Policies replicate images between sites. Rules replicate them to and from other registries.',
-  tabs: {
-    policies: 'Policies',
-    rollouts: 'Rollouts',
-    lagging: 'Lagging sites',
-    images: 'Images and sites',
-    outside: 'Other registries',
-  },
+  tabs: { releases: 'Releases', policies: 'Policies', outside: 'Other registries' },
   name: 'Name',
   nameHint: 'Letters, digits and - _ .',
   description: 'Description',
@@ -76,8 +70,6 @@ export default {
     missing: 'Missing',
     unconfirmed: 'Unconfirmed',
     lastReport: 'Last report',
-    nothing: 'No site lags behind a policy.',
-    askMetered: 'Ask metered sites too',
   },
   form: {
     steps: { images: 'Images', sites: 'Sites', transfer: 'Transfer', preview: 'Preview' },
@@ -228,33 +220,5 @@ export default {
     noTasks: 'No repository matched.',
     log: 'Log',
     logOf: (name: string) => `Log of ${name}`,
-  },
-  matrix: {
-    repository: 'Repository',
-    sites: 'Sites',
-    sitesHint: 'hq or region=eu',
-    filter: 'Filter',
-    none: 'No policy selects an image here.',
-    cells: {
-      held: 'Stored',
-      refused: 'Denied',
-      extra: 'Stored, not required',
-      partly: 'Partly stored',
-      missing: 'Missing',
-      onPull: 'After a pull',
-      unknown: 'Unknown',
-      wasHeld: 'Stored at last contact',
-      unconfirmed: 'Unconfirmed',
-      forbidden: 'Not allowed',
-      misplaced: 'Stored, not allowed',
-      unwanted: 'Not required',
-    },
-    why: (image: string, site: string) => `${image} at ${site}`,
-    noReason: 'No policy applies to this repository.',
-    pushedHere: 'It was pushed at this site.',
-    first: 'First images',
-    later: 'More images',
-    narrow: (most: number, all: number) =>
-      `To compare sites side by side, filter these ${all} down to ${most} or fewer.`,
   },
 };

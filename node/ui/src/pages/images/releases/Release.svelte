@@ -15,20 +15,11 @@
   let { place, tag, tags }: { place: Place; tag: string; tags: string[] } = $props();
 
   const repository = $derived(place.repository);
-  /** Metered sites pay for each answer, so they are asked once for each click. */
-  let asksMetered = false;
-  const sites: Resource<Api['TagSites']> = resource(
-    () => {
-      const loaded = loadTagSites(repository, tag, asksMetered);
-      asksMetered = false;
-      return loaded;
-    },
-    {
-      topics: ['images', 'access', 'mesh'],
-      // A site changes over without an event here.
-      every: () => (sites.data?.sites.some(({ state }) => state === 'changing') ? 3_000 : 30_000),
-    },
-  );
+  const sites: Resource<Api['TagSites']> = resource(() => loadTagSites(repository, tag), {
+    topics: ['images', 'access', 'mesh'],
+    // A site changes over without an event here.
+    every: () => (sites.data?.sites.some(({ state }) => state === 'changing') ? 3_000 : 30_000),
+  });
   let asked = $state<{ title: string; submit: string; given?: Change }>();
   /** During a canary, a rollback can mean its end or the whole tag. */
   let asksWhich = $state(false);
@@ -38,11 +29,6 @@
   function ask(title: string, submit: string, given?: Change) {
     asksWhich = false;
     asked = { title, submit, given };
-  }
-
-  function askMetered() {
-    asksMetered = true;
-    sites.reload();
   }
 </script>
 
@@ -60,7 +46,7 @@
           <button class="primary" onclick={() => ask(t.moveNamed(tag), t.move)}>{t.move}</button>
         {/if}
       {/snippet}
-      <Versions {found} bar />
+      <Versions {found} />
     </Card>
     {#if found.overrides.length}
       <Card title={t.overrides} lead={t.overridesLead}>
@@ -100,15 +86,7 @@
         </Table>
       </Card>
     {/if}
-    <Card>
-      <ServingSites {found}>
-        {#snippet tools()}
-          {#if found.sites.some(({ state }) => state === 'unknown')}<button class="small" onclick={askMetered}>
-              {t.metered}
-            </button>{/if}
-        {/snippet}
-      </ServingSites>
-    </Card>
+    <Card><ServingSites {found} /></Card>
   {/snippet}
 </Load>
 

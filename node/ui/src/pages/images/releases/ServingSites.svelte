@@ -1,6 +1,5 @@
 <!-- Each site with the version that it serves and those that its machines use. Failures come first, then overrides. -->
 <script lang="ts">
-  import type { Snippet } from 'svelte';
   import type { Api } from '@/api/client';
   import { byName } from '@/frame/format';
   import { artifactLink, siteLink } from '@/frame/links';
@@ -10,7 +9,7 @@
   import { asSentence } from '../../security/security';
   import { TONES, versionName } from './releases';
 
-  let { found, tools }: { found: Api['TagSites']; tools: Snippet } = $props();
+  let { found }: { found: Api['TagSites'] } = $props();
 
   const name = (digest?: string | null) => (digest ? versionName(found, digest) : '');
   const rank = ({ state }: Api['TagSite']) => Object.keys(TONES).indexOf(state);
@@ -25,7 +24,6 @@
   dense
   columns={Object.entries(t.columns).map(([sort, label]) => ({ label, sort }))}
   {rows}
-  {tools}
   key={({ site }) => site}
   search={t.search}
   searched={({ site, state, served, in_use }) => [site, t.states[state], name(served), in_use?.map(name)].join(' ')}
@@ -36,7 +34,19 @@
     inUse: ({ in_use }) => in_use?.map(name).join() ?? '',
   }}
 >
-  {#snippet row({ site, state, served, expected, overridden, stored, reason, last_contact, in_use, in_use_stale })}
+  {#snippet row({
+    site,
+    state,
+    served,
+    expected,
+    overridden,
+    stored,
+    reason,
+    last_contact,
+    in_use,
+    in_use_stale,
+    as_of,
+  })}
     <td class="nowrap">
       {#if session.isAdmin}<a href={siteLink(site)}>{site}</a>{:else}{site}{/if}
     </td>
@@ -59,6 +69,7 @@
         {:else if served && !stored}
           <span class="muted small">{t.needsUplink}</span>
         {/if}
+        {#if as_of && state !== 'offline'}<span class="muted small">{t.lastReport} <Time at={as_of} /></span>{/if}
       </div>
     </td>
     <td class={{ 'minor muted': !in_use }}>

@@ -6,7 +6,7 @@
   import t from '@text/releases';
   import { versionName } from './releases';
 
-  let { found, bar = false }: { found: Api['TagSites']; bar?: boolean } = $props();
+  let { found }: { found: Api['TagSites'] } = $props();
 
   const MAX_NAMED = 3;
   const ORDER: Tone[] = ['good', 'info', 'warning', 'neutral', 'error'];
@@ -33,7 +33,7 @@
     </span>
   {/each}
 </div>
-{#if bar}<Shares shares={groups.map(({ tone, names }) => [tone, names.length])} />{/if}
+<Shares shares={groups.map(({ tone, names }) => [tone, names.length])} />
 
 <style>
   div {

@@ -31,8 +31,8 @@ export function versionName({ tag, versions }: Pick<Api['TagSites'], 'tag' | 've
   return names.sort(byName).at(-1) ?? shortDigest(digest);
 }
 
-export const loadTagSites = (repository: string, tag: string, metered?: boolean) =>
-  body(api.GET(`${TAG}/sites`, { params: { path: tagPath(repository, tag), query: { metered } } }));
+export const loadTagSites = (repository: string, tag: string) =>
+  body(api.GET(`${TAG}/sites`, { params: { path: tagPath(repository, tag) } }));
 
 /** Without `to` it is a rollback. */
 export interface Change {

@@ -1,36 +1,51 @@
-<!-- The symbol of a site: a circle, a cross if it is offline, a triangle for a warning, a square for an error, or an outline. An authority has a ring. -->
+<!-- The symbol of a site's state, by shape and colour. An authority has a ring. -->
 <script lang="ts">
-  import type { Tone } from '@/parts';
+  import { MARKS, type Mark } from './places';
 
-  let { tone, offline = false, authority = false }: { tone?: Tone; offline?: boolean; authority?: boolean } = $props();
+  let { mark, authority = false }: { mark?: Mark; authority?: boolean } = $props();
+
+  const CIRCLE = 'M0-6A6 6 0 1 0 0 6 6 6 0 1 0 0-6';
+  const CROSS = 'M-5-5 5 5M5-5-5 5';
+  const SHAPES = {
+    error: 'M-6-6H6V6H-6z',
+    offline: CROSS,
+    warning: 'M0-7 7 5H-7z',
+    behind: 'M0-7 7 0 0 7-7 0z',
+    unknown: CIRCLE,
+    copying: 'M0-6V6M-5 1 0 6 5 1',
+    closed: 'M-6 0H6',
+    good: CIRCLE,
+  };
 </script>
 
-<svg viewBox="-12 -12 24 24" data-tone={tone} aria-hidden="true">
-  {#if authority}<circle class="ring" r="11" />{/if}
-  {#if offline}<path class="cross" d="M-6-6 6 6M6-6-6 6" />
-  {:else if tone === 'warning'}<path d="M0-9 9 7H-9z" />
-  {:else if tone === 'error'}<path d="M-7-7H7V7H-7z" />
-  {:else if tone}<circle class={tone} r="7" />{/if}
+<svg viewBox="-12 -12 24 24" data-tone={mark && MARKS[mark]} aria-hidden="true">
+  {#if authority}<circle r="11" />{/if}
+  {#if mark}<path class={mark} d={SHAPES[mark]} />{/if}
 </svg>
 
 <style>
   svg {
-    width: var(--marker, 1rem);
-    height: var(--marker, 1rem);
+    width: 1.15rem;
+    height: 1.15rem;
     fill: var(--fill);
     stroke-width: 1.6;
+    stroke-linecap: round;
+    stroke-linejoin: round;
   }
-  .ring {
-    fill: var(--surface);
+  circle {
+    fill: none;
     stroke: var(--accent);
   }
-  .cross {
+  .offline,
+  .copying,
+  .closed,
+  .unknown {
+    fill: none;
     stroke: var(--tone);
-    stroke-width: 3.5;
-    stroke-linecap: round;
   }
-  .neutral {
-    fill: var(--surface);
-    stroke: var(--muted);
+  .offline,
+  .copying,
+  .closed {
+    stroke-width: 3;
   }
 </style>

@@ -1,246 +1,217 @@
-<!-- The sites by region and uplink, in the order of their names. Pointing at one, or its focus, shows its links. -->
+<!-- The mesh as a line with a stop for each hub, from which its leaves branch off. A large mesh counts the sites that are alike. -->
 <script lang="ts">
-  import type { Api } from '@/api/client';
-  import { byName, bytes, milliseconds, percent } from '@/frame/format';
+  import { MediaQuery } from 'svelte/reactivity';
+  import { bytes } from '@/frame/format';
   import { siteLink } from '@/frame/links';
+  import { link } from '@/frame/router.svelte';
   import t from '@text/mesh';
-  import { LOSSY, watchLinks, type JudgedSite } from '../sites';
+  import { withLabel, type JudgedSite } from '../sites';
   import Marker from './Marker.svelte';
+  import { markOf, MARKS, regionsOf, type Mark } from './places';
 
-  type Link = Api['MeshLink'];
   let { sites }: { sites: JudgedSite[] } = $props();
 
-  /** More lines than these are a tangle. */
-  const MOST_LINES = 12;
-  const MOST_MEASURED = 10;
-  const found = watchLinks();
-  let chosen = $state<string>();
-  let width = $state(0);
-  let centres = $state.raw(new Map<string, { x: number; y: number }>());
-
-  const groupsOf = (sites: JudgedSite[], label: string) =>
-    [...Map.groupBy(sites, ({ labels }) => labels[label] ?? '')].sort(([a], [b]) => byName(a, b));
-  const regions = $derived(
-    groupsOf(
-      sites.toSorted((a, b) => byName(a.site, b.site)),
-      'region',
-    ),
-  );
-  const longest = $derived(Math.max(...sites.map(({ site }) => site.length)));
-
-  const isLossy = (link: Link) => (link.loss ?? 0) >= LOSSY;
-  const rateOf = (link: Link) => link.sent_per_second + link.received_per_second;
-  const links = $derived(found.data?.links.filter(({ from, to }) => centres.has(from) && centres.has(to)) ?? []);
-  const own = $derived(links.filter(({ from, to }) => from === chosen || to === chosen));
-  const drawn = $derived(
-    chosen ? own : links.length <= MOST_LINES ? links : links.filter(isLossy).slice(0, MOST_LINES),
-  );
-
-  function measure(map: HTMLElement) {
-    void [width, regions];
-    const origin = map.getBoundingClientRect();
-    centres = new Map(
-      [...map.querySelectorAll('a')].map((site) => {
-        const { x, y, width, height } = site.firstElementChild!.getBoundingClientRect();
-        return [site.dataset.site!, { x: x + width / 2 - origin.x, y: y + height / 2 - origin.y }];
-      }),
-    );
-  }
-
-  /** A straight line would run through the sites between its ends, and seem to connect them. */
-  function curve({ from, to }: Link): string {
-    const [a, b] = [centres.get(from)!, centres.get(to)!].sort((a, b) => a.x - b.x);
-    const bend = 3.4 / Math.sqrt(Math.hypot(b.x - a.x, b.y - a.y) || 1);
-    return `M${a.x} ${a.y}Q${(a.x + b.x) / 2 + (b.y - a.y) * bend} ${(a.y + b.y) / 2 - (b.x - a.x) * bend} ${b.x} ${b.y}`;
-  }
-
-  const figures = (link: Link) =>
-    [
-      t.paths[link.path],
-      link.round_trip_micros != null && milliseconds(link.round_trip_micros / 1000),
-      t.rate(bytes(rateOf(link))),
-      isLossy(link) && t.lost(percent(link.loss!)),
-    ]
-      .filter(Boolean)
-      .join(' · ');
+  const phone = new MediaQuery('max-width: 40rem');
+  const namesAll = $derived(sites.length <= (phone.current ? 12 : 60));
+  const regions = $derived(regionsOf(sites));
+  const marks = $derived(new Set(sites.map(markOf)));
+  const isNamed = (mark: Mark, { length }: JudgedSite[]) => namesAll || length <= (mark === 'good' ? 1 : 3);
+  const listOf = (region: string, mark?: Mark) =>
+    link('/mesh', {
+      ...(region ? withLabel(`region=${region}`) : {}),
+      state: mark === 'offline' || mark === 'closed' ? mark : '',
+      replication: mark === 'behind' ? mark : '',
+    });
 </script>
 
-<section aria-label={t.mapLabel(sites.length, links.length)}>
-  <div
-    class={['map', { roomy: sites.length <= 8 }]}
-    style:--name="{Math.min(longest, 16) + 1}ch"
-    bind:clientWidth={width}
-    {@attach measure}
+{#snippet stop(site: JudgedSite, isHub = false)}
+  {const mark = $derived(markOf(site))}
+  {const label = $derived(`${site.site}: ${[t.map.marks[mark], ...site.troubles].join(', ')}`)}
+  <a
+    class={['site', { hub: isHub }]}
+    href={siteLink(site.site)}
+    aria-label={label}
+    title={label}
+    data-tone={MARKS[mark]}
   >
-    <svg class={['links', { chosen }]} aria-hidden="true">
-      {#each drawn as link, index (index)}<path class={[link.path, { lossy: isLossy(link) }]} d={curve(link)} />{/each}
-    </svg>
-    {#each regions as [region, members] (region)}
-      <div class="region" style:--count={members.length}>
-        <div class="row spread">
-          <strong>{region || t.noRegion}</strong>
-          <span class="muted">
-            {t.online(members.filter(({ state }) => state === 'online').length, members.length)}
-          </span>
-        </div>
-        <div class="sites">
-          {#each groupsOf(members, 'uplink') as [uplink, group] (uplink)}
-            {const isShared = $derived(uplink && group.length > 1)}
-            <div class={isShared ? 'uplink' : 'apart'} title={isShared ? t.uplinkGroup(uplink) : undefined}>
-              {#each group as { site, node, state, tone, authority, troubles } (node)}
-                <a
-                  href={siteLink(site)}
-                  aria-label="{site}: {[t.states[state], ...troubles].join(', ')}"
-                  data-site={site}
-                  data-tone={tone}
-                  onpointerenter={() => (chosen = site)}
-                  onpointerleave={() => (chosen = undefined)}
-                  onfocus={() => (chosen = site)}
-                  onblur={() => (chosen = undefined)}
-                >
-                  <Marker {tone} offline={state === 'offline'} {authority} /><span>{site}</span>
-                </a>
-              {/each}
-            </div>
-          {/each}
-        </div>
+    <Marker {mark} authority={site.authority} /><span>{site.site}</span>
+  </a>
+{/snippet}
+
+<section aria-label={t.map.label(sites.length)}>
+  {#each regions as { name: region, members, merged, branches } (merged || region)}
+    <div class="region">
+      <div class="name">
+        <a href={region ? listOf(region) : undefined}>{merged ? t.map.moreRegions(merged) : region || t.noRegion}</a>
+        <span class="muted">
+          {t.online(members.filter(({ state }) => state === 'online').length, members.length)}
+        </span>
       </div>
-    {/each}
-  </div>
-  <div class="row foot muted">
-    {#each ['good', 'warning', 'error', 'neutral'] as const as tone (tone)}
-      <span class="row tight"><Marker {tone} />{t.legend[tone]}</span>
-    {/each}
-    <span class="row tight"><Marker tone="warning" offline />{t.states.offline}</span>
-    <span class="row tight"><Marker authority />{t.authority}</span>
-    {#if links.some(isLossy)}<span class="row tight"><i></i>{t.lossy}</span>{/if}
-    <span class="hint">{t.mapHint}</span>
-    {#if chosen}
-      <div class="row measured" role="status">
-        <strong>{t.linksOf(chosen, own.length)}</strong>
-        {#each own.toSorted((a, b) => rateOf(b) - rateOf(a)).slice(0, MOST_MEASURED) as link, index (index)}
-          <span><strong>{link.from === chosen ? link.to : link.from}</strong> {figures(link)}</span>
+      <div class="line">
+        {#each branches as { name, hub, leaves, merged } (merged || name)}
+          {const copying = $derived(leaves.filter((it) => it.state === 'online' && it.replication.copying))}
+          {const left = $derived(copying.reduce((sum, it) => sum + (it.replication.missing_bytes ?? 0), 0))}
+          <div
+            class={['branch', { copying: copying.length }]}
+            role="group"
+            aria-label={name ? t.map.hub(name) : undefined}
+          >
+            <i></i>
+            {#if hub}{@render stop(hub, true)}{:else if name || merged}
+              <span class="site hub elsewhere muted">
+                <span>{merged ? t.map.moreHubs(merged) : t.map.via(name)}</span>
+              </span>
+            {/if}
+            {#if leaves.length}
+              {#if name || merged}<i></i>{/if}
+              <div class={['sites', { leaves: name || merged }]}>
+                {#each Map.groupBy(leaves, markOf) as [mark, alike] (mark)}
+                  {#if isNamed(mark, alike)}
+                    {#each alike as site (site.node)}{@render stop(site)}{/each}
+                  {:else}
+                    <a class="site" href={listOf(region, mark)} data-tone={MARKS[mark]}>
+                      <Marker {mark} />{t.map.counted(alike.length, t.map.marks[mark])}
+                    </a>
+                  {/if}
+                {/each}
+                {#if copying.length}
+                  <span class="site transfers">{t.map.transfers(copying.length, left ? bytes(left) : '')}</span>
+                {/if}
+              </div>
+            {/if}
+          </div>
         {/each}
       </div>
-    {/if}
+    </div>
+  {/each}
+  <div class="row legend muted">
+    {#each (Object.keys(MARKS) as Mark[]).filter((mark) => marks.has(mark)) as mark (mark)}
+      <span class="row tight"><Marker {mark} />{t.map.marks[mark]}</span>
+    {/each}
+    <span class="row tight"><Marker authority />{t.authority}</span>
   </div>
 </section>
 
 <style>
   section {
+    overflow: hidden;
     border: 1px solid var(--line);
     border-radius: var(--radius);
     background: var(--surface);
-    font-size: 0.75rem;
-  }
-  .map {
-    --marker: 1.35rem;
-    position: relative;
-    display: flex;
-    flex-wrap: wrap;
-    gap: 0.5rem;
-    padding: 0.5rem 0.5rem 0;
+    font-size: 0.8125rem;
+    container-type: inline-size;
   }
   .region {
-    /* Wide enough for three rows. */
-    flex: var(--count) 1 max(9rem, var(--name) * var(--count) / 3 + 2rem);
-    min-width: 0;
-    padding: 0.4rem 0.6rem;
-    border-radius: 6px;
-    background: var(--sunken);
+    display: grid;
+    grid-template-columns: 7.75rem minmax(0, 1fr);
+    padding: 0 1rem;
+    border-bottom: 1px solid var(--line);
+  }
+  .name {
+    display: grid;
+    align-content: center;
+    padding: 0.4rem 0.5rem 0.4rem 0;
+    font-size: 0.75rem;
     overflow-wrap: anywhere;
   }
-  .sites,
-  .uplink {
-    display: flex;
-    flex-wrap: wrap;
-  }
-  .roomy {
-    --marker: 1.75rem;
-  }
-  .roomy .sites {
-    justify-content: space-around;
-    padding: min(2.5rem, 3vw) 0 0.5rem;
-  }
-  .apart {
-    display: contents;
-  }
-  .uplink {
-    border-radius: 8px;
-    outline: 1px dashed var(--edge);
-    outline-offset: -2px;
-  }
-  a {
-    position: relative;
-    display: grid;
-    justify-items: center;
-    width: max(var(--name), 3rem);
-    padding: 0.25rem 0;
+  .name a {
     color: inherit;
-  }
-  a:not([data-tone='good']) {
-    color: var(--tone);
+    font-size: 0.875rem;
     font-weight: 600;
+    line-height: 1.5rem;
   }
-  a span {
-    max-width: 100%;
-    overflow: hidden;
+  .line {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 0.4rem;
+    margin-bottom: -1px;
+    padding: 0.5rem 0;
+    border-left: 3px solid var(--edge);
+  }
+  .branch,
+  .sites,
+  .site {
+    display: flex;
+    align-items: center;
+    min-width: 0;
+  }
+  i {
+    flex: 0 0 1.25rem;
+    height: 2px;
+    background: var(--edge);
+  }
+  .copying > i:last-of-type {
+    height: 3px;
+    background: repeating-linear-gradient(90deg, var(--accent) 0 4px, transparent 4px 7px);
+  }
+  .sites {
+    flex-wrap: wrap;
+    padding: 0.15rem 0.25rem;
+  }
+  .leaves {
+    border: 1px solid var(--line);
+    border-radius: var(--radius);
     background: var(--sunken);
+  }
+  .site {
+    gap: 0.2rem;
+    max-width: 100%;
+    min-height: 1.6rem;
+    padding: 0 0.5rem 0 0.25rem;
+  }
+  .site span {
+    overflow: hidden;
     text-overflow: ellipsis;
     white-space: nowrap;
   }
-  .links {
-    position: absolute;
-    inset: 0;
-    width: 100%;
-    height: 100%;
-    overflow: visible;
-    fill: none;
-    stroke: var(--edge);
-    pointer-events: none;
+  a.site {
+    color: var(--tone);
+    font-weight: 600;
   }
-  .chosen {
-    stroke: var(--accent);
-    stroke-width: 1.5;
+  a[data-tone='good'] {
+    color: inherit;
+    font-weight: 400;
   }
-  .tcp {
-    stroke-dasharray: 6 4;
+  .site.hub {
+    flex: none;
+    min-width: min(6rem, 22cqw);
+    max-width: 40%;
+    padding: 0.2rem 0.7rem 0.2rem 0.45rem;
+    border: 2px solid var(--edge);
+    border-radius: 1rem;
+    font-weight: 600;
   }
-  .relay {
-    stroke-dasharray: 2 3;
+  .site.elsewhere {
+    padding-left: 0.7rem;
+    border-style: dashed;
+    font-weight: 400;
   }
-  .lossy {
-    stroke: var(--warning);
+  .transfers {
+    color: var(--accent);
+    font-style: italic;
   }
-  i {
-    width: 1rem;
-    border-top: 2px solid var(--warning);
-  }
-  .foot,
-  .measured {
-    position: relative;
+  .legend {
     gap: 0.1rem 1rem;
     padding: 0.45rem 1rem;
+    font-size: 0.75rem;
   }
-  .hint {
-    margin-left: auto;
-  }
-  .measured {
-    position: absolute;
-    inset: 0 -1px auto;
-    z-index: 2;
-    min-height: 100%;
-    border: 1px solid var(--line);
-    border-top: 0;
-    border-radius: 0 0 var(--radius) var(--radius);
-    background: var(--surface);
-  }
-  .measured strong {
-    color: var(--text);
-  }
-  @media (hover: none) {
-    .hint {
-      display: none;
+  @container (width < 34rem) {
+    .region {
+      grid-template-columns: minmax(0, 1fr);
+      padding: 0 0.75rem;
+    }
+    .name {
+      display: flex;
+      justify-content: space-between;
+      align-items: baseline;
+      padding: 0.35rem 0 0 0.6rem;
+      border-left: 3px solid var(--edge);
+    }
+    .line {
+      padding-top: 0.15rem;
+    }
+    i {
+      flex-basis: 0.6rem;
     }
   }
 </style>

@@ -1,11 +1,10 @@
 <!-- "37 of 40 sites" as text and as a bar. With `onclick` both are a button. -->
 <script lang="ts">
-  import type { Snippet } from 'svelte';
   import { Shares } from '@/parts';
   import t from '@text/rollouts';
-  import { STATES, TONES, type Rollout } from './rollouts';
+  import { STATES, TONES, type Counts } from './rollouts';
 
-  let { rollout, onclick, children }: { rollout: Rollout; onclick?: () => void; children?: Snippet } = $props();
+  let { rollout, onclick }: { rollout: Counts; onclick?: () => void } = $props();
 
   const share = $derived(t.share(rollout.stored, rollout.total));
   const rest = $derived(STATES.filter((state) => state !== 'stored' && rollout[state]));
@@ -13,13 +12,10 @@
 
 <div class="bar">
   <div class="row">
-    {#if children}<span class="name">{@render children()}</span>{/if}
-    <span class={['row', { after: children }]}>
-      {#if onclick}<button aria-haspopup="dialog" {onclick}>{share}</button>{:else}<strong>{share}</strong>{/if}
-      {#each rest as state (state)}
-        <span class="small" data-tone={TONES[state]}>{t.inState(rollout[state], t.states[state])}</span>
-      {/each}
-    </span>
+    {#if onclick}<button aria-haspopup="dialog" {onclick}>{share}</button>{:else}<strong>{share}</strong>{/if}
+    {#each rest as state (state)}
+      <span class="small" data-tone={TONES[state]}>{t.inState(rollout[state], t.states[state])}</span>
+    {/each}
   </div>
   <Shares shares={STATES.map((state) => [TONES[state], rollout[state]])} />
 </div>
@@ -29,20 +25,11 @@
     position: relative;
     display: grid;
     gap: 0.25rem;
-    min-width: 7rem;
+    min-width: min-content;
   }
   .row {
     gap: 0 0.65rem;
-  }
-  .name {
-    z-index: 1;
-    overflow-wrap: anywhere;
-  }
-  .after {
-    margin-left: auto;
-  }
-  .after > :first-child {
-    order: 1;
+    min-width: auto;
   }
   [data-tone] {
     color: var(--tone);

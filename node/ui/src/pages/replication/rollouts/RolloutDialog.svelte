@@ -7,23 +7,34 @@
   import { session } from '@/frame/session.svelte';
   import { Check, Dialog, Empty, Load, LocalTable, Prose, Status, Time } from '@/parts';
   import common from '@text/frame';
+  import mesh from '@text/mesh';
   import t from '@text/rollouts';
   import { imageName } from '../policies';
   import RolloutBar from './RolloutBar.svelte';
-  import { STATES, TONES, watchRollout } from './rollouts';
+  import { countsOf, STATES, TONES, watchRollout } from './rollouts';
 
-  let {
-    repository,
-    tag,
-    digest,
-    onclose,
-  }: { repository: string; tag?: string | null; digest: string; onclose: () => void } = $props();
+  interface Props {
+    repository: string;
+    tag?: string | null;
+    digest: string;
+    /** Only the sites to which an override of `tag` gives `digest`. */
+    isOverride?: boolean;
+    /** The region to begin with; empty for the sites without one. */
+    region?: string;
+    onclose: () => void;
+  }
+  let { repository, tag, digest, isOverride = false, region: first, onclose }: Props = $props();
 
-  const image = $derived(`${repository}@${digest}`);
+  // svelte-ignore state_referenced_locally
+  let region = $state<string | null>(first ?? null);
+  const image = $derived(isOverride ? `${repository}:${tag}` : `${repository}@${digest}`);
   const found = watchRollout(() => image);
   let withStored = $state(false);
+  const all = $derived(found.data?.sites.filter((site) => !isOverride || site.override_digest === digest) ?? []);
+  const regions = $derived([...new Set(all.map((site) => site.region ?? ''))].sort(byName));
+  const sites = $derived(all.filter((site) => region === null || site.region === region));
   const rows = $derived(
-    (found.data?.sites ?? [])
+    sites
       .filter(({ state }) => withStored || state !== 'stored')
       .sort((a, b) => STATES.indexOf(b.state) - STATES.indexOf(a.state) || byName(a.site, b.site)),
   );
@@ -38,11 +49,23 @@
 <Dialog title={t.of(imageName(repository, tag, digest))} wide onclose={close}>
   <Load from={found}>
     {#snippet children(rollout)}
-      <RolloutBar {rollout} />
+      <RolloutBar rollout={countsOf(sites)} />
       <div class="row spread">
         <p class="muted">
-          {!rollout.targeted ? t.untargeted : rollout.policies.length ? t.byPolicies(rollout.policies) : ''}
+          {isOverride
+            ? t.byOverride
+            : !rollout.targeted
+              ? t.untargeted
+              : rollout.policies.length
+                ? t.byPolicies(rollout.policies)
+                : ''}
         </p>
+        {#if regions.length > 1}
+          <select aria-label={mesh.region} bind:value={region}>
+            <option value={null}>{t.allRegions}</option>
+            {#each regions as name (name)}<option value={name}>{name || mesh.noRegion}</option>{/each}
+          </select>
+        {/if}
         <Check label={t.withStored} bind:checked={withStored} />
       </div>
       <LocalTable
@@ -51,7 +74,7 @@
         {columns}
         {rows}
         key={({ site }) => site}
-        search={rollout.total > 50 ? t.search : undefined}
+        search={sites.length > 50 ? t.search : undefined}
         searched={({ site }) => site}
       >
         {#snippet row({ site, state, reason, until, as_of, last_contact, missing_bytes })}
@@ -69,7 +92,7 @@
             {state === 'stored' ? common.none : missing_bytes == null ? common.unknown : bytes(missing_bytes)}
           </td>
         {/snippet}
-        {#snippet empty()}{#if rollout.total}<Empty text={t.complete} />{/if}{/snippet}
+        {#snippet empty()}{#if sites.length}<Empty text={t.complete} />{/if}{/snippet}
       </LocalTable>
     {/snippet}
   </Load>

@@ -3,6 +3,7 @@ import { api, body, repositoryPath, type Api } from '@/api/client';
 import { resource, type Resource } from '@/frame/resource.svelte';
 
 export type Rollout = Api['Rollout'];
+export type Counts = Omit<Api['RegionRollout'], 'region'>;
 
 /** In the order of the bar. */
 export const TONES = {
@@ -28,8 +29,8 @@ export function watchRollout(image: () => string): Resource<Rollout> {
   return rollout;
 }
 
-export const watchRecent = (limit: () => number) =>
-  resource(async () => (await body(api.GET('/mesh/rollouts', { params: { query: { limit: limit() } } }))).rollouts, {
-    topics: ['replication', 'images', 'mesh'],
-    every: 5_000,
-  });
+export function countsOf(sites: Api['RolloutSite'][]): Counts {
+  const counts = { total: sites.length, stored: 0, copying: 0, waiting: 0, unknown: 0, offline: 0, failing: 0 };
+  for (const { state } of sites) counts[state]++;
+  return counts;
+}
