@@ -66,7 +66,6 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "listRollouts",
     "listSites",
     "getProblemHistory",
-    "listCriticalImagesInUse",
     "getSession",
     "getSeries",
     "getTraffic",
