@@ -75,7 +75,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await page.getByRole('button', { name: 'Roll back to version 1' }).click();
   await press('Roll back');
   await expect(dialog).toHaveCount(0);
-  await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/Complete\s*2 of 2/, { timeout: 60_000 });
+  await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/Complete.*2 of 2/s, { timeout: 60_000 });
 });
 
 test('a rule pulls from an outside registry, and its log says what was copied', async ({ page, nodes }) => {

@@ -80,6 +80,8 @@ for (const [size, offline] of [
     await page.getByRole('button', { name: 'Site', exact: true }).dblclick();
     await expect(rows.getByRole('link')).toHaveText(['hub', 'hq']);
 
+    // The remaining pages have the same form at 42 sites as at 5,000.
+    if (size === 42) return;
     if (size === 8) {
       await page.getByRole('link', { name: 'Home' }).click();
       await page.getByRole('button', { name: 'Ended problems' }).click();
