@@ -3,6 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import { expect, open, settled, test } from './kit';
 import { pull, pushImage } from './kit/images';
+import { DATABASE, pushDatabase, pushScannable, scanned, WITH_TRIVY } from './kit/security';
 import type { Site } from './kit/site';
 
 const SHOPS = Number(process.env.SHOPS ?? 12);
@@ -10,7 +11,7 @@ const PATIENT = { timeout: 300_000 };
 
 test('screenshots', async ({ page, nodes }) => {
   test.setTimeout(1_200_000);
-  const [office, upstream] = await Promise.all([nodes.first(), nodes.first()]);
+  const [office, upstream] = await Promise.all([nodes.first(WITH_TRIVY), nodes.first()]);
   await office.api('POST', '/mesh/site-name', { site: office.name, name: 'hq' });
   await office.api('POST', '/mesh/labels', { site: 'hq', labels: { region: 'north' } });
   await office.api('POST', '/projects', { project_name: 'shop' });
@@ -20,12 +21,16 @@ test('screenshots', async ({ page, nodes }) => {
   await office.api('POST', '/mesh/policies', {
     name: 'releases',
     sites: ['tier=store'],
-    scope: 'g',
+    scope: 'p',
+    project_id: (await office.api('GET', '/projects/shop')).project_id,
   });
+  await pushDatabase(office);
+  await office.api('PUT', '/configurations', { scanner_database: DATABASE });
   await nodes.join(office, 'depot', { labels: { region: 'south' }, authority: true });
   const shops: Site[] = [];
   for (let number = 1; number <= SHOPS; number++) {
-    const labels = { region: number <= SHOPS / 2 ? 'north' : 'south', tier: 'store' };
+    // On the loopback, only a metered site becomes a leaf.
+    const labels = { region: number <= SHOPS / 2 ? 'north' : 'south', tier: 'store', metered: 'true' };
     const { token } = await office.api('POST', '/mesh/invitations', { site: `shop-${number}`, labels });
     const shop = nodes.machine(`shop-${number}`);
     await shop.run('mesh', 'join', token);
@@ -50,8 +55,13 @@ test('screenshots', async ({ page, nodes }) => {
     }).toPass({ ...PATIENT, intervals: [300, 300, 500, 1_000, 2_000, 4_000] });
   }
   const [closed, ...broken] = [0.15, 0.4, 0.8].map((share) => shops[Math.floor(SHOPS * share)]);
+  const digest = await pushScannable(office, 'vulnerable', 'shop/scale:2.0');
   await release('till:1.4', SHOPS);
-  await release('scale:2.0', SHOPS);
+  await office.api('POST', '/projects/shop/repositories/till/artifacts/1.4/tags', { name: 'prod' });
+  await office.api('POST', '/projects/shop/repositories/scale/artifacts/2.0/scan', {});
+  await scanned(office, 'shop/scale:2.0');
+  for (const shop of [shops[0], shops[2], shops[6]])
+    await shop.run('keep', 'tills', '--image', `${shop.host}/shop/scale@${digest}`);
   await closed.stop();
   await office.api('POST', '/mesh/closed-sites/close', {
     sites: [closed.name],
@@ -62,6 +72,7 @@ test('screenshots', async ({ page, nodes }) => {
   await Promise.all(broken.map((shop) => shop.stop('SIGKILL')));
   await release('till:1.5', SHOPS - 3);
   await expect.poll(async () => (await office.api('GET', '/mesh/rollouts')).rollouts[0].offline, PATIENT).toBe(3);
+  await office.run('tag', 'move', 'shop/till:prod', '--to', '1.5', '--at', 'shop-1,shop-7', '--wait');
 
   const save = async (name: string) => {
     await settled(page);
@@ -70,9 +81,11 @@ test('screenshots', async ({ page, nodes }) => {
   };
   page.setDefaultTimeout(90_000);
   await open(page, office, '/');
-  await page.getByText('Sites offline').click();
-  await page.mouse.move(0, 0);
+  await expect(page.getByText('Sites offline')).toBeVisible(PATIENT);
+  await expect(page.getByRole('button', { name: '2 of 2 sites', exact: true })).toBeVisible(PATIENT);
+  await page.setViewportSize({ width: 1360, height: 910 });
   await save('home');
+  await page.setViewportSize({ width: 1360, height: 860 });
   await page.getByRole('button', { name: `${SHOPS - 3} of ${SHOPS} sites` }).click();
   await save('rollout');
   await open(page, office, '/mesh');
