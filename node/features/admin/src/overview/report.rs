@@ -77,7 +77,13 @@ impl Admin {
         let (last_error, disk) = (self.problem_for_others(&status), &status.disk);
         let (disk_used, problems) =
             (disk.total.saturating_sub(disk.available), self.problem_report.lock().texts.clone());
-        self.placement.report_health(NodeHealth { disk_used, disk_total: disk.total, last_error, problems });
+        self.placement.report_health(NodeHealth {
+            disk_used,
+            disk_total: disk.total,
+            last_error,
+            problems,
+            is_new: false,
+        });
         Ok(())
     }
 }

@@ -214,12 +214,13 @@ fn reported(site: &SiteOverview, health: Option<&NodeHealth>) -> Vec<Problem> {
             name,
         )
     };
-    // The site's own report replaces hearsay, unless that is worse.
+    // The site's own report replaces hearsay, unless that is worse and may be newer.
     let own = health.filter(|it| {
         let used = rules::percent_used(it.disk_total.saturating_sub(it.disk_used), it.disk_total);
         site.hearsay.is_some_and(|hearsay| {
-            (!hearsay.ailing || !it.last_error.is_empty())
-                && (!hearsay.disk_nearly_full || here::disk(name, used, None).is_some())
+            it.is_new
+                || (!hearsay.ailing || !it.last_error.is_empty())
+                    && (!hearsay.disk_nearly_full || here::disk(name, used, None).is_some())
         })
     });
     let own = own.map(|NodeHealth { disk_used, disk_total, last_error, .. }| SiteReport {

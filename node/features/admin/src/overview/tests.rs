@@ -349,16 +349,18 @@ fn problem_report_fits_into_a_status_with_errors_first() {
 
 #[test]
 fn a_distant_sites_report_replaces_hearsay_unless_that_is_worse() {
-    for (is_ailing, last_error, disk_used, expected) in [
-        (false, "", 1, None),
-        (false, "", 95, Some("95 % full")),
-        (true, "open problems: backup", 1, Some("The target is full")),
-        (true, "", 1, Some("Other sites report")),
+    for (is_ailing, is_new, last_error, disk_used, expected) in [
+        (false, false, "", 1, None),
+        (true, true, "", 1, None),
+        (false, false, "", 95, Some("95 % full")),
+        (true, false, "open problems: backup", 1, Some("The target is full")),
+        (true, false, "", 1, Some("Other sites report")),
     ] {
         let hearsay = Some(SiteHearsay { ailing: is_ailing, ..Default::default() });
         let shop = SiteOverview { hearsay, status: None, fresh: false, ..reporting(|_| {}) };
         let problems = [("backup@shop".to_owned(), "The target is full.".to_owned())].into();
-        let health = placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems };
+        let health =
+            placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems, is_new };
         let reports = &[(shop.node.clone(), Some(health))].into();
         let sites = vec![SiteOverview { site: "hub".into(), node: "hub".into(), ..reporting(|_| {}) }, shop];
         let mesh = MeshOverview { takes_part: true, sites, ..MeshOverview::default() };

@@ -174,7 +174,7 @@ impl Placement {
             self.audit.announce(ChangeTopic::Mesh);
         }
         if has_sets || before.is_some() {
-            self.reports.changed.notify_one();
+            self.reports.changed.send_replace(());
         }
     }
 }

@@ -67,7 +67,7 @@ impl Placement {
         let kept = self.kept_for_overrides()?;
         // The state of an overridden tag is in the site's report.
         if std::mem::replace(announced, kept) != *announced || !self.registry.changeovers()?.is_empty() {
-            self.reports.changed.notify_one();
+            self.reports.changed.send_replace(());
         }
         reviewed
     }

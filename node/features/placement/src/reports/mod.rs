@@ -55,6 +55,9 @@ const MAX_BYTES: usize = 16 * 1024;
 pub(crate) const REPEAT: Duration = Duration::from_secs(600);
 pub(crate) const REPEAT_METERED: Duration = Duration::from_secs(12 * 3600);
 
+/// The time that a change takes to arrive by a metered site's status.
+const STATUS_DELAY: Duration = Duration::from_secs(120);
+
 /// The hashes of the parts that an authority has not stored.
 type Lacking = BTreeSet<u64>;
 
@@ -106,10 +109,7 @@ pub(crate) struct NodeReport {
 impl NodeReport {
     /// A hash of the facts whose change is sent at once.
     fn urgent_hash(&self) -> u64 {
-        let health = self.health.as_ref().map(|it| {
-            let percent = it.percent_used().filter(|percent| *percent >= 75);
-            json!([percent, it.last_error, Vec::from_iter(it.problems.keys())])
-        });
+        let health = self.health.as_ref().map(NodeHealth::urgent_hash);
         let flags =
             [self.has_unplaced, self.has_unknown, self.is_paused, self.is_use_truncated, self.are_tags_truncated];
         fingerprint(&json!([self.version, health, self.sets, self.blocks, flags]))
@@ -133,9 +133,17 @@ pub struct NodeHealth {
     pub last_error: String,
     /// The texts of its open problems by their IDs. They may name any project, so only an authority of all gets them.
     pub problems: BTreeMap<String, String>,
+    /// At an authority: whether it has changed so lately that the site's status may not tell yet.
+    #[serde(skip)]
+    pub is_new: bool,
 }
 
 impl NodeHealth {
+    fn urgent_hash(&self) -> u64 {
+        let percent = self.percent_used().filter(|percent| *percent >= 75);
+        fingerprint(&json!([percent, self.last_error, Vec::from_iter(self.problems.keys())]))
+    }
+
     fn percent_used(&self) -> Option<u64> {
         self.disk_used.saturating_mul(100).checked_div(self.disk_total)
     }
@@ -196,6 +204,9 @@ pub(crate) struct ReceivedReport {
     /// The monotonic time of its arrival, unless that was before this node's start.
     #[serde(skip)]
     arrived: Option<(Duration, Counters)>,
+    /// The monotonic time at which its health last changed.
+    #[serde(skip)]
+    health_changed: Option<Duration>,
 }
 
 impl ReceivedReport {
@@ -222,7 +233,7 @@ pub type ReportedAmounts = (Vec<u64>, Duration);
 pub(crate) struct ReportsState {
     started: Duration,
     /// Signals that this site's report may have changed.
-    pub(crate) changed: Notify,
+    pub(crate) changed: watch::Sender<()>,
     health: Mutex<Option<NodeHealth>>,
     counters: Mutex<Counters>,
     /// `None` until the stored ones have been read.
@@ -256,10 +267,9 @@ impl Placement {
 
     /// Sets the disk and the problems in this site's report.
     pub fn report_health(&self, health: NodeHealth) {
-        let hash = |health| NodeReport { health, ..NodeReport::default() }.urgent_hash();
-        let before = self.reports.health.lock().replace(health.clone());
-        if hash(before) != hash(Some(health)) {
-            self.reports.changed.notify_one();
+        let hash = health.urgent_hash();
+        if self.reports.health.lock().replace(health).is_none_or(|before| before.urgent_hash() != hash) {
+            self.reports.changed.send_replace(());
         }
     }
 
@@ -273,7 +283,11 @@ impl Placement {
     /// The disk and the problems of the sites that send their changes, by node.
     pub fn reported_health(&self) -> BTreeMap<String, Option<NodeHealth>> {
         let current = self.received_reports().into_iter().filter(|(_, it)| it.is_reporting());
-        current.map(|(site, it)| (site.to_string(), it.node.health.clone())).collect()
+        let health = |it: &ReceivedReport| {
+            let is_new = it.health_changed.is_some_and(|at| self.clock.monotonic() < at + STATUS_DELAY);
+            Some(NodeHealth { is_new, ..it.node.health.clone()? })
+        };
+        current.map(|(site, it)| (site.to_string(), health(&it))).collect()
     }
 
     fn with_received<T>(&self, read: impl FnOnce(&mut ReceivedReports) -> T) -> T {

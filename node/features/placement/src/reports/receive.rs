@@ -15,8 +15,8 @@ use storage::meta::MetaError;
 use storage::meta::local_table::LocalRow;
 
 use super::{
-    Counters, Lacking, MAX_BYTES, MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NODES, ReceivedReport, ReportedAmounts,
-    Request, SECTIONS, Section, repeat_interval,
+    Counters, Lacking, MAX_BYTES, MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NODES, NodeHealth, NodeReport, ReceivedReport,
+    ReportedAmounts, Request, SECTIONS, Section, repeat_interval,
 };
 use crate::Placement;
 use crate::in_use::figures_row;
@@ -118,7 +118,10 @@ impl Placement {
         let last = before.as_ref().and_then(|it| it.arrived.as_ref());
         let ago = now.saturating_sub(last.map_or(self.reports.started, |(at, _)| *at));
         let amounts = amounts(&counters, last.map(|(_, counters)| counters), ago);
-        let report = ReceivedReport { node, at, is_complete, is_overdue: false, arrived: Some((now, counters)) };
+        let hash = |node: &NodeReport| node.health.as_ref().map(NodeHealth::urgent_hash);
+        let unchanged = before.as_ref().filter(|it| hash(&it.node) == hash(&node));
+        let (arrived, health_changed) = (Some((now, counters)), unchanged.map_or(Some(now), |it| it.health_changed));
+        let report = ReceivedReport { node, at, is_complete, is_overdue: false, arrived, health_changed };
         let is_same = |it: Arc<ReceivedReport>| {
             it.node.hash() == report.node.hash() && it.is_complete == is_complete && !it.is_overdue
         };

@@ -1,15 +1,18 @@
 //! Sends this site's report to each authority: when it changes, and otherwise at long intervals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::backoff::Backoff;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use protocol::identity::NodeKey;
 use protocol::overlay::Role;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use serde_json::json;
-use site::rpc::{CallError, FanOut};
+use site::rpc::CallError;
 
 use super::polls::VERSION;
 use super::{MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NodeReport, REPORT, Request, Section, repeat_interval};
@@ -27,8 +30,6 @@ const METERED_RETRY: Backoff = Backoff { factor: 4, ..Backoff::seconds(5, 6 * 36
 /// The interval of checks without a signal: while a delivery is pending, and otherwise.
 const RECHECK: Duration = Duration::from_secs(3);
 const ROUTINE: Duration = Duration::from_secs(30);
-
-const ROUND: FanOut = FanOut { concurrency: 8, round: Duration::MAX };
 
 /// The most bytes of policies and sections in one request.
 const MAX_BODIES: usize = 180 * 1024;
@@ -74,24 +75,37 @@ impl Delivery {
 }
 
 impl Placement {
+    /// Runs a delivery for each authority, so that a silent one delays no other.
     pub(super) async fn send_reports(&self) {
-        let (mut deliveries, mut pause) = (BTreeMap::<NodeKey, Delivery>::new(), Duration::ZERO);
+        let (mut running, mut served, mut known) = (FuturesUnordered::new(), BTreeSet::new(), None);
         loop {
-            self.clock.within(pause, self.reports.changed.notified()).await;
-            self.clock.sleep(if self.site.is_metered_here() { METERED_DELAY } else { DELAY }).await;
             let roster = self.site.records().present();
-            let authorities = roster.keys().iter().filter(|it| **it != roster.me() && roster.administers(it));
-            let authorities = Vec::from_iter(authorities.copied());
-            let own = if authorities.is_empty() { Default::default() } else { self.own_report().await };
-            let round = ROUND.call_many(&*self.clock, authorities, |site| {
-                let (mut delivery, own) = (deliveries.get(&site).cloned().unwrap_or_default(), &own);
-                Box::pin(async move { Ok((self.deliver(site, own, &mut delivery).await, delivery)) })
-            });
-            let outcomes = Vec::from_iter(round.await.into_iter().filter_map(|(site, it)| Some((site, it.ok()?))));
-            let next = outcomes.iter().map(|(_, (next, _))| next.saturating_sub(self.clock.monotonic())).min();
-            pause = next.unwrap_or(ROUTINE).clamp(RECHECK, ROUTINE);
-            deliveries = outcomes.into_iter().map(|(site, (_, delivery))| (site, delivery)).collect();
+            if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, &roster)) {
+                let authorities = roster.keys().iter().filter(|it| **it != roster.me() && roster.administers(it));
+                running.extend(authorities.filter(|it| served.insert(**it)).map(|it| self.send_reports_to(*it)));
+                known = Some(roster);
+            }
+            tokio::select! {
+                Some(site) = running.next() => {
+                    served.remove(&site);
+                    known = None;
+                }
+                () = self.clock.sleep(DELAY) => {}
+            }
         }
+    }
+
+    /// Returns once the site is no authority.
+    async fn send_reports_to(&self, site: NodeKey) -> NodeKey {
+        let (mut delivery, mut changes) = (Delivery::default(), self.reports.changed.subscribe());
+        while self.site.records().present().administers(&site) {
+            self.clock.sleep(if self.site.is_metered_here() { METERED_DELAY } else { DELAY }).await;
+            changes.mark_unchanged();
+            let next = self.deliver(site, &mut delivery).await;
+            let pause = next.saturating_sub(self.clock.monotonic()).clamp(RECHECK, ROUTINE);
+            self.clock.within(pause, changes.changed()).await;
+        }
+        site
     }
 
     /// The report for an authority of all projects, without the policies. `None`: the sections can't be read.
@@ -152,15 +166,11 @@ impl Placement {
 
     /// Makes a request if one is due. Returns the time of the next.
     #[base::boxed]
-    async fn deliver(
-        &self,
-        site: NodeKey,
-        own: &(NodeReport, Option<Vec<Section>>),
-        delivery: &mut Delivery,
-    ) -> Duration {
+    async fn deliver(&self, site: NodeKey, delivery: &mut Delivery) -> Duration {
         self.announce_kept(site, &mut delivery.announced).await;
         let is_metered = self.site.is_metered_here() || self.site.is_metered(&site);
-        let ((request, mut contents), sites) = (self.request_for(&site, own), self.site.records().present().count());
+        let ((request, mut contents), sites) =
+            (self.request_for(&site, &self.own_report().await), self.site.records().present().count());
         let (figures, is_read) = (request.node.sets, request.section_hashes.is_some());
         // Retention must learn that the site has sets, whatever the allowance.
         if request.node.is_paused {

@@ -192,7 +192,7 @@ impl Placement {
             self.audit.announce(ChangeTopic::Replication);
         }
         if figures != published.figures || serial != published.serial {
-            self.reports.changed.notify_one();
+            self.reports.changed.send_replace(());
         }
         *published = Published { at: now, has_jobs, serial, figures };
     }
