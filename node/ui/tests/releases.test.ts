@@ -78,7 +78,7 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
 
   await tryAtFirstShop('v2');
   await expect(row(page, 'shop-1')).toContainText(/In use:\s*v1/);
-  await expect(row(page, 'shop-2')).toContainText('No report');
+  await expect(row(page, 'shop-2')).toContainText('Not known');
   await press(page, 'Promote v2');
   expect(await violations(page)).toEqual([]);
   await agree(page, 'from v1 to v2', 'Promote');

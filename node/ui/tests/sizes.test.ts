@@ -36,7 +36,7 @@ for (const [size, offline] of [
     await open(page, office, '/');
     await expect(page.getByRole('list', { name: 'Problems' }).getByRole('listitem')).toHaveCount(1);
     await expect(page.getByRole('main')).toContainText(
-      /till:v3\s*CVE-2099-0001\s*In use at shop-1, .*1 image in use not scanned/s,
+      /till:v3\s*CVE-2099-0001\s*In use at shop-1, .*1 manifest in use not scanned/s,
     );
     const releases = page.getByRole('table', { name: 'Releases' }).locator('tbody tr');
     await expect(releases).toHaveText([/till:prod\s*Canary\s*v4 at shop-1,shop-2/, /till:v4/]);

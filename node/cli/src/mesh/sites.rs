@@ -100,7 +100,8 @@ fn replication(site: &ListedSite) -> String {
 
 fn errors(ListedSite { overview: site, report, .. }: &ListedSite) -> String {
     let limit = or_empty(site.record_limit.as_ref().map(|limit| &limit.problem));
-    let report = report.as_ref().filter(|_| site.hearsay.is_some());
+    let report =
+        report.as_ref().filter(|it| site.hearsay.is_some() || site.path.is_none() && !it.last_error.is_empty());
     [limit, report.map_or_else(|| last_error(site), |it| it.last_error.clone())]
         .into_iter()
         .filter(|text| !text.is_empty())

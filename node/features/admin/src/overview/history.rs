@@ -29,6 +29,9 @@ local_table!(SINCE: Timestamp = "history.since", JSON, Discard);
 /// The interval between samples. It is also many times as long as a sample took.
 const PERIOD: Duration = Duration::from_secs(10);
 
+/// The time in which a lost site is noticed. Within it, an outage is dated from the last contact.
+const DETECTION: Duration = Duration::from_secs(120);
+
 const KEPT: Duration = Duration::from_secs(30 * 86_400);
 const CLEAN_UP: Duration = Duration::from_secs(3600);
 
@@ -95,23 +98,24 @@ impl Recorder {
                     continue;
                 }
             };
-            // A state counts from its second sample, so that a restart leaves no gap.
-            let (mut row, since) = match self.sites.get_mut(&site.node) {
-                Some((state, pending)) if *state == absence => {
-                    *pending = None;
-                    continue;
+            let (state, pending) = self.sites.entry(site.node.clone()).or_insert_with(|| {
+                rows.push(SITES.row(&site.node, &SiteAvailability { since: at, ..SiteAvailability::default() }));
+                (None, None)
+            });
+            // A state counts from its second sample, so that a join or a restart leaves no gap.
+            match pending.take() {
+                _ if *state == absence => {}
+                Some((before, since)) if before == absence => {
+                    let mut row = stored(&site.node).unwrap_or(SiteAvailability { since, ..Default::default() });
+                    let lost = site
+                        .last_contact
+                        .filter(|it| state.is_none() && absence == Some(true) && since.since(*it) < DETECTION);
+                    enter(&mut row, absence, lost.map_or(since, |lost| lost.min(since)));
+                    rows.push(SITES.row(&site.node, &row));
+                    *state = absence;
                 }
-                Some((_, Some((pending, since)))) if *pending == absence => (stored(&site.node), *since),
-                Some((_, pending)) => {
-                    *pending = Some((absence, at));
-                    continue;
-                }
-                None => (None, at),
-            };
-            let row = row.get_or_insert_with(|| SiteAvailability { since, ..SiteAvailability::default() });
-            enter(row, absence, since);
-            rows.push(SITES.row(&site.node, row));
-            self.sites.insert(site.node.clone(), (absence, None));
+                Some(_) | None => *pending = Some((absence, at)),
+            }
         }
         rows
     }
@@ -272,6 +276,7 @@ mod tests {
     fn outages_and_ended_problems_are_recorded_with_their_times() {
         for (script, expected) in [
             ("..o...", ""),
+            ("o...", ""),
             ("..oooo...", "offline 2-6, site_away@shop 2-6"),
             ("..oooo", "offline 2-"),
             ("uu..oo", "unknown 0-2, offline 4-"),

@@ -82,7 +82,7 @@ impl Admin {
             disk_total: disk.total,
             last_error,
             problems,
-            is_new: false,
+            changed_ago: None,
         });
         Ok(())
     }

@@ -214,20 +214,21 @@ fn reported(site: &SiteOverview, health: Option<&NodeHealth>) -> Vec<Problem> {
             name,
         )
     };
-    // The site's own report replaces hearsay, unless that is worse and may be newer.
-    let own = health.filter(|it| {
-        let used = rules::percent_used(it.disk_total.saturating_sub(it.disk_used), it.disk_total);
-        site.hearsay.is_some_and(|hearsay| {
-            it.is_new
-                || (!hearsay.ailing || !it.last_error.is_empty())
-                    && (!hearsay.disk_nearly_full || here::disk(name, used, None).is_some())
-        })
+    // The site's report replaces an older status, and hearsay unless that is worse and may be newer.
+    let own = health.filter(|it| match (site.hearsay, it.changed_ago) {
+        (None, ago) => site.status.as_ref().is_none_or(|status| ago.is_some_and(|ago| ago < status.age)),
+        (Some(_), Some(_)) => true,
+        (Some(hearsay), None) => {
+            let used = rules::percent_used(it.disk_total.saturating_sub(it.disk_used), it.disk_total);
+            (!hearsay.ailing || !it.last_error.is_empty())
+                && (!hearsay.disk_nearly_full || here::disk(name, used, None).is_some())
+        }
     });
     let own = own.map(|NodeHealth { disk_used, disk_total, last_error, .. }| SiteReport {
         disk_used: *disk_used,
         disk_total: *disk_total,
         last_error: last_error.clone(),
-        ..SiteReport::default()
+        ..site.status.clone().filter(|_| site.hearsay.is_none()).unwrap_or_default()
     });
     if let (Some(hearsay), None) = (site.hearsay, &own) {
         let causes = [(hearsay.ailing, "it has an error"), (hearsay.disk_nearly_full, "its disk is nearly full")];

@@ -348,19 +348,22 @@ fn problem_report_fits_into_a_status_with_errors_first() {
 }
 
 #[test]
-fn a_distant_sites_report_replaces_hearsay_unless_that_is_worse() {
-    for (is_ailing, is_new, last_error, disk_used, expected) in [
-        (false, false, "", 1, None),
-        (true, true, "", 1, None),
-        (false, false, "", 95, Some("95 % full")),
-        (true, false, "open problems: backup", 1, Some("The target is full")),
-        (true, false, "", 1, Some("Other sites report")),
+fn a_report_replaces_an_older_status_and_hearsay_that_is_no_worse() {
+    // Whether hearsay tells of an error; without hearsay, there is a healthy status that is a minute old.
+    for (hearsay, changed_ago, last_error, disk_used, expected) in [
+        (Some(false), None, "", 1, None),
+        (Some(false), None, "", 95, Some("95 % full")),
+        (Some(true), None, "open problems: backup", 1, Some("The target is full")),
+        (Some(true), None, "", 1, Some("Other sites report")),
+        (Some(true), Some(5), "", 1, None),
+        (None, Some(5), "", 95, Some("95 % full")),
+        (None, Some(90), "", 95, None),
     ] {
-        let hearsay = Some(SiteHearsay { ailing: is_ailing, ..Default::default() });
-        let shop = SiteOverview { hearsay, status: None, fresh: false, ..reporting(|_| {}) };
+        let hearsay = hearsay.map(|ailing| SiteHearsay { ailing, ..SiteHearsay::default() });
+        let shop = SiteOverview { hearsay, ..reporting(|it| it.age = 60) };
         let problems = [("backup@shop".to_owned(), "The target is full.".to_owned())].into();
         let health =
-            placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems, is_new };
+            placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems, changed_ago };
         let reports = &[(shop.node.clone(), Some(health))].into();
         let sites = vec![SiteOverview { site: "hub".into(), node: "hub".into(), ..reporting(|_| {}) }, shop];
         let mesh = MeshOverview { takes_part: true, sites, ..MeshOverview::default() };

@@ -133,9 +133,9 @@ pub struct NodeHealth {
     pub last_error: String,
     /// The texts of its open problems by their IDs. They may name any project, so only an authority of all gets them.
     pub problems: BTreeMap<String, String>,
-    /// At an authority: whether it has changed so lately that the site's status may not tell yet.
+    /// At an authority: the seconds since it changed, while the site's status may not tell yet.
     #[serde(skip)]
-    pub is_new: bool,
+    pub changed_ago: Option<u64>,
 }
 
 impl NodeHealth {
@@ -284,8 +284,9 @@ impl Placement {
     pub fn reported_health(&self) -> BTreeMap<String, Option<NodeHealth>> {
         let current = self.received_reports().into_iter().filter(|(_, it)| it.is_reporting());
         let health = |it: &ReceivedReport| {
-            let is_new = it.health_changed.is_some_and(|at| self.clock.monotonic() < at + STATUS_DELAY);
-            Some(NodeHealth { is_new, ..it.node.health.clone()? })
+            let ago = it.health_changed.map(|at| self.clock.monotonic().saturating_sub(at));
+            let changed_ago = ago.filter(|ago| *ago < STATUS_DELAY).map(|ago| ago.as_secs());
+            Some(NodeHealth { changed_ago, ..it.node.health.clone()? })
         };
         current.map(|(site, it)| (site.to_string(), health(&it))).collect()
     }

@@ -119,8 +119,10 @@ impl Placement {
         let ago = now.saturating_sub(last.map_or(self.reports.started, |(at, _)| *at));
         let amounts = amounts(&counters, last.map(|(_, counters)| counters), ago);
         let hash = |node: &NodeReport| node.health.as_ref().map(NodeHealth::urgent_hash);
-        let unchanged = before.as_ref().filter(|it| hash(&it.node) == hash(&node));
-        let (arrived, health_changed) = (Some((now, counters)), unchanged.map_or(Some(now), |it| it.health_changed));
+        let hashes = before.as_ref().and_then(|it| hash(&it.node)).zip(hash(&node));
+        let earlier = before.as_ref().and_then(|it| it.health_changed);
+        let health_changed = if hashes.is_some_and(|(old, new)| old != new) { Some(now) } else { earlier };
+        let arrived = Some((now, counters));
         let report = ReceivedReport { node, at, is_complete, is_overdue: false, arrived, health_changed };
         let is_same = |it: Arc<ReceivedReport>| {
             it.node.hash() == report.node.hash() && it.is_complete == is_complete && !it.is_overdue

@@ -98,7 +98,7 @@ impl Placement {
         }
         let survey = Survey::new(self, &view, Reach::of(metered), options.map(|options| &options.permit)).await;
         let filter = options.and_then(|it| it.sites.as_ref());
-        let mut rollout = survey.rollout(project, &release, filter).await?;
+        let mut rollout = survey.rollout(project, &release, &survey.audience(project, &release, filter)?).await?;
         if let Reference::Tag(tag) = reference {
             rollout.tag = Some(tag.to_string());
             let known = (&survey.overviews, Reach::of(metered));
@@ -136,11 +136,11 @@ impl Placement {
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
         }
-        let (survey, mut rollouts) = (Survey::new(self, &view, Reach::Here, Some(permit)).await, Vec::new());
-        for (project, release) in &newest {
-            let rollout = survey.rollout(project, release, query.sites).await?;
-            rollouts.extend(rollout.targeted.then(|| tally(rollout, Some(NAMED))));
-        }
+        let survey = Survey::new(self, &view, Reach::Here, Some(permit)).await;
+        let mut rollouts = survey
+            .rollouts(newest.iter().map(|(project, it)| (&**project, it)).collect(), query.sites, Some(NAMED))
+            .await?;
+        rollouts.retain(|it| it.targeted);
         let (overrides, more_overrides) = self.override_rollouts(&survey, query).await?;
         Ok(RecentRollouts { rollouts, overrides, more_overrides })
     }

@@ -12,7 +12,7 @@ use gates::{EvidenceSource, Refusal, RefusalKind};
 use model::{ModelError, ProjectEntry};
 use protocol::Reference;
 use protocol::identity::NodeKey;
-use protocol::placement::{PlacedSite, PlacementRule};
+use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
 use registry::{LocalVersion, PullObstacle};
 use site::SiteFilter;
 
@@ -60,12 +60,28 @@ pub(super) struct Survey<'a> {
     versions: SiteVersions,
 }
 
-/// A site that counts, with the parts that it should store.
+/// The sites that count for a release. Finding them costs more than judging an image, so releases share them.
+#[derive(Default)]
+pub(super) struct Audience<'a> {
+    targets: Vec<Target<'a>>,
+    /// The sets of platforms that the sites get.
+    forms: Vec<BTreeSet<String>>,
+    policies: Vec<String>,
+    is_targeted: bool,
+}
+
 struct Target<'a> {
+    key: NodeKey,
     site: Cow<'a, SiteOverview>,
     region: &'a str,
-    parts: Vec<PartId>,
-    evidence: Evidence,
+    /// The rules that send the release there.
+    rules: Vec<&'a PlacementRule>,
+    /// Its position in [`Audience::forms`].
+    form: usize,
+    is_allowed: bool,
+    is_reporting: bool,
+    /// The reason why no image can arrive.
+    obstacle: Option<&'static str>,
 }
 
 /// The reason why no site can serve a version, whatever it stores.
@@ -110,16 +126,15 @@ impl<'a> Survey<'a> {
         Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, received, versions }
     }
 
-    /// The result is not counted yet: see [`tally`].
-    pub(super) async fn rollout(
-        &self,
+    /// Finds the sites that count for a release.
+    pub(super) fn audience<'s>(
+        &'s self,
         project: &ProjectEntry,
-        release: &Release<'_>,
+        release: &Release<'s>,
         filter: Option<&SiteFilter>,
-    ) -> Result<Rollout, ArtifactError> {
-        let (Release { name, image, .. }, wanted) = (release, self.wanted(project, release));
+    ) -> Result<Audience<'s>, ArtifactError> {
         let placement = self.view.for_project(project);
-        let residency = placement.residency(name.path());
+        let (mut wanted, residency) = (self.wanted(&placement, release), placement.residency(release.name.path()));
         let allowed = self.view.sites_for(project).filter(|site| residency.forbidding(site.region()).is_none());
         let allowed: BTreeSet<_> = allowed.map(|site| site.key).collect();
         let names_project = |rule: &&&PlacementRule| {
@@ -133,81 +148,162 @@ impl<'a> Survey<'a> {
                 && naming.iter().any(|rule| rule.selects_site(site))
         };
         let is_sent = !wanted.is_empty() || self.view.sites().iter().any(is_left_out);
-        let counts = |site: &&PlacedSite| match filter {
-            Some(filter) => filter.selects(&site.name, &site.labels),
-            None if !is_sent => allowed.contains(&site.key),
-            None => wanted.contains_key(&site.key) || is_left_out(site),
-        };
-        let counted: Vec<_> = self.view.sites().iter().filter(counts).collect();
-        if counted.is_empty() && filter.is_some() {
+        let policies: BTreeSet<_> = wanted.values().flatten().map(|rule| &rule.policy().name).collect();
+        let policies = policies.into_iter().filter(|_| self.shows_details).cloned().collect();
+        let mut audience = Audience { is_targeted: filter.is_some() || is_sent, policies, ..Audience::default() };
+        for site in self.view.sites() {
+            let (rules, is_allowed) = (wanted.remove(&site.key).unwrap_or_default(), allowed.contains(&site.key));
+            let counts = match filter {
+                Some(filter) => filter.selects(&site.name, &site.labels),
+                None if !is_sent => is_allowed,
+                None => !rules.is_empty() || is_left_out(site),
+            };
+            if counts {
+                let (overview, platforms) =
+                    (self.overview(site), platforms_of(rules.iter().map(|it| &it.policy().platforms)));
+                let obstacle = if is_allowed {
+                    (!rules.is_empty() && self.is_too_old(&overview, project))
+                        .then_some("it needs an upgrade to follow the policy")
+                } else {
+                    Some("it was not invited for the project, or is outside the allowed regions")
+                };
+                let form = audience.forms.iter().position(|it| *it == platforms).unwrap_or(audience.forms.len());
+                audience.forms.extend((form == audience.forms.len()).then_some(platforms));
+                let (key, region, is_reporting) = (site.key, site.region(), self.is_reporting(&site.key));
+                audience.targets.push(Target {
+                    key,
+                    site: overview,
+                    region,
+                    rules,
+                    form,
+                    is_allowed,
+                    is_reporting,
+                    obstacle,
+                });
+            }
+        }
+        if audience.targets.is_empty() && filter.is_some() {
             return Err(ModelError::Invalid("no site matches the selector".into()).into());
         }
+        Ok(audience)
+    }
+
+    /// Whether two releases of a project have the same audience.
+    fn is_for_same_sites(&self, project: &ProjectEntry, one: &Release<'_>, other: &Release<'_>) -> bool {
+        let covers_alike =
+            |rule: &PlacementRule| rule.covers_repository(one.name.path()) == rule.covers_repository(other.name.path());
+        one.name.project_str() == other.name.project_str()
+            && project.proxied.is_none()
+            && one
+                .rules
+                .iter()
+                .map(|it| std::ptr::from_ref(*it))
+                .eq(other.rules.iter().map(|it| std::ptr::from_ref(*it)))
+            && one.rules.iter().all(|rule| rule.policy().min_copies == 0)
+            && self.view.rules().of_project(project).into_iter().all(covers_alike)
+    }
+
+    /// The counted rollouts of some releases. With `named`, each is that of its tag, and lists so many sites that lack it.
+    pub(super) async fn rollouts<'s>(
+        &'s self,
+        releases: Vec<(&'s ProjectEntry, &'s Release<'s>)>,
+        filter: Option<&'s SiteFilter>,
+        named: Option<usize>,
+    ) -> Result<Vec<Rollout>, ArtifactError> {
+        let (mut audiences, mut rollouts) = (Vec::<(&Release<'_>, Audience<'_>)>::new(), Vec::new());
+        for (project, release) in releases {
+            let known = audiences.iter().position(|(other, _)| self.is_for_same_sites(project, release, other));
+            if known.is_none() {
+                audiences.push((release, self.audience(project, release, filter)?));
+            }
+            let (_, audience) = &audiences[known.unwrap_or(audiences.len() - 1)];
+            let mut rollout = self.rollout(project, release, audience).await?;
+            if let Some(tag) = rollout.tag.as_ref().and_then(|tag| tag.parse().ok()).filter(|_| named.is_some()) {
+                let known = (&self.overviews, self.reach);
+                rollout = self.placement.with_overrides(rollout, project, (&release.name, &tag), known, filter).await?;
+            }
+            rollouts.push(tally(rollout, named.or(Some(0))));
+            tokio::task::yield_now().await;
+        }
+        Ok(rollouts)
+    }
+
+    /// The result is not counted yet: see [`tally`].
+    pub(super) async fn rollout(
+        &self,
+        project: &ProjectEntry,
+        release: &Release<'_>,
+        audience: &Audience<'_>,
+    ) -> Result<Rollout, ArtifactError> {
+        let Release { name, image, .. } = release;
         if project.proxied.is_none() && release.rules.iter().any(|rule| !rule.policy().platforms.is_empty()) {
             self.placement.content.fetch_for_page(name, &[image.digest]).await?;
         }
-        let (mut ledger, mut forms, mut targets) = (PartLedger::default(), BTreeMap::new(), BTreeMap::new());
-        for site in counted {
-            let rules = wanted.get(&site.key).map_or(&[][..], Vec::as_slice);
-            let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
-            if !forms.contains_key(&platforms) {
-                let source = if self.reach == Reach::Here { EvidenceSource::Local } else { EvidenceSource::Remote };
-                let pull = self
-                    .placement
-                    .registry
-                    .availability_with(name, &Reference::Digest(image.digest), &platforms, source)
-                    .await;
-                let refusal = match pull {
-                    Err(ArtifactError::TooMany { .. }) if self.placement.gates.guarded_scope(name).is_none() => None,
-                    pull => pull?.versions.pop().and_then(refusal_everywhere),
-                };
-                let parts = ledger.add(self.placement, (project.scope, name), image.digest, &platforms).await?;
-                forms.insert(platforms.clone(), (parts, refusal));
-            }
-            let (parts, refusal) = forms.get(&platforms).cloned().unwrap_or_default();
-            let (overview, mut evidence) = (self.overview(site), self.reported(&site.key, project, release, rules));
-            (evidence.size, evidence.refusal) = (ledger.size(&parts), refusal);
-            if overview.here && self.placement.model.is_behind_on(name) {
-                evidence.refusal =
-                    Some(Refusal { kind: RefusalKind::Unchecked, reason: PullObstacle::CatchingUp.to_string() });
-            }
-            evidence.obstacle = if !allowed.contains(&site.key) {
-                Some("it was not invited for the project, or is outside the allowed regions".into())
-            } else if evidence.is_wanted && self.is_too_old(&overview, project) {
-                Some("it needs an upgrade to follow the policy".into())
-            } else {
-                ledger.platform_warning(&parts).map(str::to_owned)
-            };
-            targets.insert(site.key, Target { site: overview, region: site.region(), parts, evidence });
+        let (mut ledger, mut forms, mut refusals) = (PartLedger::default(), Vec::new(), Vec::new());
+        for platforms in &audience.forms {
+            let source = if self.reach == Reach::Here { EvidenceSource::Local } else { EvidenceSource::Remote };
+            let pull = self
+                .placement
+                .registry
+                .availability_with(name, &Reference::Digest(image.digest), platforms, source)
+                .await;
+            refusals.push(match pull {
+                Err(ArtifactError::TooMany { .. }) if self.placement.gates.guarded_scope(name).is_none() => None,
+                pull => pull?.versions.pop().and_then(refusal_everywhere),
+            });
+            forms.push(ledger.add(self.placement, (project.scope, name), image.digest, platforms).await?);
         }
+        let facts = Vec::from_iter(forms.iter().map(|parts| (ledger.size(parts), ledger.platform_warning(parts))));
+        let evidence = |target: &Target<'_>| {
+            let (size, warning) = facts[target.form];
+            let is_behind = target.site.here && self.placement.model.is_behind_on(name);
+            let behind = is_behind
+                .then(|| Refusal { kind: RefusalKind::Unchecked, reason: PullObstacle::CatchingUp.to_string() });
+            Evidence {
+                size,
+                refusal: behind.or_else(|| refusals[target.form].clone()),
+                obstacle: target.obstacle.or(warning).map(str::to_owned),
+                is_reporting: target.is_reporting,
+                ..self.reported(&target.key, project, release, &target.rules)
+            }
+        };
+        let mut all = Vec::from_iter(audience.targets.iter().map(|target| (target, evidence(target))));
         // Sites tell nothing about a repository to one outside its regions.
         if self.placement.projects.check_region(name).is_ok() {
-            self.ask(&ledger, &allowed, &mut targets).await?;
+            self.ask(&ledger, &forms, &mut all).await?;
         }
-        let sites = targets.values().map(|target| target.evidence.row(&target.site, target.region)).collect();
-        let policies: BTreeSet<_> = wanted.values().flatten().map(|rule| &rule.policy().name).collect();
         Ok(Rollout {
             repository: name.to_string(),
             tag: image.tags.first().cloned(),
             digest: image.digest.to_string(),
-            bytes: ledger.size(&ledger.union(forms.values().map(|(parts, _)| parts))),
+            bytes: ledger.size(&ledger.union(&forms)),
             pushed: image.pushed,
-            policies: policies.into_iter().filter(|_| self.shows_details).cloned().collect(),
-            targeted: filter.is_some() || is_sent,
-            sites,
+            policies: audience.policies.clone(),
+            targeted: audience.is_targeted,
+            sites: all.iter().map(|(target, evidence)| evidence.row(&target.site, target.region)).collect(),
             ..Rollout::default()
         })
     }
 
+    fn is_reporting(&self, site: &NodeKey) -> bool {
+        self.received.get(site).is_some_and(|it| it.is_reporting())
+    }
+
     /// The reason why a site that is known to lack an image lacks it; `None` if no rule sends it there.
     pub(super) fn reason_at(&self, site: &NodeKey, project: &ProjectEntry, release: &Release<'_>) -> Option<String> {
-        let reported = self.reported(site, project, release, self.wanted(project, release).get(site)?);
+        let wanted = self.wanted(&self.view.for_project(project), release);
+        let reported = self.reported(site, project, release, wanted.get(site)?);
         let overview = self.overview(self.view.sites().iter().find(|it| it.key == *site)?);
         Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview, "").reason
     }
 
     /// The sites to which rules send the image, each with those rules.
-    fn wanted<'r>(&self, project: &ProjectEntry, release: &Release<'r>) -> BTreeMap<NodeKey, Vec<&'r PlacementRule>> {
-        let (placement, now) = (self.view.for_project(project), self.placement.clock.now());
+    fn wanted<'r>(
+        &self,
+        placement: &ProjectPlacement<'_>,
+        release: &Release<'r>,
+    ) -> BTreeMap<NodeKey, Vec<&'r PlacementRule>> {
+        let now = self.placement.clock.now();
         let proxied = self.placement.cache.proxied(&release.name);
         let mut wanted = BTreeMap::<_, Vec<_>>::new();
         for name in proxied.as_ref().map_or_else(|| vec![&release.name], |it| it.repositories().collect()) {
@@ -260,34 +356,34 @@ impl<'a> Survey<'a> {
         if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
             (report.error, report.pending_bytes) = (None, None);
         }
-        let is_reporting = self.received.get(site).is_some_and(|it| it.is_reporting());
-        Evidence { report, is_reporting, is_wanted: !rules.is_empty(), ..Evidence::default() }
+        Evidence { report, is_wanted: !rules.is_empty(), ..Evidence::default() }
     }
 
     /// Asks the sites in batches, the doubtful ones first. No batch begins after the time of two answers.
     async fn ask(
         &self,
         ledger: &PartLedger,
-        allowed: &BTreeSet<NodeKey>,
-        targets: &mut BTreeMap<NodeKey, Target<'_>>,
+        forms: &[Vec<PartId>],
+        all: &mut [(&Target<'_>, Evidence)],
     ) -> Result<(), ArtifactError> {
-        let (mut asked, mut stored) = (Vec::new(), Vec::new());
-        for (key, Target { site, evidence, .. }) in targets.iter().filter(|(key, _)| allowed.contains(*key)) {
-            if site.here || self.reach.asks(site, site.is_online() && evidence.has_reported()) {
-                if evidence.is_stored() { &mut stored } else { &mut asked }.push(*key);
-            }
-        }
+        let asks = |(target, evidence): &&mut (&Target<'_>, Evidence)| {
+            let site = &target.site;
+            target.is_allowed
+                && (site.here
+                    || self.reach != Reach::Here && self.reach.asks(site, site.is_online() && evidence.has_reported()))
+        };
+        let (stored, mut asked): (Vec<_>, Vec<_>) = all.iter_mut().filter(asks).partition(|(_, it)| it.is_stored());
         asked.extend(stored.into_iter().take(RECHECKED));
         let until = self.placement.clock.monotonic() + 2 * TIMEOUT;
-        for batch in asked.chunks(MAX_SITES_ASKED) {
+        for batch in asked.chunks_mut(MAX_SITES_ASKED) {
             if self.placement.clock.monotonic() >= until {
                 break;
             }
-            let question = |site: &NodeKey| targets.get(site).map(|target| target.parts.clone()).unwrap_or_default();
-            let answers = ledger.ask(self.placement, batch.to_vec(), question).await?;
-            for site in batch {
-                let Some(Target { parts, evidence, .. }) = targets.get_mut(site) else { continue };
-                let held = answers.get(site);
+            let questions = BTreeMap::from_iter(batch.iter().map(|(target, _)| (target.key, &forms[target.form])));
+            let question = |site: &NodeKey| questions.get(site).map(|parts| (*parts).clone()).unwrap_or_default();
+            let answers = ledger.ask(self.placement, questions.keys().copied().collect(), question).await?;
+            for (target, evidence) in batch {
+                let (parts, held) = (&forms[target.form], answers.get(&target.key));
                 let missing = parts.iter().copied().filter(|part| held.is_none_or(|held| !held.contains(part)));
                 evidence.answer = match ledger.state(parts, held) {
                     HeldState::Away => Answer::TimedOut,

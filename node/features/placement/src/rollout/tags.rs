@@ -157,9 +157,9 @@ impl Placement {
                 self.refresh_reports().await;
             }
             let survey = Survey::new(self, &view, Reach::Here, admin.map(|permit| &**permit)).await;
-            for release in &releases {
-                let rollout = survey.rollout(permit.project(), release, None).await?;
-                let Rollout { stored, total, targeted, .. } = tally(rollout, Some(0));
+            let rollouts =
+                survey.rollouts(releases.iter().map(|it| (&**permit.project(), it)).collect(), None, None).await?;
+            for (release, Rollout { stored, total, targeted, .. }) in releases.iter().zip(rollouts) {
                 reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));
             }
         }

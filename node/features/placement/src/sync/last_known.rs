@@ -229,19 +229,19 @@ impl LastReports {
             last.figures.held.saturating_add(last.figures.lagging.len() as u64) == last.figures.wanted;
         // Such rules can start to select old images while the report stays current.
         let is_shifting = policy.min_copies > 0 || rule.depends_on_pulls();
-        let covers_all = names_all_missing && !is_shifting && self.current.contains(&(*site, key));
-        let held = !last.lacks(name, image);
-        let is_certain = !held || last.names(name, image).is_some() || covers_all;
-        let lagging = last.lagging(name, image);
+        let is_current = self.current.contains(&(*site, key));
+        let covers_all = names_all_missing && !is_shifting && is_current;
+        let (lagging, named) = (last.lagging(name, image), last.names(name, image));
+        let held = lagging.is_none() && named.unwrap_or(image.pushed <= last.at);
+        let is_certain = !held || named.is_some() || covers_all;
         let is_queued = lagging.is_some() || !held && !names_all_missing && image.pushed <= last.at;
         Some(ImageReport {
             at: last.at,
-            is_current: self.current.contains(&(*site, key)),
+            is_current,
             is_stored: is_certain.then_some(held),
-            is_refused: last
-                .stored
-                .as_ref()
-                .is_some_and(|it| it.refused.contains(&StoredImages::hash(name, &image.digest))),
+            is_refused: last.stored.as_ref().is_some_and(|it| {
+                !it.refused.is_empty() && it.refused.contains(&StoredImages::hash(name, &image.digest))
+            }),
             activity: is_queued.then_some(last.figures.state),
             until: last.figures.until,
             pending_bytes: lagging.map(|it| it.pending_bytes).filter(|bytes| *bytes > 0),

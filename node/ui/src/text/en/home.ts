@@ -13,7 +13,7 @@ export default {
     gaps: (more: number, unscanned: number, sites: number) =>
       [
         more && `${counted(more, 'more image')} not listed.`,
-        unscanned && `${counted(unscanned, 'image')} in use not scanned.`,
+        unscanned && `${counted(unscanned, 'manifest')} in use not scanned.`,
         sites && `The images in use are unknown at ${counted(sites, 'site')}.`,
       ]
         .filter(Boolean)

@@ -21,7 +21,7 @@ export default {
   lastContact: 'Last contact',
   lastReport: 'Last report',
   inUse: 'In use:',
-  noReport: 'No report',
+  noReport: 'Not known',
   unused: 'None',
   stale: 'Outdated report',
   search: 'Search sites and versions',

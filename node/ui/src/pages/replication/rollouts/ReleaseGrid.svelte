@@ -128,6 +128,7 @@
 
 {#if opened}
   <RolloutDialog
+    byTag
     {...opened.row.rollout}
     isOverride={!!opened.row.at}
     region={opened.region}

@@ -19,15 +19,17 @@
     digest: string;
     /** Only the sites to which an override of `tag` gives `digest`. */
     isOverride?: boolean;
+    /** Counts as `rollout REPOSITORY:TAG` does: with the tag's overrides. */
+    byTag?: boolean;
     /** The region to begin with; empty for the sites without one. */
     region?: string;
     onclose: () => void;
   }
-  let { repository, tag, digest, isOverride = false, region: first, onclose }: Props = $props();
+  let { repository, tag, digest, isOverride = false, byTag = false, region: first, onclose }: Props = $props();
 
   // svelte-ignore state_referenced_locally
   let region = $state<string | null>(first ?? null);
-  const image = $derived(isOverride ? `${repository}:${tag}` : `${repository}@${digest}`);
+  const image = $derived(byTag && tag ? `${repository}:${tag}` : `${repository}@${digest}`);
   const found = watchRollout(() => image);
   let withStored = $state(false);
   const all = $derived(found.data?.sites.filter((site) => !isOverride || site.override_digest === digest) ?? []);
