@@ -10,12 +10,16 @@ use model::UpstreamEntry;
 use protocol::identity::NodeKey;
 use protocol::presence::Liveness;
 
+use crate::site_lookup::Query;
 use crate::{CacheError, Inner, PATIENCE, ProxiedRepository, ProxyCache};
 
 /// The wait for an upstream that has been silent, if there is an earlier answer.
 const GLANCE: Duration = Duration::from_millis(200);
 /// The pauses between probes of upstreams that are out of reach.
 const PROBES: Backoff = Backoff::seconds(2, 600);
+/// The probes that also try the way through other sites: from half a minute on, and at a metered site for about an hour.
+const FIRST_DETOUR_PROBE: u32 = 4;
+const LAST_METERED_PROBE: u32 = 14;
 /// The most sites that one request asks.
 pub(super) const MAX_ASKED: usize = 3;
 
@@ -227,6 +231,12 @@ impl Inner {
             {
                 self.outages.lock().remove(&proxied.scope);
             }
+        }
+        // Behind a firewall no direct probe succeeds, and the problem would last until the next pull.
+        let last = if self.parts.fetch.site().is_metered_here() { LAST_METERED_PROBE } else { u32::MAX };
+        let is_due = |it: &Outage| !it.is_bridged && (FIRST_DETOUR_PROBE..=last).contains(&it.probes);
+        if self.outages.lock().get(&proxied.scope).is_some_and(is_due) {
+            self.ask_sites(&ProxiedRepository { is_for_site: false, ..proxied.clone() }, Query::Tags(None, 1)).await;
         }
     }
 }
