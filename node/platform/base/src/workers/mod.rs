@@ -176,8 +176,13 @@ impl TaskScope {
     pub async fn stop(&self, limit: Duration) -> usize {
         self.stop.cancel();
         self.tasks.close();
-        let _ = tokio::time::timeout(limit, self.tasks.wait()).await;
-        self.tasks.len()
+        // A task of another scope may start one here just as the last has ended.
+        let ended = async {
+            while !self.tasks.is_empty() {
+                self.tasks.wait().await;
+            }
+        };
+        if tokio::time::timeout(limit, ended).await.is_ok() { 0 } else { self.tasks.len() }
     }
 }
 
@@ -215,6 +220,18 @@ mod tests {
 
     use super::*;
     use crate::os::until::until;
+
+    #[tokio::test]
+    async fn stop_waits_for_a_task_that_starts_as_the_last_one_ends() {
+        let (scope, (ending, ended)) = (TaskScope::new(), tokio::sync::oneshot::channel());
+        scope.spawn("first", async move { ending.send(()).unwrap() });
+        let late = async {
+            ended.await.unwrap();
+            scope.spawn("late", yield_now());
+        };
+        let ((), left) = tokio::join!(biased; late, scope.stop(Duration::from_secs(60)));
+        assert_eq!((left, scope.tasks.len()), (0, 0));
+    }
 
     #[tokio::test]
     async fn panics_are_counted_whoever_waits_and_end_nothing_else() {
