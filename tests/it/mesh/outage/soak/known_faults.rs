@@ -6,8 +6,8 @@ pub(super) const EVERYWHERE: &[usize] = &[HQ, STANDBY, HUB, SHOP, SMALL, METERED
 
 /// An action, and the sites at which it is switched off.
 const SWITCHED_OFF: &[(&str, &[usize])] = &[
-    // Behind a hub that is no authority, a metered shop does not finish the hand-over of a project that it has lost.
-    ("changing_projects", &[METERED]),
+    // Behind a hub that is no authority, a shop does not finish the hand-over of a project that it has lost.
+    ("changing_projects", &[METERED, STRAY]),
 ];
 
 pub(super) fn excluded_sites(action: &str) -> &'static [usize] {
