@@ -16,6 +16,7 @@ use storage::meta::prune::PruneBlobs;
 use storage::meta::{ActorOrigin, AuditContext};
 
 use super::PruneTally;
+use super::leaving_projects::MAX_SPARE;
 use super::unwanted::UnwantedBlobs;
 use crate::Placement;
 
@@ -138,7 +139,8 @@ impl Placement {
         keepers
     }
 
-    /// The present sites that may have the repository: first those that announce most of the batch, then authorities.
+    /// The sites that may have the repository: first those that announce most of the batch, then authorities. Hints stay
+    /// in their regions, so a few distant sites come last.
     async fn likely_keepers(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<NodeKey> {
         let Some(member) = self.site.member() else { return Vec::new() };
         let (roster, mut hints) = (self.site.records().present(), BTreeMap::<NodeKey, usize>::new());
@@ -158,6 +160,10 @@ impl Placement {
         let mut peers: Vec<_> = hints.keys().copied().filter(may_keep).collect();
         peers.sort_by_cached_key(|peer| Reverse((hints.get(peer).copied(), roster.administers(peer))));
         peers.truncate(unwanted.copies.saturating_add(MAX_ASKED));
+        let mut distant = self.receivers(&unwanted.scope, &unwanted.repository).await;
+        distant.truncate(unwanted.copies.saturating_add(MAX_SPARE));
+        distant.retain(|peer| !hints.contains_key(peer) && may_keep(peer) && !self.site.is_metered(peer));
+        peers.extend(self.reachable(distant).await);
         peers
     }
 }

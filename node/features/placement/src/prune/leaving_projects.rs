@@ -23,7 +23,7 @@ use crate::walk::RepositoryWalk;
 const RETRY: Backoff = Backoff::seconds(1, 1800);
 
 /// Most sites that are asked to take an image, beyond the number of copies.
-const MAX_SPARE: usize = 4;
+pub(super) const MAX_SPARE: usize = 4;
 
 impl Placement {
     /// Hands over leaving projects, for as long as it is polled.
@@ -59,6 +59,15 @@ impl Placement {
         Ok(())
     }
 
+    /// The other sites that may keep a repository: metered ones last, and authorities first.
+    pub(super) async fn receivers(&self, scope: &ScopeId, name: &RepositoryName) -> Vec<NodeKey> {
+        let roster = self.site.records().present();
+        let mut receivers = self.site.neighbours(|site| roster.may_hold(site, scope)).await;
+        receivers.retain(|site| self.projects.check_region_of(site, name).is_ok());
+        receivers.sort_by_cached_key(|site| (self.site.is_metered(site), !roster.administers(site)));
+        receivers
+    }
+
     /// Returns the reason why some of the repository has to stay for now. `silent` collects the sites that did not answer.
     async fn hand_over_repository(
         &self,
@@ -67,9 +76,7 @@ impl Placement {
         silent: &mut BTreeSet<NodeKey>,
     ) -> Result<Option<String>, InternalError> {
         let (view, roster, scope) = (self.content.placement_view().await, self.site.records().present(), project.scope);
-        let mut receivers = self.site.neighbours(|site| roster.may_hold(site, &scope)).await;
-        receivers.retain(|site| self.projects.check_region_of(site, name).is_ok());
-        receivers.sort_by_cached_key(|site| (self.site.is_metered(site), !roster.administers(site)));
+        let mut receivers = self.receivers(&scope, name).await;
         // Offline sites count, so an outage does not lower the number of copies.
         let unmetered = receivers.iter().filter(|site| !self.site.is_metered(site)).count();
         let by_policy = min_copies(&view.for_project(project), name.path()).min(receivers.len());

@@ -5,10 +5,7 @@ use tests::fleet::{HQ, HUB, METERED, SHOP, SMALL, STANDBY, STRAY};
 pub(super) const EVERYWHERE: &[usize] = &[HQ, STANDBY, HUB, SHOP, SMALL, METERED, STRAY];
 
 /// An action, and the sites at which it is switched off.
-const SWITCHED_OFF: &[(&str, &[usize])] = &[
-    // Behind a hub that is no authority, a shop does not finish the hand-over of a project that it has lost.
-    ("changing_projects", &[METERED, STRAY]),
-];
+const SWITCHED_OFF: &[(&str, &[usize])] = &[];
 
 pub(super) fn excluded_sites(action: &str) -> &'static [usize] {
     SWITCHED_OFF.iter().find(|row| row.0 == action).map_or(&[], |row| row.1)
