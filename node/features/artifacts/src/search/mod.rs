@@ -164,8 +164,24 @@ impl Artifacts {
         all.iter().any(|project| self.projects.confines_any(site, project))
     }
 
-    /// Finds the repositories and artifacts that match all terms.
+    /// Finds the repositories and artifacts that match all terms, or else the image that a term names.
+    #[base::boxed]
     pub async fn search(&self, visibility: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
+        let found = self.search_terms(visibility, search).await?;
+        match search.with_image_names().filter(|_| found.repositories.is_empty() && found.artifacts.is_empty()) {
+            Some(images) => {
+                let named = self.search_terms(visibility, &images).await?;
+                Ok(if named.repositories.is_empty() && named.artifacts.is_empty() { found } else { named })
+            }
+            None => Ok(found),
+        }
+    }
+
+    async fn search_terms(
+        &self,
+        visibility: &Visibility,
+        search: &SearchTerms,
+    ) -> Result<SearchMatches, ArtifactError> {
         let deadline = self.clock.monotonic() + LONGEST;
         let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, deadline };
         if !self.search_by_tag(visibility, search, &mut progress).await? {

@@ -79,6 +79,24 @@ impl SearchTerms {
         }
         Ok(Self { project, terms })
     }
+
+    /// The search with each word like `HOST/shop/till:v2` as a repository and a tag; `None` if it has no such word.
+    pub(super) fn with_image_names(&self) -> Option<Self> {
+        let split = |term: &SearchTerm| {
+            let SearchTerm::Word(word) = term else { return vec![term.clone()] };
+            let name = word.split_once('@').map_or(&**word, |(name, _)| name);
+            let with_host = name.split_once('/').filter(|(host, rest)| host.contains(['.', ':']) && rest.contains('/'));
+            let path = with_host.map_or(name, |(_, path)| path);
+            let (repository, tag) = path.split_once(':').map_or((path, None), |(path, tag)| (path, Some(tag)));
+            if word.contains("://") || repository.is_empty() {
+                return vec![term.clone()];
+            }
+            let tag = tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag.into()));
+            [SearchTerm::Word(repository.into())].into_iter().chain(tag).collect()
+        };
+        let terms = Vec::from_iter(self.terms.iter().flat_map(split));
+        (terms != self.terms).then(|| Self { project: self.project.clone(), terms })
+    }
 }
 
 /// Whether a key and its value match `KEY` or `KEY=PART`. The last segments of a key are enough, such as `source`.
@@ -92,6 +110,21 @@ pub(super) fn is_pair(wanted: &str, key: &str, value: &str) -> bool {
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn image_names_become_a_repository_and_a_tag() {
+        for (typed, meant) in [
+            ("shop/till:v2", Some("shop/till tag:v2")),
+            ("till:v2 type:image", Some("till tag:v2 type:image")),
+            ("hq.test:5000/shop/till", Some("shop/till")),
+            ("hq.test/shop/till:v2@sha256:ab", Some("shop/till tag:v2")),
+            ("shop/till tag:v2", None),
+            ("https://example.org/a/b", None),
+        ] {
+            let meant = meant.map(|text| SearchTerms::parse(text).unwrap());
+            assert_eq!(SearchTerms::parse(typed).unwrap().with_image_names(), meant, "{typed}");
+        }
+    }
 
     #[test]
     fn a_search_is_read_as_people_type_it() {
