@@ -22,6 +22,7 @@ mod reopening;
 mod roles;
 mod saved_time;
 mod seeds;
+mod setup;
 mod sites;
 mod traces;
 mod tunnels;
@@ -185,7 +186,7 @@ pub enum ServeError {
     /// The logs.
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
-    /// The node has stopped to reopen its store, for this many times in a row.
+    /// The node has stopped to reopen its store, for this many times in a row; 0 for a new setup.
     #[error("the store has to be reopened")]
     Reopening(u32),
     /// A second signal arrived, or work did not stop.
@@ -267,6 +268,7 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     let acme = ports.attach(&node)?;
     entry.report_to(&node.handles.site);
     let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
+    let setup = setup::listen(&config.storage.data);
     node.start_workers().await;
     let part = MeshRuntime::take(node.runtime_config(config)).await?;
     ports.pass_peers_to(Some(&part));
@@ -275,7 +277,10 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     node.app.readiness().ready();
     node.announce(&ports.bound);
     *untold = None;
-    let reopening = signals.next_or_failure(&node.storage).await;
+    let reopening = tokio::select! {
+        reopening = signals.next_or_failure(&node.storage) => reopening,
+        () = Box::pin(setup::until_changed(&node, setup.as_ref())) => Some(0),
+    };
     signals.unless_repeated(node.stop(config, &part), reopening).await
 }
 

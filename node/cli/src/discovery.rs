@@ -13,9 +13,6 @@ use super::login::Logins;
 /// The file with the fingerprint of a machine that waits for approval. The waiting process holds a lock on it.
 pub const WAITING: &str = "address.waiting";
 
-/// The data directories of a service.
-const SERVICE: [&str; 2] = ["/var/lib/portolan", "/var/lib/private/portolan"];
-
 /// The location of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
@@ -40,7 +37,7 @@ enum Seen {
 /// # Errors
 /// [`Failure`], listing the places searched.
 pub(super) fn find(folder: &Path) -> Result<Place, Failure> {
-    let places: Vec<PathBuf> = std::iter::once(folder.to_owned()).chain(SERVICE.map(PathBuf::from)).collect();
+    let places: Vec<PathBuf> = std::iter::once(folder.to_owned()).chain(super::service::data_directories()).collect();
     match find_in(&places, &[]) {
         Ok(place) => Ok(place),
         Err(_) => find_in(&places, &Logins::read()?.urls()),

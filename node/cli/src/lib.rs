@@ -21,6 +21,7 @@ mod discovery;
 pub mod doctor;
 mod each_site;
 mod events;
+mod examples;
 pub mod exit;
 pub mod failure;
 mod find;
@@ -41,6 +42,7 @@ mod maintenance;
 mod member;
 mod mesh;
 mod mirror;
+mod pasted;
 pub mod plain;
 mod policy;
 mod policy_status;
@@ -65,7 +67,9 @@ mod scan;
 mod secret;
 mod security;
 mod serve;
+mod service;
 mod settings;
+pub mod setup;
 mod status;
 mod support;
 pub mod terminal;
@@ -143,6 +147,9 @@ pub struct Cli {
     global: Global,
     #[command(subcommand)]
     command: Command,
+    /// The arguments that name an image with a registry's host.
+    #[arg(skip)]
+    pasted: Vec<String>,
 }
 
 /// The options of every command.
@@ -192,7 +199,7 @@ pub struct Global {
 impl Cli {
     /// Parses a command line, including the hidden aliases.
     fn read(line: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
-        let known = aliases::known(Self::command());
+        let known = aliases::known(examples::added(Self::command()));
         let line = aliases::respell(&known, line.into_iter().map(Into::into).collect());
         let mut known =
             if line.last().is_some_and(|word| word == "help") { help::long(known) } else { help::short(known) };
@@ -200,6 +207,7 @@ impl Cli {
         let said = said.map_err(|error| aliases::with_project_tip(error, &known, line))?;
         let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
         cli.global.yes |= aliases::is_forced(&said);
+        cli.pasted = pasted::names(&known, &said);
         Ok(cli)
     }
 }
@@ -208,6 +216,8 @@ impl Cli {
 enum Command {
     /// Run a node.
     Serve(serve::Serve),
+    Init(setup::Init),
+    Join(setup::Join),
     /// Show the status of a node. Exits with 7 if the node is degraded.
     Status,
     /// Check a node and its machine, and suggest fixes. Exits with 7 if a check fails.
@@ -422,7 +432,15 @@ impl Session<'_> {
 /// Runs the command on the command line and returns the process's exit code.
 #[must_use]
 pub fn main(host: &CommandHost) -> ExitCode {
-    let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let mut cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    if !cli.pasted.is_empty() {
+        let terminal = Terminal::standard(cli.global.output, true);
+        let session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
+        let line = pasted::without_hosts(&session, &cli.pasted, std::env::args_os());
+        let password = Arc::clone(&cli.global.password);
+        cli = Cli::read(line).unwrap_or_else(|error| error.exit());
+        cli.global.password = password;
+    }
     let terminal = Terminal::standard(cli.global.output, cli.global.quiet);
     run(&cli, host, terminal).into()
 }
@@ -452,6 +470,8 @@ pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
 fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failure> {
     match command {
         Command::Serve(serve) => serve.run(session),
+        Command::Init(init) => init.run(session),
+        Command::Join(join) => join.run(session),
         Command::Status => status::run(session),
         Command::Doctor => doctor::run(session),
         Command::Logs(logs) => logs.run(session),

@@ -26,9 +26,9 @@ pub(super) use overview::{holders, overview};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Mesh {
-    /// Invite a site. Prints a single-use token once; on the new machine, run `portolan mesh join TOKEN`.
+    /// Invite a site. Prints a single-use token once; on the new machine, run `portolan join TOKEN`.
     Invite(Invite),
-    /// Create an enrolment key for any number of machines. Each runs `portolan mesh join KEY` and waits for approval.
+    /// Create an enrolment key for any number of machines. Each runs `portolan join KEY` and waits for approval.
     Enrol(Enrol),
     /// List machines that wait for approval, unused invitations and approvals, and enrolment keys.
     Pending,
@@ -45,7 +45,7 @@ pub(super) enum Mesh {
         /// Name of the site or of the key.
         name: String,
     },
-    /// Join a mesh with an invitation or an enrolment key. The node must be stopped.
+    /// Join a mesh while the node is stopped. `portolan join` does this for a service or a running node.
     Join {
         /// The token from `portolan mesh invite` or `portolan mesh enrol`, or - for stdin.
         token: String,

@@ -51,7 +51,7 @@ pub fn markdown() -> String {
         let _ = writeln!(out, "| {} | {} | {} |", code.number(), code.meaning(), code.exit().number());
     }
     out.push_str("\n## Commands\n");
-    let mut root = crate::help::long(Cli::command()).term_width(WIDTH);
+    let mut root = crate::help::long(crate::examples::added(Cli::command())).term_width(WIDTH);
     root.build();
     write_command(&mut out, &mut root, "portolan", true);
     out

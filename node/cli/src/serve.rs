@@ -1,6 +1,9 @@
 //! `portolan serve`.
 
+use std::path::PathBuf;
+
 use base::config::load::Flag;
+use base::config::origin::ConfigOrigin;
 use clap::Args;
 
 use super::Session;
@@ -15,20 +18,33 @@ pub(super) struct Serve {
     /// Address and port to listen on.
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<String>,
+    /// For the systemd unit: the default of storage.data. Once the node has had data, it refuses an empty directory.
+    #[arg(long, value_name = "DIR")]
+    service: Option<PathBuf>,
 }
 
 impl Serve {
     pub(super) fn run(&self, session: &Session<'_>) -> Result<Exit, Failure> {
         session.local_only()?;
-        let config = session.configuration(self.flags())?.config;
+        let config = session.configuration(self.flags(session)?)?.config;
+        // A further node of a site starts empty, and copies the database.
+        if let Some(default) = self.service.as_ref().filter(|_| config.cluster.database.is_none()) {
+            crate::service::claim(default, &config.storage.data)?;
+        }
         let listen = config.http.listen.clone();
         (session.host.serve)(config).map_err(|cause| Failure::new(Code::Serve, cause).next(advice(&listen)))?;
         Ok(Exit::Ok)
     }
 
-    fn flags(&self) -> Vec<Flag> {
-        let listen = self.listen.iter();
-        listen.map(|listen| Flag { name: "--listen", key: "http.listen", value: listen.clone() }).collect()
+    fn flags(&self, session: &Session<'_>) -> Result<Vec<Flag>, Failure> {
+        let listen = self.listen.iter().map(|it| Flag { name: "--listen", key: "http.listen", value: it.clone() });
+        let mut flags = Vec::from_iter(listen);
+        if let Some(default) = &self.service
+            && session.configuration_of(crate::DATA_KEYS)?.origins.get("storage.data") == Some(&ConfigOrigin::Default)
+        {
+            flags.push(Flag { name: "--service", key: "storage.data", value: default.display().to_string() });
+        }
+        Ok(flags)
     }
 }
 

@@ -11,7 +11,7 @@ use super::tests::parsed;
 use super::{Cli, SOCKET};
 
 /// Commands that work on this machine's files and programs.
-const OF_MACHINE: &str = "serve,backup,restore,recover,rebuild-index,bundle,import,mirror,keep,login,logout,completions,\
+const OF_MACHINE: &str = "serve,init,backup,restore,recover,rebuild-index,bundle,import,mirror,keep,login,logout,completions,\
     credential-provider,config schema,mesh root,upstream presets";
 
 /// The verbs of commands that change something, or that need a secret.

@@ -74,6 +74,7 @@ fn screen(
     };
     let mut rows = vec![row("node", health.into())];
     rows.extend(wrong.iter().map(|one| row("", one.clone())));
+    rows.extend((!mesh.site.is_empty()).then(|| row("site", site(status, mesh))));
     rows.extend(status.cluster.iter().map(|cluster| row("name", format!("{} answers for the site", cluster.node))));
     rows.extend([
         row("version", format!("{}, up {}", status.version, up(status))),
@@ -112,6 +113,16 @@ fn screen(
     }
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// The site's name, its connections, and its address for clients.
+fn site(status: &NodeStatus, mesh: &MeshOverview) -> String {
+    let linked = Vec::from_iter(mesh.sites.iter().filter(|it| !it.here && it.path.is_some()).map(|it| &*it.site));
+    let connection = match (linked.is_empty(), mesh.has_other_sites()) {
+        (false, _) => Some(format!("connected to {}", ::site::some(linked.into_iter()))),
+        (true, has_others) => has_others.then(|| "not connected".into()),
+    };
+    Vec::from_iter([mesh.site.clone()].into_iter().chain(connection).chain(status.client_url.clone())).join(", ")
 }
 
 /// The stored bytes by their reason to stay, and the age of an old count.

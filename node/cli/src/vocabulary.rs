@@ -6,8 +6,8 @@
 pub(crate) const GROUPS: [(&str, &str); 9] = [
     ("Node", "serve status doctor logs config support-bundle version completions"),
     ("Images", "project repository artifact tag override label search"),
-    ("Sites", "mesh rollout problem replication prefetch keep bundle conflicts"),
-    ("Registries", "upstream mirror import"),
+    ("Sites", "init join mesh rollout problem replication prefetch keep conflicts"),
+    ("Registries", "upstream mirror import bundle"),
     ("Security", "gate signer exception scan scanner immutable why"),
     ("Access", "login logout user group robot key member grant role identity"),
     ("Storage", "retention default-retention recycle-bin gc scrub"),

@@ -27,9 +27,12 @@ impl Node {
         env: &Environment,
         made: &mut Option<String>,
     ) -> Result<Self, ServeError> {
-        let first_start = env.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
+        let (fs, data) = (&*env.fs, &config.storage.data);
+        let first_start = fs.file_len(&data.join(METADATA)).ok().flatten().is_none() || pre_join::was_unused(fs, data);
         let storage = NodeStorage::open(config, env, None).await?;
-        Self::build(&storage, Role::Leader, first_start, made).await
+        let node = Self::build(&storage, Role::Leader, first_start, made).await?;
+        pre_join::remove_mark(fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))?;
+        Ok(node)
     }
 
     /// Builds the services for a role. A generated password is put into `made` at once, so it survives any later failure.
@@ -232,6 +235,9 @@ impl Node {
         // The server closes remaining connections after its own timeout; the rest is for work that outlives its
         // request.
         let left = self.requests.stop(config.http.drain.0 + WORKERS_END).await + self.workers.stop(WORKERS_END).await;
+        // A push may have arrived since `portolan join` looked.
+        let marked = pre_join::mark_unused(config, &self.storage.env, || left == 0 && setup::is_unused(self));
+        base::workers::report("this node's unused data will be migrated", marked);
         self.save().await;
         self.storage.publish_snapshot().await;
         self.storage.close(left).await

@@ -19,8 +19,37 @@ const CACHES: &str = "caches";
 /// Pages of the old database kept in memory: it is read once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
+/// Exists from the stop of an unused node that has joined until its next start: its old metadata is not migrated.
+const UNUSED: &str = "earlier.unused";
+
+/// Marks the metadata of a stopping node as unused, if the node has joined a mesh.
+pub(super) fn mark_unused(config: &Config, env: &Environment, is_unused: impl Fn() -> bool) -> io::Result<()> {
+    let (fs, data) = (&*env.fs, &config.storage.data);
+    if matches!(identity::decided(fs, data, &env.entropy), Ok(Some(_))) && is_unused() {
+        fs.open(&data.join(UNUSED), Access::Create)?;
+    }
+    Ok(())
+}
+
+pub(super) fn was_unused(fs: &dyn FileSystem, data: &Path) -> bool {
+    matches!(fs.file_len(&data.join(UNUSED)), Ok(Some(_)))
+}
+
+pub(super) fn remove_mark(fs: &dyn FileSystem, data: &Path) -> io::Result<()> {
+    if was_unused(fs, data) { fs.remove_file(&data.join(UNUSED)).and_then(|()| fs.sync_dir(data)) } else { Ok(()) }
+}
+
 /// Completes a committed join, if there is one.
 pub(super) fn complete(config: &Config, env: &Environment) -> Result<(), ServeError> {
+    let (fs, data) = (&*env.fs, &config.storage.data);
+    take_on(config, env)?;
+    if was_unused(fs, data) {
+        forget(fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))?;
+    }
+    Ok(())
+}
+
+fn take_on(config: &Config, env: &Environment) -> Result<(), ServeError> {
     let (fs, data) = (&*env.fs, &config.storage.data);
     let Some(membership) = identity::decided(fs, data, &env.entropy)? else { return Ok(()) };
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);

@@ -198,24 +198,13 @@ pub(super) async fn take_up_with_data(
     let scope = TaskScope::new();
     let mut opened = OpenedStorage::open(config, env, &scope)?;
     let joined = async {
-        if is_with_others(&opened)? {
+        if is_with_others(opened.store.meta())? {
             let was_removed = site::was_removed(opened.store.meta());
             return Err(if was_removed { MeshStart::Removed } else { MeshStart::WithOthers }.into());
         }
         // Earlier events are logged under the node's old identity.
         opened.audit.drain(opened.store.meta()).await?;
-        let mut another_key = false;
-        let (membership, others) = match admitted(&opened.secret, &token, config, env, retry, tell).await {
-            // It returns to a mesh that it left, where its key is permanently revoked.
-            Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
-                another_key = true;
-                let another = identity::another_key(&*env.fs, data, &env.entropy)?;
-                admitted(&another, &token, config, env, retry, tell).await?
-            }
-            outcome => outcome?,
-        };
-        identity::decide(&*env.fs, data, &env.entropy, &membership, &seeds::text(&token, &others), another_key)?;
-        Ok(membership.site().unwrap_or_default())
+        Ok(decide_join(config, env, &opened.secret, &token, retry, tell).await?.site().unwrap_or_default())
     };
     let joined: Result<String, ServeError> = joined.await;
     scope.stop(WORKERS_END).await;
@@ -228,9 +217,31 @@ pub(super) async fn take_up_with_data(
     Ok(site)
 }
 
+/// Gets a node with metadata admitted, and stores its new identity for the next start.
+pub(super) async fn decide_join(
+    config: &Config,
+    env: &Environment,
+    secret: &NodeSecret,
+    token: &InvitationToken,
+    retry: Retry,
+    tell: &mut dyn FnMut(&str),
+) -> Result<MeshMembership, ServeError> {
+    let (data, mut another_key) = (&config.storage.data, false);
+    let (membership, others) = match admitted(secret, token, config, env, retry, tell).await {
+        // It returns to a mesh that it left, where its key is permanently revoked.
+        Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
+            another_key = true;
+            admitted(&identity::another_key(&*env.fs, data, &env.entropy)?, token, config, env, retry, tell).await?
+        }
+        outcome => outcome?,
+    };
+    identity::decide(&*env.fs, data, &env.entropy, &membership, &seeds::text(token, &others), another_key)?;
+    Ok(membership)
+}
+
 /// Whether the node belongs to a mesh in which others have grants, too.
-fn is_with_others(opened: &OpenedStorage) -> Result<bool, ServeError> {
-    let (meta, me) = (opened.store.meta(), opened.secret.key());
+pub(super) fn is_with_others(meta: &MetaStore) -> Result<bool, ServeError> {
+    let me = meta.author();
     let trust = meta.trust();
     let is_in = |node: &NodeKey| trust.sound_grants(node).next().is_some();
     let is_alone = !is_in(&me) || !trust.nodes().any(|node| node != me && is_in(&node));

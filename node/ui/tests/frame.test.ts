@@ -113,7 +113,7 @@ test('the keyboard alone signs in, navigates, invites and changes the theme', as
   await expect(dialog).toHaveCount(0);
   await keyboard.press('Enter');
   await keyboard.type('by-keyboard\n');
-  await expect(page.getByText(/^portolan mesh join portolan-join/)).toBeVisible();
+  await expect(page.getByText(/^portolan join portolan-join/)).toBeVisible();
   await keyboard.press('Escape');
   await expect(dialog).toHaveCount(0);
 

@@ -7,7 +7,7 @@ const siteRow = (page: Page, name: string) =>
   page.getByRole('row').filter({ has: page.getByRole('link', { name, exact: true }) });
 
 async function tokenShown(page: Page): Promise<string> {
-  const token = (await page.getByText(/^portolan mesh join /).innerText()).split(' ').pop()!;
+  const token = (await page.getByText(/^portolan join /).innerText()).split(' ').pop()!;
   await page.getByRole('button', { name: 'Done' }).click();
   return token;
 }
@@ -49,7 +49,7 @@ test('three sites are cut and healed while the pages of both sides are open', as
   nodes.heal(ship);
   await expect(aboard.getByText(/This site is offline: it reaches no other site/)).toHaveCount(0, noticed);
   await aboard.getByRole('button', { name: 'Create invitation' }).click();
-  await expect(aboard.getByText(/^portolan mesh join /)).toBeVisible();
+  await expect(aboard.getByText(/^portolan join /)).toBeVisible();
 
   await page.getByRole('button', { name: 'Fetch now: library/chart:2' }).click();
   await expect(page.getByText('The site stores every tagged image.')).toBeVisible();

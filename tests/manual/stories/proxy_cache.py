@@ -68,7 +68,7 @@ def another_machine(world: World) -> None:
     box, client = world.machine("registry.example.org"), world.machine("client")
     nodes.serve(box, f'[http]\nlisten = "0.0.0.0:443"\nnames = "{box.name}"\n')
     hub, image = cache(world, box)
-    box.run("portolan mirror setup podman").has("may skip this mirror", "--node")
+    box.run("portolan mirror setup podman").has(f"certs.d/{box.name}/")
     client.run(f"ip route add unreachable {hub.address}")
     client.write("/etc/portolan/ca.crt", box.run("portolan mesh ca"))
     client.type("setup podman --server")

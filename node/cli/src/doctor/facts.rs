@@ -8,7 +8,7 @@ use api_types::identity::IdentitySourceResp;
 use api_types::node::NodeStatus;
 use api_types::sites::{MeshOverview, SiteReachability};
 use base::config::Config;
-use base::config::load::load;
+use base::config::load::{Flag, load};
 use base::config::origin::ConfigError;
 use base::config::read::{ConfigRequest, read};
 use bytes::Bytes;
@@ -162,7 +162,10 @@ pub(super) fn of_node(
 }
 
 fn configuration(session: &Session<'_>) -> (Config, Vec<String>) {
-    match read(session.wanted(Vec::new())) {
+    // Only the unit names the service's directory, and with it the keys of `init` and `join`.
+    let data = session.data_directory().ok().filter(|data| data.join(base::config::read::SETUP).exists());
+    let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
+    match read(session.wanted(Vec::from_iter(data))) {
         Ok(loaded) => (loaded.config, Vec::new()),
         Err(errors) => {
             // The other checks continue with the defaults, overridden by the flags.

@@ -54,6 +54,9 @@ pub(crate) struct Invite {
     /// A label for the site, such as region=north, uplink=pier-4 or metered=true. Can be repeated.
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
+    /// DNS name or IP address at which the site serves HTTPS to its clients. Can be repeated.
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["from", "count"], value_parser = crate::setup::host)]
+    https: Vec<String>,
     /// A project that the site receives: a name, or a prefix followed by *. Can be repeated. Default: all projects.
     #[arg(long = "project", value_name = "PATTERN")]
     projects: Vec<String>,
@@ -183,9 +186,14 @@ pub(super) fn labels(given: &[String]) -> Result<BTreeMap<String, String>, Failu
 
 impl Invite {
     fn request(&self) -> Result<InviteReq, Failure> {
+        let mut labels = labels(&self.labels)?;
+        for host in &self.https {
+            let mut names = std::iter::once("https".to_owned()).chain((2..).map(|number| format!("https.{number}")));
+            labels.extend(names.find(|name| !labels.contains_key(name)).map(|name| (name, host.clone())));
+        }
         Ok(self.open.apply_to(InviteReq {
             site: self.site.clone().unwrap_or_default(),
-            labels: labels(&self.labels)?,
+            labels,
             projects: self.projects.clone(),
             authority: self.authority,
             ..InviteReq::default()
@@ -193,6 +201,8 @@ impl Invite {
     }
 
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        self.request()?;
+        crate::setup::open_mesh_port(session, &self.open.token.addresses)?;
         match (&self.from, self.count) {
             (Some(file), _) => self.run_batch(session, file),
             (None, Some(count)) => self.run_group(session, count),
@@ -258,6 +268,7 @@ impl Enrol {
             hours: Some(self.open.token.hours()),
             addresses: self.open.token.addresses(),
         };
+        crate::setup::open_mesh_port(session, &self.open.token.addresses)?;
         print_token(session, "enrolments", &request)
     }
 }
@@ -342,6 +353,7 @@ mod tests {
             from: None,
             count: None,
             labels: vec!["region=north".into()],
+            https: vec!["a.test".into(), "10.0.0.2".into()],
             projects: vec!["shop*".into()],
             authority: false,
             open: Open {
@@ -359,6 +371,7 @@ mod tests {
     fn an_invitation_says_what_was_asked_for() {
         let document = request_body(&invite().request().unwrap());
         assert_eq!((&document["labels"]["region"], &document["hours"]), (&json!("north"), &json!(2)));
+        assert_eq!(document["labels"], json!({ "region": "north", "https": "a.test", "https.2": "10.0.0.2" }));
         assert_eq!(document["addresses"], json!(["quic:10.0.0.1:7420", "tcp:10.0.0.1:7420"]));
         let wrong = Invite { labels: vec!["region".into()], ..invite() };
         assert_eq!(wrong.request().unwrap_err().code, Code::Usage);

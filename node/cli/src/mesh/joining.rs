@@ -22,10 +22,16 @@ pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) ->
         if token == "-" { read_bounded(std::io::stdin(), std::path::Path::new("-"))? } else { token.to_owned() };
     let config = session.configuration_of(JOIN_KEYS)?.config;
     let data = config.storage.data.clone();
+    if session.data_directory().map_or_else(|_| crate::service::is_installed(), |found| found != data) {
+        let cause = "this machine runs Portolan as a service, which this command would not change";
+        return Err(Failure::new(Code::Conflict, cause).next("portolan join TOKEN, or --data DIR for a second node"));
+    }
     let node = Connection::local(&data)?;
     if node.ask(http::Method::GET, "/livez", Bytes::new(), SHORT).is_ok() {
         let cause = format!("a node is running on {}", data.display());
-        return Err(Failure::new(Code::Conflict, cause).next("stop the node, then the same command"));
+        return Err(
+            Failure::new(Code::Conflict, cause).next("portolan join TOKEN; or stop the node, then the same command")
+        );
     }
     let (join, terminal) = (&session.host.join, &mut session.terminal);
     let site = join(config, token, with_data, &mut |line| terminal.warn(line));

@@ -17,9 +17,11 @@ use crate::failure::Failure;
 const PULL: &str = r#"["pull", "resolve"]"#;
 const PUSH: &str = r#"["pull", "resolve", "push"]"#;
 
-/// The file of a registry.
+/// The file of a registry. For a host with a port, containerd prefers the folder `HOST_PORT_` if it exists.
 pub(super) fn path(root: &Path, registry: &str) -> PathBuf {
-    root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml")
+    let hosts = root.join(CONTAINERD_HOSTS);
+    let preferred = registry.rsplit_once(':').map(|(host, port)| hosts.join(format!("{host}_{port}_")));
+    preferred.filter(|folder| folder.exists()).unwrap_or_else(|| hosts.join(registry)).join("hosts.toml")
 }
 
 /// The files of the mirrored registries, and then those of the nodes' own names.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{DAEMON, K3S, REGISTRIES, backups, containerd};
+use super::{DAEMON, K3S, REGISTRIES, RKE2, backups, containerd};
 
 /// The runtimes below `root` that `mirror setup` left with a way around the node, for any of these registries.
 pub(crate) fn runtimes_that_fall_back(root: &Path, registries: &[String]) -> Vec<&'static str> {
@@ -12,8 +12,9 @@ pub(crate) fn runtimes_that_fall_back(root: &Path, registries: &[String]) -> Vec
         "containerd" => written(&containerd::path(root, registry)).is_some_and(|text| containerd::falls_back(&text)),
         "podman" => says(&root.join(REGISTRIES), &format!(" = {registry:?}\n\n[[registry.mirror]]")),
         "k3s" => says(&root.join(K3S), registry),
+        "rke2" => says(&root.join(RKE2), registry),
         _ => registry == "docker.io" && says(&root.join(DAEMON), "registry-mirrors"),
     };
-    let all = ["containerd", "podman", "k3s", "docker"].into_iter();
+    let all = ["containerd", "podman", "k3s", "rke2", "docker"].into_iter();
     all.filter(|runtime| registries.iter().any(|registry| falls_back(runtime, registry))).collect()
 }

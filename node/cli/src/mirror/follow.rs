@@ -122,7 +122,8 @@ impl Setup {
             && Cluster::of_this_pod()?.is_daemon_set_deleted(name)?
         {
             let gone = self.remove_except(&[], nodes)?;
-            return session.done_in_lines(&listed(&gone, Runtime::Containerd), &serde_json::json!({ "removed": gone }));
+            return session
+                .done_in_lines(&listed(&gone, Runtime::Containerd.then()), &serde_json::json!({ "removed": gone }));
         }
         opened.map(|()| Exit::Ok)
     }

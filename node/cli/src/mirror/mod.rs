@@ -3,6 +3,7 @@
 //! The original of each file is kept beside it and restored by `remove`. A file that was edited since is left alone.
 
 mod backups;
+mod ca;
 mod containerd;
 mod fallback;
 mod follow;
@@ -31,6 +32,7 @@ use backups::{Written, put, standing_without_ours, take_back};
 use follow::{Essential, Survey};
 use registries::{Mirrored, merged, offered_by};
 
+pub(crate) use ca::fingerprint as ca_fingerprint;
 pub(crate) use fallback::runtimes_that_fall_back;
 
 /// The first line of every file that is ours alone.
@@ -45,6 +47,7 @@ pub const MIRROR_ADDRESS: &str = "address.mirror";
 const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
+const RKE2: &str = "etc/rancher/rke2/registries.yaml";
 
 /// The signature settings of podman for the nodes' names.
 const SIGNATURES: &str = "etc/containers/registries.d/50-portolan.yaml";
@@ -67,7 +70,7 @@ const MAX_CA: u64 = 1 << 20;
 pub(super) enum Runtime {
     /// containerd, and tools that use its registry configuration.
     Containerd,
-    /// The Docker daemon. Mirrors only Docker Hub, through the listener `mirror.listen`.
+    /// The Docker daemon: the node's own images, and with the listener `mirror.listen` also Docker Hub.
     Docker,
     /// podman, buildah and skopeo.
     Podman,
@@ -75,12 +78,14 @@ pub(super) enum Runtime {
     Crio,
     /// k3s, which configures its own containerd.
     K3s,
+    /// RKE2, which does the same.
+    Rke2,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Mirror {
     /// Configure a runtime of this machine to pull through a node.
-    Setup(Setup),
+    Setup(Box<Setup>),
     /// Undo the changes of `setup`.
     Remove(Where),
     /// Print the mirror settings for Talos, Bottlerocket or OpenShift.
@@ -106,9 +111,12 @@ pub(super) struct Setup {
     #[command(flatten)]
     at: Where,
     /// URL at which the runtime reaches the node. Repeat it for several sites, in the order to try. Default: --server,
-    /// or the listen address of this machine's node.
+    /// or the address of this machine's node.
     #[arg(long, value_name = "URL")]
     node: Vec<String>,
+    /// Fetch the mesh's CA from --server, and trust it if it has this fingerprint. `portolan init` and `join` print it.
+    #[arg(long, value_name = "DIGEST", conflicts_with_all = ["ca", "follow"])]
+    ca_fingerprint: Option<protocol::Digest>,
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
@@ -170,15 +178,21 @@ impl Mirror {
                 if gone.is_empty() {
                     return session.done("there is no mirror configuration to remove", &json!({ "removed": gone }));
                 }
-                session.done_in_lines(&listed(&gone, at.runtime), &json!({ "removed": gone }))
+                session.done_in_lines(&listed(&gone, at.runtime.then()), &json!({ "removed": gone }))
             }
         }
     }
 }
 
 /// The changed files, and what to do next.
-fn listed(paths: &[PathBuf], runtime: Runtime) -> Vec<String> {
-    paths.iter().map(|path| path.display().to_string()).chain([runtime.then().to_owned()]).collect()
+fn listed(paths: &[PathBuf], then: &str) -> Vec<String> {
+    paths.iter().map(|path| path.display().to_string()).chain([then.to_owned()]).collect()
+}
+
+fn write(session: &mut Session<'_>, files: impl Iterator<Item = Written>, then: &str) -> Result<Exit, Failure> {
+    let written = files.map(|file| put(&file).map_err(|error| unreadable(&file.path, &error)).map(|()| file.path));
+    let paths = written.collect::<Result<Vec<_>, _>>()?;
+    session.done_in_lines(&listed(&paths, then), &json!({ "written": paths }))
 }
 
 impl Runtime {
@@ -192,6 +206,7 @@ impl Runtime {
             Self::Podman => "podman reads this at the next pull",
             Self::Crio => "then: systemctl reload crio",
             Self::K3s => "then: systemctl restart k3s, or k3s-agent",
+            Self::Rke2 => "then: systemctl restart rke2-server, or rke2-agent",
         }
     }
 }
@@ -199,10 +214,31 @@ impl Runtime {
 impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         self.check()?;
+        let Some(fingerprint) = &self.ca_fingerprint else { return self.set_up(session, None) };
+        let (ca, file) = ca::fetch(session, fingerprint)?;
+        let global = crate::Global { ca: Some(file.path().to_owned()), ..session.global.clone() };
+        let terminal = crate::terminal::Terminal::standard(global.output, global.quiet);
+        let warnings = session.warnings.clone();
+        self.set_up(&mut Session { host: session.host, global: &global, terminal, warnings }, Some(ca))
+    }
+
+    /// `ca` is the mesh's CA, which the runtime gets a copy of.
+    fn set_up(&self, session: &mut Session<'_>, mut ca: Option<String>) -> Result<Exit, Failure> {
         let (is_docker, is_direct) = (self.at.runtime == Runtime::Docker, self.follow || self.node.len() > 1);
         let mut offers = if is_docker || is_direct { Vec::new() } else { offered_by(&asked(session)?)? };
-        let urls = if self.node.is_empty() { vec![self.url(session)?] } else { self.node.clone() };
-        let nodes = nodes_at(&urls, is_direct, session)?;
+        let own = if self.node.is_empty() && !self.follow { ca::own_address(session)? } else { None };
+        let (own, own_ca) = own.unzip();
+        ca = ca.or(own_ca);
+        if is_docker && self.node.is_empty() && self.fallback.is_none() {
+            return self.set_up_docker(session, own, ca);
+        }
+        let urls = match own.filter(|_| !is_docker) {
+            _ if !self.node.is_empty() => self.node.clone(),
+            Some(url) => vec![url],
+            None => vec![self.url(session)?],
+        };
+        let mut nodes = nodes_at(&urls, is_direct, session)?;
+        let copy = ca.and_then(|text| self.at.trust(&mut nodes, text));
         if self.follow {
             return self.keep_following(&nodes, session);
         }
@@ -219,17 +255,38 @@ impl Setup {
                 Failure::new(Code::Usage, cause).next("block Docker Hub in the firewall, or pull by the node's name")
             );
         }
-        if self.at.runtime == Runtime::K3s && mirrored.iter().any(|one| !one.falls_back) {
-            session
-                .terminal
-                .warn("start k3s with --disable-default-registry-endpoint, or it pulls what this node refuses");
+        if matches!(self.at.runtime, Runtime::K3s | Runtime::Rke2) && mirrored.iter().any(|one| !one.falls_back) {
+            let name = if self.at.runtime == Runtime::K3s { "k3s" } else { "RKE2" };
+            session.terminal.warn(&format!(
+                "start {name} with --disable-default-registry-endpoint, or it pulls what this node refuses"
+            ));
         }
         let mut notes = Vec::new();
         let files = self.at.files(&nodes, &mirrored, &mut notes)?;
         notes.iter().for_each(|note| session.terminal.warn(&crate::plain::line(note)));
-        let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
-        files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
-        session.done_in_lines(&listed(&paths, self.at.runtime), &json!({ "written": paths }))
+        write(session, copy.into_iter().chain(files), self.at.runtime.then())
+    }
+
+    /// Has Docker trust the node for its own images, and ask its listener for mirrors if it has one.
+    fn set_up_docker(
+        &self,
+        session: &mut Session<'_>,
+        own: Option<String>,
+        ca: Option<String>,
+    ) -> Result<Exit, Failure> {
+        let mut nodes = nodes_at(&Vec::from_iter(own.or_else(|| session.server())), false, session)?;
+        ca.and_then(|text| self.at.trust(&mut nodes, text));
+        let secure = nodes.iter().filter(|node| !node.is_plain());
+        let mut files = Vec::from_iter(secure.filter_map(|node| self.at.ca_copy(DOCKER_HOSTS, DOCKER_CA, node)));
+        let then = match self.url(session) {
+            Ok(mirror) => {
+                files.push(self.at.docker(&nodes_at(&[mirror], false, session)?)?);
+                Runtime::Docker.then().into()
+            }
+            Err(failure) if files.is_empty() => return Err(failure),
+            Err(_) => format!("Docker can now pull {}/PROJECT/IMAGE", nodes.first().map_or("", Node::host)),
+        };
+        write(session, files.into_iter(), &then)
     }
 
     /// Rejects flags that do not go together.
@@ -389,7 +446,7 @@ impl Where {
                 let signatures = podman::signatures(&self.root, nodes, mirrored, notes)?;
                 authorities.chain(signatures).chain([podman::registries(&self.root, nodes, mirrored, notes)?]).collect()
             }
-            Runtime::K3s => vec![self.k3s(nodes, mirrored, notes)?],
+            Runtime::K3s | Runtime::Rke2 => vec![self.k3s(nodes, mirrored, notes)?],
             Runtime::Docker => {
                 let authorities = nodes.iter().filter_map(|node| self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node));
                 authorities.chain([self.docker(nodes)?]).collect()
@@ -415,7 +472,7 @@ impl Where {
 
     /// k3s has one file for all registries.
     fn k3s(&self, nodes: &[Node], mirrored: &[Mirrored], notes: &mut Vec<String>) -> Result<Written, Failure> {
-        let path = self.root.join(K3S);
+        let path = self.root.join(if self.runtime == Runtime::K3s { K3S } else { RKE2 });
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
         let text = text.unwrap_or_else(|| format!("{OURS}\n"));
         let text = k3s::with_nodes(&text, nodes, mirrored, notes).map_err(|cause| wrong(&path, &cause))?;
@@ -424,7 +481,9 @@ impl Where {
 
     /// Reverts what `setup` wrote, and returns the affected files.
     fn remove(&self) -> Result<Vec<PathBuf>, Failure> {
-        take_all_back(self.written().map_err(|error| unreadable(&self.root, &error))?)
+        let mut paths = self.written().map_err(|error| unreadable(&self.root, &error))?;
+        paths.extend(self.runtime.ca_file().map(|(path, _)| self.root.join(path)));
+        take_all_back(paths)
     }
 
     /// Files that `setup` may have written.
@@ -432,6 +491,7 @@ impl Where {
         Ok(match self.runtime {
             Runtime::Docker => [vec![self.root.join(DAEMON)], self.of_each_host(DOCKER_HOSTS, DOCKER_CA)?].concat(),
             Runtime::K3s => vec![self.root.join(K3S)],
+            Runtime::Rke2 => vec![self.root.join(RKE2)],
             Runtime::Podman | Runtime::Crio => [
                 vec![self.root.join(REGISTRIES), self.root.join(SIGNATURES)],
                 self.of_each_host(PODMAN_HOSTS, PODMAN_CA)?,

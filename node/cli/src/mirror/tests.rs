@@ -119,7 +119,9 @@ fn understands(runtime: Runtime, text: &str) -> Result<(), String> {
         Runtime::Podman | Runtime::Crio => {
             toml::from_str::<documented::RegistriesConf>(text).map(drop).map_err(|e| e.to_string())
         }
-        Runtime::K3s => serde_saphyr::from_str::<documented::RegistriesYaml>(text).map(drop).map_err(|e| e.to_string()),
+        Runtime::K3s | Runtime::Rke2 => {
+            serde_saphyr::from_str::<documented::RegistriesYaml>(text).map(drop).map_err(|e| e.to_string())
+        }
         Runtime::Docker => serde_json::from_str::<Value>(text).map(drop).map_err(|e| e.to_string()),
     }
 }
@@ -177,6 +179,7 @@ fn every_runtime_gets_the_ca_and_remove_takes_it_back() {
             Runtime::Docker => ("etc/docker/certs.d/reg.example:5000/portolan-docker.crt", PEM),
             Runtime::Podman | Runtime::Crio => ("etc/containers/certs.d/reg.example:5000/portolan-podman.crt", PEM),
             Runtime::K3s => (K3S, "ca_file: \"/etc/portolan/ca.crt\""),
+            Runtime::Rke2 => (RKE2, "ca_file: \"/etc/portolan/ca.crt\""),
         };
         let dir = Scratch::new();
         let at = at(*runtime, &dir);
@@ -185,7 +188,7 @@ fn every_runtime_gets_the_ca_and_remove_takes_it_back() {
         understands(*runtime, &files.last().unwrap().text).unwrap();
         assert!(fs::read_to_string(dir.path(path)).unwrap().contains(says), "{runtime:?}");
         assert_eq!(at.remove().unwrap().len(), files.len());
-        assert_eq!(dir.path(path).parent().unwrap().exists(), path == K3S);
+        assert_eq!(dir.path(path).parent().unwrap().exists(), path == K3S || path == RKE2);
     }
 }
 

@@ -123,7 +123,7 @@ pub enum MeshError {
     )]
     ClockJump(u64),
     /// The node has no endpoint.
-    #[error("this node is not connected to a mesh: set mesh.listen and restart the node, or check `portolan status`")]
+    #[error("this node is not connected to a mesh: run `portolan init`, or set mesh.listen and restart the node")]
     NoEndpoint,
     /// A site may have the last copy of an image.
     #[error("{0}")]

@@ -33,10 +33,11 @@ pub enum InBackup {
 }
 
 /// The top-level entries of a data directory, by their name up to the first dot.
-pub const ENTRIES: [(&str, InBackup); 22] = [
+pub const ENTRIES: [(&str, InBackup); 23] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
+    ("setup", InBackup::AsFound),
     ("meta", InBackup::WithSnapshot),
     ("blobs", InBackup::WithSnapshot),
     ("audit", InBackup::WithSnapshot),

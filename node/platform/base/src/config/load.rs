@@ -1,4 +1,4 @@
-//! The sources of values, and their precedence: flag > environment > drop-in > file > default.
+//! The sources of values, and their precedence: flag > environment > drop-in > file > setup > default.
 //!
 //! The core is pure: [`load`] gets texts, variables and flags that were read already and answers with the
 //! configuration and the origin of each value, or with everything that is wrong, not just the first thing. Reading
@@ -39,6 +39,8 @@ pub struct Flag {
 /// Everything values may come from, read already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigSources {
+    /// The keys that `portolan init` and `portolan join` have stored in the data directory.
+    pub setup: Option<Text>,
     /// The configuration file.
     pub file: Option<Text>,
     /// The files of the drop-in directory, in any order: they win by the order of their names.
@@ -81,6 +83,9 @@ pub fn load(sources: &ConfigSources) -> Result<LoadedConfig, Vec<ConfigError>> {
     for flag in &sources.flags {
         gather.set(flag.key, toml::Value::String(flag.value.clone()), ConfigOrigin::Flag(flag.name.into()));
     }
+    if let Some(setup) = &sources.setup {
+        gather.add_setup(setup);
+    }
     if let Some(used) = sources.only {
         gather.keep_only(used);
     }
@@ -119,6 +124,23 @@ impl Gather {
             let place = place(offset);
             if broken.contains(&place.line) { None } else { Some(origin(place)) }
         });
+    }
+
+    /// Adds the keys that no other source has set. Another way to secure the listener replaces the setup's listener.
+    fn add_setup(&mut self, text: &Text) {
+        let mut setup = Self::default();
+        setup.text(text, &ConfigOrigin::File);
+        let has_own_tls = self.values.iter().any(|(path, value)| {
+            ["http.tls.", "http.acme."].iter().any(|table| path.starts_with(table))
+                || path == "http.plain" && value.as_bool() == Some(true)
+        });
+        for (path, value) in setup.values {
+            let is_replaced = self.values.contains_key(&path) || has_own_tls && path.starts_with("http.");
+            if let Some(origin) = setup.origins.remove(&path).filter(|_| !is_replaced) {
+                self.set(&path, value, origin);
+            }
+        }
+        self.errors.extend(setup.errors);
     }
 
     fn table(&mut self, path: &str, table: &DeTable<'_>, origin: &dyn Fn(usize) -> Option<ConfigOrigin>) {

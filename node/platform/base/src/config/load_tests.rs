@@ -30,7 +30,7 @@ fn flag_beats_env_beats_drop_in_beats_file_beats_default() {
         drop_ins: vec![text("node.toml.d/a.toml", "http.listen = '127.0.0.1:2'")],
         env: env(&[("PORTOLAN__HTTP__LISTEN", "127.0.0.1:3")]),
         flags: vec![Flag { name: "--listen", key: "http.listen", value: "127.0.0.1:4".into() }],
-        only: None,
+        ..ConfigSources::default()
     };
     let seen = |sources: &ConfigSources| {
         let loaded = load(sources).unwrap();
@@ -203,4 +203,22 @@ fn a_list_is_the_same_as_a_text_with_commas() {
     assert_eq!(proxies("['127.0.0.1', '10.0.0.0/8']"), proxies("'127.0.0.1,10.0.0.0/8'"));
     assert_eq!(proxies("[]"), None);
     assert!(problems("http.trusted_proxies = [1]")[0].ends_with("takes a list of texts, or one text with commas"));
+}
+
+#[test]
+fn setup_yields_to_every_other_source() {
+    let text = |text: &str| Some(Text { path: "a.toml".into(), text: text.into() });
+    let setup = text("http.names = 'hq.test'\nhttp.listen = '0.0.0.0:443'\nmesh.listen = '0.0.0.0:7420'");
+    for (file, listen, has_names) in [
+        ("", "0.0.0.0:443", true),
+        ("http.listen = '0.0.0.0:8443'", "0.0.0.0:8443", true),
+        ("http.plain = false", "0.0.0.0:443", true),
+        ("http.plain = true", "127.0.0.1:5000", false),
+        ("http.tls = { cert = 'a', key = 'b' }", "127.0.0.1:5000", false),
+    ] {
+        let sources = ConfigSources { setup: setup.clone(), file: text(file), ..ConfigSources::default() };
+        let Config { http, mesh, .. } = load(&sources).unwrap().config;
+        assert_eq!((http.listen.as_str(), http.names.is_some()), (listen, has_names), "{file}");
+        assert!(mesh.listen.is_some());
+    }
 }

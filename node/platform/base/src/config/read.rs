@@ -11,6 +11,9 @@ use super::text;
 /// A configuration larger than this is a mistake.
 const MOST: u64 = 4 << 20;
 
+/// The file of [`ConfigSources::setup`].
+pub const SETUP: &str = "setup";
+
 /// The files and flags that the command line and the environment name.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigRequest {
@@ -27,7 +30,25 @@ pub struct ConfigRequest {
 /// # Errors
 /// Everything that could not be read, or everything that is wrong in it.
 pub fn read(wanted: ConfigRequest) -> Result<LoadedConfig, Vec<ConfigError>> {
-    let mut loaded = load(&sources(wanted.clone(), std::env::vars_os())?)?;
+    read_with_setup(wanted, None)
+}
+
+/// Like [`read`], with `setup` in place of the data directory's [`SETUP`].
+///
+/// # Errors
+/// As [`read`].
+pub fn read_with_setup(wanted: ConfigRequest, setup: Option<&str>) -> Result<LoadedConfig, Vec<ConfigError>> {
+    let mut sources = sources(wanted.clone(), std::env::vars_os())?;
+    if wanted.only.is_none()
+        && let Ok(found) = load(&ConfigSources { only: Some(&["storage.data"]), ..sources.clone() })
+    {
+        let path = found.config.storage.data.join(SETUP);
+        sources.setup = match setup {
+            Some(text) => Some(Text { path: path.display().to_string(), text: text.into() }),
+            None => path.exists().then(|| read_text(&path)).transpose().map_err(|error| vec![error])?,
+        };
+    }
+    let mut loaded = load(&sources)?;
     loaded.config.origins.1 = wanted;
     Ok(loaded)
 }

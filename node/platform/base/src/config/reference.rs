@@ -14,13 +14,15 @@ const PREFACE: &str = "# Configuration
 
 A node needs no configuration: without any it listens on the loopback address and keeps its data in `portolan-data`.
 
-Values come from five places; the later one wins:
+Values come from six places; the later one wins:
 1. the default, as below, or for a few keys [a value that is set for sites](how-to/from-the-desk.md#configure-sites);
-2. one TOML file: `--config FILE`, or the variable `PORTOLAN_CONFIG`;
-3. the files `FILE.d/*.toml`, in the order of their names;
-4. environment variables: `PORTOLAN__SECTION__KEY`, two underscores for each dot. A value is read as TOML where it is
+2. the file `setup` in the data directory, which `portolan init` and `portolan join` write. Its `http` keys do not apply
+   beside `http.tls`, `http.acme` or `http.plain`;
+3. one TOML file: `--config FILE`, or the variable `PORTOLAN_CONFIG`;
+4. the files `FILE.d/*.toml`, in the order of their names;
+5. environment variables: `PORTOLAN__SECTION__KEY`, two underscores for each dot. A value is read as TOML where it is
    TOML, else as text, so nothing needs quotes;
-5. flags: `--data`, `--listen`.
+6. flags: `--data`, `--listen`.
 
 `portolan config show --origin` prints each value and where it came from. `portolan config validate` names everything
 that is wrong, with file, line and column. `portolan config schema` prints a JSON schema for editors. An unknown key is

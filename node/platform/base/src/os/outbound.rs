@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
 use super::http_pool::{HttpPool, PoolSettings, RequestBody, streamed_body, whole_body};
+use super::relaxed_verifier::RelaxedVerifier;
 use super::trusted_certificates::{believing, system_roots};
 use super::{Network, RealClock, RealNetwork, socket_addresses};
 use crate::cost::Mutex;
@@ -152,6 +153,8 @@ pub enum TrustedRoots {
     System,
     /// Only these PEM certificates, and those signed by one of them.
     Only(Vec<u8>),
+    /// Any certificate: for a response that the caller verifies by its digest.
+    Unverified,
 }
 
 /// Requests over real sockets. Its futures run on a `tokio` runtime with I/O and time.
@@ -230,6 +233,11 @@ impl HttpClient {
                 }
                 let believed = believing(RootCertStore::empty(), given, provider).map_err(invalid)?;
                 builder.dangerous().with_custom_certificate_verifier(believed)
+            }
+            TrustedRoots::Unverified => {
+                let algorithms = provider.signature_verification_algorithms;
+                let verifier = RelaxedVerifier { issuer: None, checks_name: false, algorithms };
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
             }
         };
         let config = builder.with_no_client_auth();

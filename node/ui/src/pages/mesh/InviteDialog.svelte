@@ -48,7 +48,7 @@
   <Dialog title={isKey ? t.enrolled(form.name) : t.invited(form.name)} wide {onclose}>
     <Notice tone="warning">{t.shownOnce}</Notice>
     <p>{t.terms(form.hours ?? 24, wordsOf(form.projects))}</p>
-    <Command label={t.runThere} text={shell`portolan mesh join ${token}`} />
+    <Command label={t.runThere} text={shell`portolan join ${token}`} />
     <Command label={isKey ? t.runThenEnrolled : t.runThen} text="portolan serve" />
     <div><button class="primary" onclick={onclose}>{common.done}</button></div>
   </Dialog>

@@ -142,7 +142,7 @@ export default {
   terms: (hours: number, projects: string[]) =>
     `Valid for ${counted(hours, 'hour')}, for ${projects.length ? `the projects ${projects.join(', ')}` : 'all projects'}.`,
   shownOnce: 'The token is shown only now. Whoever has it can join, so hand it over safely.',
-  runThere: 'On the new machine, with an empty data directory:',
+  runThere: 'On the new machine, as root:',
   runThen: 'Then start its node. The site appears here within seconds.',
   runThenEnrolled: 'Then start its node.',
 

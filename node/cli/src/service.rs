@@ -1,0 +1,120 @@
+//! The systemd service of this machine, and the record of where it keeps its data.
+//!
+//! The record lies outside the data directory, so that it is there when the disk with the data is not.
+
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+use storage::layout::{LOCK, METADATA};
+
+use crate::failure::{Code, Failure};
+
+/// The default data directory, and the place to which systemd moved it before 0.6.
+const DATA: &str = "/var/lib/portolan";
+const PRIVATE_DATA: &str = "/var/lib/private/portolan";
+
+/// The record of the service with this default directory.
+fn record_of(default: &Path) -> PathBuf {
+    let mut folder = default.components().as_path().as_os_str().to_owned();
+    folder.push("-service");
+    Path::new(&folder).join("data")
+}
+
+fn recorded(default: &Path) -> Option<PathBuf> {
+    let text = fs::read_to_string(record_of(default)).ok()?;
+    Some(text.strip_suffix('\n')?.into())
+}
+
+/// The directories in which the service may have its data, the likeliest first.
+pub(crate) fn data_directories() -> Vec<PathBuf> {
+    let other = recorded(Path::new(DATA)).filter(|it| it != Path::new(DATA));
+    other.into_iter().chain([DATA, PRIVATE_DATA].map(PathBuf::from)).collect()
+}
+
+/// Refuses an empty data directory to a service that has had data, and records the directory otherwise.
+pub(crate) fn claim(default: &Path, data: &Path) -> Result<(), Failure> {
+    let (record, before) = (record_of(default), recorded(default));
+    let has_data = |folder: &Path| [METADATA, "identity"].iter().any(|name| folder.join(name).exists());
+    let is_claimed = before.as_deref() == Some(data) && data.join(LOCK).exists();
+    let earlier = before.clone().or_else(|| has_data(default).then(|| default.to_owned()));
+    if let Some(earlier) = earlier.filter(|_| !has_data(data) && !is_claimed) {
+        let (data, earlier) = (data.display(), earlier.display());
+        let cause = format!("storage.data ({data}) is empty, and this service has had its data in {earlier}");
+        let anew = if before.is_some() { format!("; to start empty, delete {}", record.display()) } else { "".into() };
+        return Err(Failure::new(Code::Serve, cause).next(format!("mount its disk, or move the data there{anew}")));
+    }
+    if before.as_deref() != Some(data) {
+        // The lock file shows a later start that this directory is the recorded one, even if the first start fails.
+        let created = fs::DirBuilder::new().mode(0o700).recursive(true).create(data);
+        created.and_then(|()| append_durably(&data.join(LOCK), "")).map_err(|error| {
+            let next = format!("give it to the user portolan, and add ReadWritePaths={} to the unit", data.display());
+            Failure::new(Code::Serve, format!("storage.data ({}) can't be used: {error}", data.display())).next(next)
+        })?;
+        let part = record.with_extension("part");
+        drop(fs::remove_file(&part));
+        // A full root disk must not keep the registry down. The next start tries again.
+        drop(append_durably(&part, &format!("{}\n", data.display())).and_then(|()| fs::rename(&part, &record)));
+    }
+    Ok(())
+}
+
+fn append_durably(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = fs::OpenOptions::new().append(true).create(true).open(path)?;
+    io::Write::write_all(&mut file, text.as_bytes())?;
+    file.sync_all()?;
+    path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())
+}
+
+fn systemctl(verb: &str) -> Result<(), String> {
+    let output = Command::new("systemctl").args([verb, "portolan.service"]).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| error.to_string())?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+}
+
+pub(crate) fn is_installed() -> bool {
+    Path::new("/run/systemd/system").is_dir() && systemctl("cat").is_ok()
+}
+
+/// Enables and starts the service. Returns the function that puts it back as it was.
+pub(crate) fn start() -> Result<impl FnOnce(), Failure> {
+    let (was_enabled, was_active) = (systemctl("is-enabled").is_ok(), systemctl("is-active").is_ok());
+    let undo = move || {
+        for (verb, is_needed) in [("stop", !was_active), ("disable", !was_enabled)] {
+            drop(is_needed.then(|| systemctl(verb)));
+        }
+    };
+    match systemctl("enable").and_then(|()| systemctl("start")) {
+        Ok(()) => Ok(undo),
+        Err(cause) => {
+            undo();
+            let next = "the same command with sudo, or journalctl -u portolan";
+            Err(Failure::new(Code::Serve, format!("the service can't be started: {cause}")).next(next))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::os::scratch::Scratch;
+
+    use super::*;
+
+    #[test]
+    fn service_starts_empty_only_the_first_time() {
+        // Steps: `+DIR` gives a directory data, `-DIR` unmounts it, `DIR` starts there and `!DIR` is refused there.
+        for steps in ["a a +a a -a !a +a a", "b +b -b !b !a", "+a !b a", "+a a !b +b b -b !b", "a -a !a"] {
+            let dir = Scratch::new();
+            fs::create_dir(dir.path("a-service")).unwrap();
+            for step in steps.split(' ') {
+                let data = dir.path(step.trim_start_matches(['+', '-', '!']));
+                match step.as_bytes()[0] {
+                    b'+' => fs::create_dir_all(data.join("identity")).unwrap(),
+                    b'-' => fs::remove_dir_all(data).unwrap(),
+                    first => assert_eq!(claim(&dir.path("a"), &data).is_err(), first == b'!', "{step} of {steps}"),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+"""A first site is set up, and a second joins: empty, or with images of its own."""
+
+from kit import daemons, images, nodes
+from kit.machine import Machine
+from kit.nodes import ADMIN, PASSWORD, REFUSED, TOKEN
+from kit.world import World, story
+
+PAGE = "docs/how-to/first-sites.md"
+HQ, SHOP = "hq.example.org", "shop-2.example.org"
+
+
+def first_site(world: World) -> tuple[Machine, images.Image, dict[str, str]]:
+    """The first site, its image, and its invitation for the page's placeholder."""
+    first = nodes.serve(world.machine(HQ))
+    image = images.push(first, "library/app:1.2")
+    first.run(f"portolan init hq --address {HQ} --mesh-port 443", code=1).has("port of its own")
+    first.run("portolan status").lacks("hq")
+    first.type("portolan init").has(f"hq serves https://{HQ}")
+    first.type("portolan init").lacks("starts again")
+    first.run("portolan doctor").has("443").lacks(":5000")
+    first.run("portolan user passwd admin", password="First-4711-start")
+    first.type("user passwd", password=PASSWORD)
+    first.run("portolan project create shop && portolan project create payroll")
+    return first, image, {"portolan-join-1.…": first.type("mesh invite").pick(TOKEN)}
+
+
+def login(credentials: str) -> str:
+    return nodes.login(credentials, f"--cacert /etc/docker/certs.d/{SHOP}/portolan-docker.crt https://{SHOP}")
+
+
+@story(PAGE)
+def two_sites(world: World) -> None:
+    first, image, token = first_site(world)
+    nodes.add_user(first, "ann")
+    first.run("portolan member add ann --project shop --role developer")
+    second, till = nodes.serve(world.machine(SHOP)), world.machine("till")
+    second.run(f"portolan mesh join {token['portolan-join-1.…']}", code=5).has("portolan join")
+    joined = second.type("portolan join", fill=token).has(f"shop-2 serves https://{SHOP}")
+    second.run(f"portolan join - <<<{token['portolan-join-1.…']}").lacks("starts again")
+    second.run("portolan mesh migration").has("all data")
+    second.run("systemctl restart portolan")
+    second.eventually("portolan status | grep 'shop-2, connected to hq'")
+    second.eventually("portolan artifact show library/app:1.2")
+    for machine in (second, till):
+        daemons.docker(machine)
+    second.type_block("docker pull").has(image.digest)
+    second.run(f"portolan artifact show {SHOP}/library/app:1.2").has(image.digest)
+    second.run("portolan artifact show other.example.org/library/app:1.2", code=3)
+    till.type("--ca-fingerprint", fill={"sha256:…": image.digest}, code=6).has("no CA with this fingerprint")
+    fingerprint = first.run("portolan mesh ca | sha256sum").pick(r"\w{64}")
+    joined.has(fingerprint)
+    till.type("--ca-fingerprint", fill={"…": fingerprint})
+    till.run(f"docker pull {SHOP}/library/app:1.2").has(image.digest)
+    second.run("portolan project list").has("library").lacks("payroll")
+
+    second.run(login(ADMIN), code=REFUSED)
+    first.type("user login-at")
+    second.eventually("portolan why denied library/app --as admin --action push")
+    second.eventually(login(ADMIN))
+    first.type_block("mesh status").has("2 of 2 sites online", "shop-2")
+    first.type_quoted("portolan mesh ping shop-2").has(second.address)
+    first.type_quoted("portolan rollout library/app:1.2 --all").has("shop-2")
+    second.eventually(login(f"ann:{PASSWORD}"))
+    second.type("--user ann", password=PASSWORD)
+    second.eventually("portolan project show shop-two")
+    first.run("portolan project list --owner ann").has("shop-two")
+    first.run("portolan status").has("4 projects")
+    first.type("--site shop-2 status").has("3 projects")
+    first.type_quoted("portolan mesh remove shop-2", confirm=True)
+    assert nodes.site(first, "shop-2")["standing"] == "ended"
+
+
+@story(PAGE)
+def with_data(world: World) -> None:
+    first, _, token = first_site(world)
+    second = world.machine(SHOP)
+    second.start(f"PORTOLAN_ADMIN_PASSWORD={PASSWORD} portolan serve").prints(nodes.READY)
+    image = images.push(second, "library/own:1")
+    second.type("--with-data", fill=token | {" --with-data": ""}, code=1).has("--with-data")
+    second.type("--with-data", fill=token)
+    second.type("mesh migration")
+    first.eventually("portolan artifact show library/own:1")
+    first.run("portolan mirror setup podman --own-images")
+    images.pull(first, "library/own:1", image, HQ)
+    second.eventually("portolan mesh migration | grep 'all data'")
