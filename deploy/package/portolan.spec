@@ -6,7 +6,7 @@ Summary: %{portolan_summary}
 License: Apache-2.0
 AutoReqProv: no
 Recommends: ca-certificates
-Requires(post,preun,postun): coreutils, grep
+Requires(post,preun,postun): coreutils, findutils, grep
 
 # The program goes in as it is.
 %global debug_package %{nil}

@@ -1,10 +1,12 @@
 #!/bin/sh
-# What the .deb and the .rpm do on installation and removal. Neither starts a stopped service or touches the data.
+# What the .deb and the .rpm do on installation and removal. Neither starts a stopped service or deletes the data.
 set -e
 
 config=/etc/portolan/node.toml
 secrets=/etc/portolan/environment
 template=/usr/share/portolan/node.toml
+private=/var/lib/private/portolan
+private_mounts=/etc/systemd/system/portolan.service.d/private-mounts.conf
 
 # False in containers and chroots.
 systemd_runs() { [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; }
@@ -21,6 +23,25 @@ control() {
     fi || echo "portolan: $1 failed; see journalctl -u portolan" >&2
 }
 
+# Before 0.6 the service had a dynamic user. The fixed one takes its number, so its files need no new owner.
+# At the next start systemd moves the directories out of /var/lib/private, unless a disk is mounted there.
+create_user() {
+    if grep -qs '^portolan:' /etc/passwd || ! command -v systemd-sysusers >/dev/null; then return; fi
+    id=$(stat -c %u $private 2>/dev/null) && [ "$id" -ge 61184 ] && [ "$id" -le 65519 ] || id=-
+    mounts=$(grep -hos "${private}[^[:space:]]*" /proc/mounts /etc/fstab /etc/systemd/system/*.mount | sort -u | xargs)
+    if [ -n "$mounts" ]; then
+        mkdir -p "${private_mounts%/*}"
+        printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\n' $private >$private_mounts
+        echo "Portolan keeps using $mounts. To move a disk, mount it without /private, and delete $private_mounts"
+    fi
+    # The name is taken while the dynamic user runs.
+    if systemd_runs && systemctl --quiet is-active portolan.service; then
+        systemctl daemon-reload || true
+        if systemctl stop portolan.service; then is_stopped=yes; fi
+    fi
+    systemd-sysusers --inline "u portolan $id Portolan /var/lib/portolan"
+}
+
 after_install() {
     # Copied once rather than shipped in /etc, so that an upgrade never asks which version to keep.
     [ -e $config ] || [ -L $config ] || install -D -m 644 $template $config
@@ -28,15 +49,20 @@ after_install() {
     if unit_is_hidden; then
         echo "Portolan is also installed by hand. To switch to this package and keep the data:"
         echo "  rm /etc/systemd/system/portolan.service /usr/local/bin/portolan"
-        echo "  systemctl reenable portolan && systemctl restart portolan"
-    elif systemd_runs; then
-        systemctl daemon-reload || true
-        if systemctl --quiet is-active portolan.service; then
-            control try-restart
-        else
-            echo "Start Portolan: systemctl enable --now portolan"
-            echo "Its first start prints the password of admin: journalctl -u portolan"
-        fi
+        echo "  install the package again, and then: systemctl reenable portolan"
+        return
+    fi
+    is_stopped=
+    create_user
+    systemd_runs || return 0
+    systemctl daemon-reload || true
+    if [ -n "$is_stopped" ]; then
+        systemctl start portolan.service || echo "portolan: start failed; see journalctl -u portolan" >&2
+    elif systemctl --quiet is-active portolan.service; then
+        control try-restart
+    else
+        echo "The first site: portolan init NAME --address HOST. A further one: portolan join TOKEN"
+        echo "A registry for this machine alone: systemctl enable --now portolan"
     fi
 }
 
@@ -54,6 +80,6 @@ after_removal() {
 }
 
 purge() {
-    unit_is_hidden || rm -f $config $secrets
+    unit_is_hidden || rm -rf $config $secrets /var/lib/portolan-service $private-service
     after_removal
 }

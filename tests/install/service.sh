@@ -22,8 +22,8 @@ eventually inside 'systemctl is-active multi-user.target'
 state() { inside "systemctl show portolan --value -p $1"; }
 only_data_is_left() {
     same "$(state ActiveState) $(state LoadState)" 'inactive not-found'
-    same "$(find root -name '*portolan*' -prune -printf '/%P\n' | sort | xargs)" '/var/lib/portolan /var/lib/private/portolan'
-    inside 'rm /var/lib/portolan/meta.redb; rm -r /var/lib/portolan /var/lib/private/portolan'
+    same "$(find root -name '*portolan*' ! -name portolan-service -prune -printf '/%P\n' | xargs)" /var/lib/portolan
+    inside 'rm /var/lib/portolan/meta.redb; rm -rf /var/lib/portolan /var/lib/portolan-service'
 }
 # Debian's rpm does not know that the shell and coreutils are there.
 declare -A install=([deb]=$(way Debian 1) [rpm]="$(way Fedora 1) --nodeps --replacepkgs")
@@ -79,6 +79,45 @@ for format in deb rpm; do
 done
 mv deb-systemd-invoke root/usr/bin/
 
+# The first site: a failed command leaves the service off. A node without its disk does not start, and returns with it.
+inside "${install[deb]}"
+refused 'name' inside 'portolan init "h q" --address 127.0.0.1'
+same "$(state ActiveState) $(state UnitFileState)" 'inactive disabled'
+inside 'portolan init hq --address 127.0.0.1' | grep 'hq serves https://127.0.0.1'
+inside 'portolan mesh ca' >ca.crt
+inside 'systemctl stop portolan; mv /var/lib/portolan /var/lib/disk; systemctl start portolan'
+eventually inside 'journalctl -u portolan | grep "has had its data"'
+inside 'mount --bind /var/lib/disk /var/lib/portolan'
+eventually curl -fsS --cacert ca.crt https://127.0.0.1/readyz
+inside "${remove[deb]}; umount /var/lib/portolan; mv -T /var/lib/disk /var/lib/portolan"
+only_data_is_left
+
+# The service of 0.5.0, with a dynamic user, a sealed key and back-ups: on the root disk, and on a disk of their own.
+for mount in : 'mount --bind /var/lib/private/portolan-backups /var/lib/private/portolan-backups'; do
+    inside "${install[deb]}; userdel portolan; mkdir -p /etc/systemd/system/portolan.service.d /etc/credstore.encrypted"
+    cp "$REPO/tests/install/portolan-0.5.0.service" root/usr/lib/systemd/system/portolan.service
+    printf '[Service]\nStateDirectory=portolan-backups\n' >root/etc/systemd/system/portolan.service.d/backups.conf
+    printf '%s\n' "PORTOLAN_ADMIN_PASSWORD=$PASSWORD" PORTOLAN__BACKUP__TO=/var/lib/portolan-backups >root/etc/portolan/environment
+    inside 'systemctl daemon-reload; systemctl enable --now portolan'
+    ready
+    login 5000 "$PASSWORD"
+    push 127.0.0.1:5000/library/old
+    inside "cd /usr/share/portolan; $(block deploy/README.md 'systemd-creds encrypt' | sed '/has-tpm2/d; s/--with-key=tpm2//
+        /^portolan --data/i until portolan status; do sleep 0.1; done')"
+    inside "portolan job run backup --wait; systemctl stop portolan; $mount; systemctl start portolan"
+    ready
+    backups=$(inside 'cd /var/lib/portolan-backups; find . -type f')
+    [[ $backups ]]
+    inside "${install[deb]}"
+    ready
+    pull 127.0.0.1:5000/library/old
+    same "$(inside 'cd /var/lib/portolan-backups; find . -type f')" "$backups"
+    push 127.0.0.1:5000/library/new
+    inside "portolan job run backup --wait; grep ^portolan: /etc/passwd; [ '$mount' != : ] || [ ! -e /var/lib/private/portolan ]"
+    inside "${remove[deb]}; umount /var/lib/private/portolan-backups || true
+        rm -r /etc/systemd/system/portolan.service.d /etc/credstore.encrypted; rm -rf /var/lib/portolan* /var/lib/private/portolan*"
+done
+
 # A unit installed by hand: the package leaves it running, until its owner switches.
 inside "cd /unpacked; $(block deploy/README.md 'install -m 755 portolan')"
 ready
@@ -88,7 +127,7 @@ same "$(state MainPID) $(state UnitFileState)" "$before enabled"
 
 # The switch is also an upgrade: version 0.2.0 wrote this data directory, with its accounts and images.
 inside 'systemctl stop portolan'
-data=root/var/lib/private/portolan
+data=root/var/lib/portolan
 owner=$(stat -c %u:%g $data)
 find $data -mindepth 1 -delete
 tar -xf "$REPO/tests/released/0.2.0/data.tar.xz" -C $data --strip-components=1 data
@@ -107,7 +146,7 @@ open/big:v1 90b573ef37076cd5e84e1663d6ba6776d60419c80588f45df77b3f10915aebea
 open/multi:1.0 c56b735f78c2d26c4df4bb514c279d4c68f6e5d4b2423e13ce8116f3ef42bcf7
 END
 push 127.0.0.1:5000/team/app:v3
-inside "cd /tmp; portolan backup node.backup; $(block deploy/README.md 'portolan restore'); rm -r /var/lib/private/portolan.old"
+inside "cd /tmp; portolan backup node.backup; $(block deploy/README.md 'portolan restore'); rm -r /var/lib/portolan.old"
 ready
 pull 127.0.0.1:5000/team/app:v3
 push 127.0.0.1:5000/team/app:v4
