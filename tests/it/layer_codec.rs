@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read, Seek, Write};
 use std::process::Command;
 
-use delta::{DeltaError, Format, Limits, Sketch};
+use delta::{DeltaError, Format, Limits, Sketch, tokens};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -40,8 +40,23 @@ fn decode(format: Format, bases: &[&[u8]], mut recipe: &[u8], limits: Limits) ->
     delta::decode(format, readers(bases), &mut recipe, &mut Cursor::new(Vec::new()), &mut layer, limits).map(|()| layer)
 }
 
-/// Returns the recipe, once it has rebuilt the layer.
+fn from_tokens(base: &[u8], mut recipe: &[u8]) -> Result<Vec<u8>, DeltaError> {
+    let mut layer = Vec::new();
+    tokens::decode(&mut Cursor::new(base), &mut recipe, &mut layer, LIMITS.output_bytes).map(|()| layer)
+}
+
+/// Returns the token recipe, once it has rebuilt the layer.
+fn token_round_trip(base: &[u8], layer: &[u8]) -> Result<Vec<u8>, DeltaError> {
+    let mut recipe = Vec::new();
+    tokens::encode(&mut Cursor::new(base), &mut { layer }, &mut recipe, LIMITS.output_bytes)?;
+    assert!(from_tokens(base, &recipe).unwrap() == layer, "the layer from tokens differs");
+    Ok(recipe)
+}
+
+/// Returns the content recipe, once it has rebuilt the layer. A token recipe has to do so too, if there is one.
 fn round_trip(bases: &[&[u8]], layer: &[u8]) -> Vec<u8> {
+    let tokens = bases.first().map(|base| token_round_trip(base, layer));
+    assert!(matches!(tokens, None | Some(Ok(_) | Err(DeltaError::Unsupported(_)))), "{tokens:?}");
     let recipe = encode(Format::V2, bases, layer, LIMITS).unwrap();
     assert!(decode(Format::V2, bases, &recipe, LIMITS).unwrap() == layer, "the rebuilt layer differs");
     recipe
@@ -89,6 +104,8 @@ fn an_upgrade_moves_a_small_part_of_a_layer_of_several_segments() {
         let (base, layer) = (compress(encoder, &old), compress(encoder, &new));
         let recipe = round_trip(&[&base], &layer);
         assert!(recipe.len() < layer.len() / 20, "{encoder}: {} of {} bytes", recipe.len(), layer.len());
+        let tokens = token_round_trip(&base, &layer).map(|recipe| recipe.len() * 100 / layer.len());
+        assert!(encoder == "cat" || tokens.as_ref().is_ok_and(|percent| *percent < 25), "{encoder}: {tokens:?}");
     }
 }
 
@@ -155,6 +172,12 @@ fn a_damaged_layer_is_rebuilt_or_refused_and_a_cut_recipe_is_refused() {
     proptest!(|(at: Index, flip in 1..=u8::MAX)| {
         let mut damaged = layer.clone();
         *at.get_mut(&mut damaged) ^= flip;
+        if let Ok(mut recipe) = token_round_trip(&base, &damaged) {
+            prop_assert!(from_tokens(&base, &recipe[..at.index(recipe.len())]).is_err());
+            drop(from_tokens(&damaged, &recipe));
+            *at.get_mut(&mut recipe) ^= flip;
+            drop(from_tokens(&base, &recipe));
+        }
         if let Ok(recipe) = encode(Format::V2, &[&base], &damaged, LIMITS) {
             prop_assert!(decode(Format::V2, &[&base], &recipe, LIMITS).unwrap() == damaged);
             prop_assert!(decode(Format::V2, &[&base], &recipe[..at.index(recipe.len())], LIMITS).is_err());
@@ -174,6 +197,7 @@ fn recipes_of_each_version_are_still_read() {
             assert!(decode(format, &[&base], &recipe, LIMITS).unwrap() == layer, "{name}");
         }
     }
+    assert!(from_tokens(&seed("layer", "base"), &seed("recipe", "tokens")).unwrap() == seed("layer", "gzip"));
 }
 
 #[test]

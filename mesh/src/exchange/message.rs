@@ -17,6 +17,9 @@ pub const SWARM_VERSION: u16 = 2;
 /// The first version of a link whose peer makes recipes from several bases.
 pub const BASES_VERSION: u16 = 3;
 
+/// The first version of a link whose peer reads and makes token recipes.
+pub const TOKENS_VERSION: u16 = 4;
+
 /// The maximum length of a requested range in bytes.
 pub const MAX_RANGE: u64 = 64 << 20;
 

@@ -14,6 +14,7 @@ mod uploads;
 
 pub use fetch::{ANSWER_TIME, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream, Piece, ask, have};
 pub use message::{
-    BASES_VERSION, BlobOffer, FetchOrder, MAX_ASKED, MAX_HOPS, MAX_RANGE, SWARM_VERSION, Supply, SwarmTerms, VERSION,
+    BASES_VERSION, BlobOffer, FetchOrder, MAX_ASKED, MAX_HOPS, MAX_RANGE, SWARM_VERSION, Supply, SwarmTerms,
+    TOKENS_VERSION, VERSION,
 };
 pub use serve::{AT_ONCE, BlobServer, LinkBlobServer, PIECE_TIME, QUESTIONS, is_about_blobs, serve};

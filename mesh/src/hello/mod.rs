@@ -53,7 +53,7 @@ pub struct Versions {
 
 impl Versions {
     /// The versions that this build supports.
-    pub const OURS: Self = Self { oldest: 1, newest: 3 };
+    pub const OURS: Self = Self { oldest: 1, newest: 4 };
 
     /// Returns the highest version that both support.
     #[must_use]

@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use delta::{Format, Limits, Sketch};
+use delta::{Format, Limits, Sketch, tokens};
 
 const BASE: &[u8] = include_bytes!("../corpus/layer/base");
 const LIMITS: Limits = Limits { scratch_bytes: 1 << 20, unpacked_bytes: 1 << 20, output_bytes: 1 << 16 };
@@ -17,6 +17,10 @@ pub fn layer(data: &[u8]) {
         {
             assert!(rebuild(base, &recipe) == (true, data.to_vec()), "the rebuilt layer differs");
         }
+        recipe.clear();
+        if tokens::encode(&mut Cursor::new(base), &mut { data }, &mut recipe, LIMITS.output_bytes).is_ok() {
+            assert!(rebuild(base, &recipe) == (true, data.to_vec()), "the layer from tokens differs");
+        }
     }
 }
 
@@ -28,6 +32,9 @@ pub fn recipe(data: &[u8]) {
 /// Returns whether the recipe was accepted, and the bytes written.
 fn rebuild(base: &[u8], mut recipe: &[u8]) -> (bool, Vec<u8>) {
     let (mut layer, format) = (Vec::new(), if recipe.starts_with(b"PLD1") { Format::V1 } else { Format::V2 });
+    if recipe.starts_with(&tokens::MAGIC) {
+        return (tokens::decode(&mut Cursor::new(base), &mut recipe, &mut layer, LIMITS.output_bytes).is_ok(), layer);
+    }
     (
         delta::decode(format, vec![Box::new(base)], &mut recipe, &mut Cursor::new(Vec::new()), &mut layer, LIMITS)
             .is_ok(),

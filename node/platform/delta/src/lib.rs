@@ -10,6 +10,8 @@
 //!    do `approximate` runs with their corrections. zstd compresses the changes between them.
 //! 4. `plan` codes the matches, most of which follow from the content and from the matches of the reference.
 //!
+//! [`tokens`] is a second codec. It takes a fraction of the time and no scratch file, and its recipes are longer.
+//!
 //! The crate opens nothing and reads no clock. Memory does not grow with the layer. A recipe is untrusted: [`Limits`]
 //! bound the work, and a reader or writer can cancel it by an error. The caller checks the digest of the result.
 
@@ -25,6 +27,7 @@ mod segment;
 mod similar;
 mod sketch;
 mod tar;
+pub mod tokens;
 
 use std::io::{self, Read, Seek, Write};
 
@@ -41,15 +44,18 @@ pub use crate::sketch::{Cover, Sketch, is_compressible};
 pub enum Format {
     /// Read by 0.4.0: one base, only tar and gzip, exact runs, no inner streams.
     V1,
-    /// The current one.
+    /// Read by 0.5.0.
     V2,
+    /// A recipe of [`tokens`] from the first base, if that takes at most this percentage of the layer, or else as `V2`.
+    /// [`encode`] and [`decode`] handle only the latter.
+    V3(u8),
 }
 
 impl Format {
     const fn magic(self) -> [u8; 4] {
         match self {
             Self::V1 => *b"PLD1",
-            Self::V2 => *b"PLD2",
+            Self::V2 | Self::V3(_) => *b"PLD2",
         }
     }
 }

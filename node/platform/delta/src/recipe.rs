@@ -280,12 +280,12 @@ fn read_value<'a, T: Deserialize<'a>>(recipe: &mut dyn Read, buffer: &'a mut Vec
     postcard::from_bytes(buffer).map_err(|_| INVALID_OUTLINE)
 }
 
-fn write_section(section: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_section(section: &[u8], out: &mut Vec<u8>) {
     out.extend((section.len() as u32).to_le_bytes());
     out.extend(section);
 }
 
-fn read_section(recipe: &mut dyn Read) -> Result<Vec<u8>> {
+pub(crate) fn read_section(recipe: &mut dyn Read) -> Result<Vec<u8>> {
     let mut len = [0; 4];
     recipe.read_exact(&mut len)?;
     let len @ ..=MAX_SECTION_BYTES = u32::from_le_bytes(len) as usize else {
@@ -296,7 +296,7 @@ fn read_section(recipe: &mut dyn Read) -> Result<Vec<u8>> {
     Ok(section)
 }
 
-fn compress(bytes: &[u8], prefix: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn compress(bytes: &[u8], prefix: &[u8]) -> Result<Vec<u8>> {
     let mut context = CCtx::create();
     // A high level pays for much new content, and for changes whose prefix is not far longer.
     let level = if bytes.len() > SEGMENT_BYTES / 2 || (1..16 * bytes.len()).contains(&prefix.len()) { 9 } else { 6 };
@@ -314,7 +314,7 @@ fn compress(bytes: &[u8], prefix: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Decompresses in one pass, which allocates no window whatever the frame asks for.
-fn decompress(frame: &[u8], prefix: &[u8], most: usize) -> Result<Vec<u8>> {
+pub(crate) fn decompress(frame: &[u8], prefix: &[u8], most: usize) -> Result<Vec<u8>> {
     let mut context = DCtx::create();
     context.ref_prefix(prefix).map_err(zstd_error)?;
     let mut bytes = buffer::empty();

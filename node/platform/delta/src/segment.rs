@@ -34,7 +34,7 @@ impl Match {
     }
 }
 
-/// One step in writing a layer.
+/// One step in writing a layer. In a token recipe, lengths count tokens.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
     /// Bits to copy: a gzip header or trailer, or the header of a stored block.
@@ -54,6 +54,12 @@ pub(crate) enum Frame<'a> {
     Stored(usize),
     /// The start of an inner stream. No match reaches before it.
     Start,
+}
+
+impl Frame<'_> {
+    pub(crate) fn push_to(&self, framing: &mut Vec<u8>) -> Result<()> {
+        postcard::to_io(self, framing).map(drop).map_err(|_| DeltaError::Corrupt("framing"))
+    }
 }
 
 /// Compressed content, whose matches reach back to `floor` at most.
@@ -103,7 +109,7 @@ impl Segment {
     }
 
     pub(crate) fn push_frame(&mut self, frame: &Frame<'_>) -> Result<()> {
-        postcard::to_io(frame, &mut self.framing).map(drop).map_err(|_| DeltaError::Corrupt("framing"))
+        frame.push_to(&mut self.framing)
     }
 
     /// The spans of the framing, as far as that fits the content.

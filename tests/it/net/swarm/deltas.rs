@@ -90,6 +90,7 @@ fn pulls_and_policies_move_what_changed() {
     assert!(why.contains("came whole: it shares too little content"), "{why}");
     let second = version("library/app", 2);
     two.moves(&second, 0..DELTA);
+    assert!(two.hub.node.log().contains("copies_tokens=true"), "{}", two.hub.node.log());
     let [received, saved] = two.counted(&second);
     assert!((received + saved).abs_diff(second.bytes.len()) < 100, "{received} + {saved}");
     let why = two.shop.node.cli(&["why", "pull", "library/app:1"]).stdout();

@@ -129,6 +129,28 @@ pub(super) fn search_budget(size: u64, rate: u64) -> u64 {
     time(size, rate).as_secs().saturating_mul(UNPACKER / 30).min(size.saturating_mul(MAX_SEARCH)).max(UNPACKER / 2)
 }
 
+/// The percentages of a layer up to which a receiver takes a token recipe. Each has its own recipes.
+pub(super) const TOKEN_PERCENTS: [u8; 3] = [6, 25, 90];
+
+/// The scratch file of a content recipe, as a multiple of its gzip layer.
+const SCRATCH_FACTOR: u64 = 8;
+
+/// The rate from which a quarter of a layer arrives sooner than both ends would work through its content.
+const TOKENS_PAY: u64 = 1_000_000;
+
+/// The longest token recipe that a receiver prefers to a content recipe, which is about half as long. Where bytes count,
+/// that costs three points of the layer.
+pub(super) const fn token_percent(size: u64, rate: u64, scratch_bytes: u64) -> u8 {
+    let [frugal, quick, any] = TOKEN_PERCENTS;
+    if scratch_bytes / SCRATCH_FACTOR < size {
+        any
+    } else if rate >= TOKENS_PAY {
+        quick
+    } else {
+        frugal
+    }
+}
+
 /// The longest recipe that is sent for this many bytes of a layer.
 pub(super) const fn longest_recipe(layer: u64) -> u64 {
     layer / 10 * 9
@@ -163,6 +185,16 @@ mod tests {
             let mut waits = Waits::default();
             millis.into_iter().for_each(|wait| waits.add(Duration::from_millis(wait)));
             assert_eq!(waits.slow_rate(5 * GROUP as u64, Duration::from_millis(10)).is_some(), expected, "{millis:?}");
+        }
+    }
+
+    #[test]
+    fn long_token_recipes_are_for_small_disks_and_quicker_links() {
+        let (size, roomy) = (10 << 20, 1 << 30);
+        for (rate, scratch, percent) in
+            [(METERED, roomy, 6), (200_000, roomy, 6), (3_000_000, roomy, 25), (METERED, size, 90)]
+        {
+            assert_eq!(token_percent(size, rate, scratch), percent, "{rate} {scratch}");
         }
     }
 

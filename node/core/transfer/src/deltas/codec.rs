@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use delta::{DeltaError, Limits};
+use delta::{DeltaError, Format, Limits, tokens};
 use protocol::Digest;
 use protocol::io::File;
 use protocol::slice::{SliceStep, SliceSteps, SliceVerifier, TreeNode};
@@ -140,7 +140,10 @@ impl Transfers {
                 (Vec::from_iter(recipe.bases.iter().map(Digest::to_string)).join(" "), recipe.size, recipe.len());
             recipe.end(match made {
                 Ok(Stage::Complete) => {
-                    tracing::info!(%layer, bases, size, bytes, "a recipe was made");
+                    let mut magic = [0; 4];
+                    let is_read = recipe.file.read_full_at(&mut magic, outboard_len(size)).is_ok();
+                    let copies_tokens = is_read && magic == tokens::MAGIC;
+                    tracing::info!(%layer, bases, size, bytes, copies_tokens, "a recipe was made");
                     Stage::Complete
                 }
                 Ok(stage) => stage,
@@ -203,12 +206,29 @@ impl Transfers {
         if !self.trim_recipes(0) {
             return Err(io::Error::other("there is no room for another recipe"));
         }
-        let (old, new, scratch) =
-            (self.open_bases(recipe, runtime)?, self.open_stored(layer, runtime)?, store.uploads().temporary()?);
+        let (old, new) = (self.open_bases(recipe, runtime)?, self.open_stored(layer, runtime)?);
         let tree = store.open_tree(layer).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
         let (running, written, seen) = (self.deadline(size), Cell::new(0), Cell::new(outboard_len(size) + HEADER));
         let mut out = Cursor::new(&*recipe.file, |end| running(written.replace(end)));
         io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
+        let limits = self.limits(longest_recipe(size) - outboard_len(size));
+        // Its length decides, so none of a token recipe is released before its end.
+        if let (Format::V3(percent), Some(base)) = (recipe.format, old.first()) {
+            let (mut base, mut layer) = (Cursor::new(&*base.file, running), Cursor::new(&*new.file, running));
+            let most = (size / 100 * u64::from(percent)).min(limits.output_bytes);
+            match tokens::encode(&mut base, &mut layer, &mut out, most) {
+                Ok(()) => {
+                    recipe.grow_to(written.get());
+                    return Ok(Stage::Complete);
+                }
+                Err(DeltaError::Io(error)) => return Err(error),
+                Err(_) => {
+                    written.set(out.seek(SeekFrom::Start(outboard_len(size)))?);
+                    recipe.file.set_len(written.get())?;
+                }
+            }
+        }
+        let scratch = store.uploads().temporary()?;
         let mut input = Cursor::new(&*new.file, |read| {
             // The first read after a segment was written.
             if seen.get() < written.get() {
@@ -219,7 +239,6 @@ impl Transfers {
             }
             running(read)
         });
-        let limits = self.limits(longest_recipe(size) - outboard_len(size));
         let (bases, mut scratch) = (readers(&old, running), Cursor::new(&*scratch, running));
         match delta::encode(recipe.format, bases, &mut input, &mut scratch, &mut out, limits) {
             Ok(()) => {
@@ -240,7 +259,7 @@ impl Transfers {
         out: &mpsc::Sender<io::Result<RebuiltPiece>>,
         runtime: &Handle,
     ) -> io::Result<()> {
-        let (old, scratch) = (self.open_bases(recipe, runtime)?, self.0.parts.store.uploads().temporary()?);
+        let old = self.open_bases(recipe, runtime)?;
         let (size, running) = (recipe.size, |_| self.check_running(!out.is_closed()));
         let arrived = |at: u64| {
             runtime.block_on(async {
@@ -259,9 +278,19 @@ impl Transfers {
         let verifier = SliceVerifier::new(recipe.root, size, &(0..size)).ok_or(io::ErrorKind::InvalidData)?;
         let steps = SliceSteps::new(size, &(0..size));
         let mut layer = Verifying { tree: &*recipe.file, steps, verifier, piece: Vec::new(), out };
-        let (bases, mut scratch) = (readers(&old, running), Cursor::new(&*scratch, running));
-        delta::decode(recipe.format, bases, &mut input, &mut scratch, &mut layer, self.limits(size))
-            .map_err(io::Error::other)?;
+        let mut magic = [0; 4];
+        if matches!(recipe.format, Format::V3(_)) {
+            input.read_exact(&mut magic)?;
+            input.seek(SeekFrom::Start(outboard_len(size)))?;
+        }
+        let rebuilt = if let Some(base) = old.first().filter(|_| magic == tokens::MAGIC) {
+            tokens::decode(&mut Cursor::new(&*base.file, running), &mut input, &mut layer, size)
+        } else {
+            let scratch = self.0.parts.store.uploads().temporary()?;
+            let (bases, mut scratch) = (readers(&old, running), Cursor::new(&*scratch, running));
+            delta::decode(recipe.format, bases, &mut input, &mut scratch, &mut layer, self.limits(size))
+        };
+        rebuilt.map_err(io::Error::other)?;
         layer.verifier.due().map_or(Ok(()), |_| Err(io::Error::other("the rebuilt layer is too short")))
     }
 }

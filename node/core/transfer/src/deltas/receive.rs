@@ -20,7 +20,7 @@ use super::choice::{is_fast, longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, RECIPE_V2, Reply, Request};
 use crate::peers::{Found, Peers, Search};
 use crate::rate_limited::AllowedRange;
 use crate::request::{PeerSource, RequestError};
@@ -216,9 +216,11 @@ impl Delta {
         let (scope, rate, class) = (self.whole.scope, self.terms.rate, self.peers.throttle.class());
         let bases = tags(bases);
         let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
+        let is_agreed = self.terms.is_agreed || length > 0;
         let (head, frame) = match self.terms.format {
             Format::V1 => (RECIPE_V1.head, canonical::encode(&request)),
-            Format::V2 => (RECIPE.head, canonical::encode(&(request, self.terms.is_agreed || length > 0))),
+            Format::V2 => (RECIPE_V2.head, canonical::encode(&(request, is_agreed))),
+            Format::V3(percent) => (RECIPE.head, canonical::encode(&(request, is_agreed, percent))),
         };
         let (mut send, mut recv) = link.open(head.as_bytes()).await?;
         send.send(frame.into()).await?;

@@ -15,7 +15,7 @@ use site::rpc::{PeerProtocols, Responder};
 use super::bases::{Base, tagged, tags};
 use super::choice::{METERED, NoDelta, is_worth_asking};
 use super::recipes::{Recipe, Stage, Target};
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, RECIPE_V2, Reply, Request};
 use crate::{TrafficDirection, Transfers};
 
 /// The pause before a receiver is told to wait, which paces its requests.
@@ -35,7 +35,10 @@ impl Transfers {
     /// Adds the handler of requests for recipes.
     pub fn register(&self, protocols: &mut PeerProtocols) {
         let this = Arc::new(self.clone());
-        protocols.add_streaming(&RECIPE, &this, |this, peer, request, send| {
+        protocols.add_streaming(&RECIPE, &this, |this, peer, (request, is_agreed, percent), send| {
+            this.serve_recipe(peer, Format::V3(percent), (request, is_agreed), send)
+        });
+        protocols.add_streaming(&RECIPE_V2, &this, |this, peer, request, send| {
             this.serve_recipe(peer, Format::V2, request, send)
         });
         protocols.add_streaming(&RECIPE_V1, &this, |this, peer, request, send| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use delta::Format;
-use mesh::exchange::{BASES_VERSION, SWARM_VERSION};
+use mesh::exchange::{BASES_VERSION, SWARM_VERSION, TOKENS_VERSION};
 use mesh::link::Link;
 use protocol::identity::NodeKey;
 use protocol::transfer::SMALL_BLOB;
@@ -11,7 +11,7 @@ use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference};
 
 use super::bases::Base;
-use super::choice::{FAST, METERED, NoDelta, SMALL_LAYER, is_worth_asking};
+use super::choice::{FAST, METERED, NoDelta, SMALL_LAYER, TOKEN_PERCENTS, is_worth_asking, token_percent};
 use super::receive::{Delta, DeltaTerms};
 use super::recipes::{Stage, Target};
 use super::wire::MAX_NAMED_V1;
@@ -59,7 +59,8 @@ impl Peers {
             return Err(NoDelta::FastLink);
         }
         let bases = self.fetch.candidates(&target, |_| true).await.unwrap_or_default();
-        let is_begun = [Format::V1, Format::V2].into_iter().any(|it| !self.fetch.recipes(&target, it).is_empty());
+        let mut formats = [Format::V1, Format::V2].into_iter().chain(TOKEN_PERCENTS.map(Format::V3));
+        let is_begun = formats.any(|it| !self.fetch.recipes(&target, it).is_empty());
         if !is_begun && self.is_first_image(wanted, &bases) {
             return Err(NoDelta::NoBase);
         }
@@ -82,7 +83,7 @@ impl Peers {
             && bases.iter().all(|base| kind(base.digest).is_some() && self.rate_limit() != METERED)
     }
 
-    /// The format of the recipes on a link.
+    /// The format of the content recipes on a link.
     pub(super) fn recipe_format(&self, link: &Link) -> Result<Format, NoDelta> {
         match link.version() {
             _ if self.fetch.traffic_link(link) == TrafficLink::Lan => Err(NoDelta::SameUplink),
@@ -102,7 +103,7 @@ impl Peers {
     ) -> Option<DeltaTerms> {
         let terms = || {
             let (target, mut bases, link) = (target(wanted)?, bases?, link.ok_or(NoDelta::FromUpstream)?);
-            let (format, site) = (self.recipe_format(link)?, link.peer());
+            let (mut format, site) = (self.recipe_format(link)?, link.peer());
             let limit = if self.fetch.is_metered(&site) { METERED } else { self.rate_limit() };
             let rate = self
                 .fetch
@@ -122,6 +123,11 @@ impl Peers {
                 };
                 bases = bases.into_iter().filter(is_taken).take(MAX_NAMED_V1).collect();
                 bases.first().ok_or(NoDelta::OldSource)?;
+            } else if link.version() >= TOKENS_VERSION {
+                // A recipe that has begun is resumed, although the rate or the free space has changed.
+                let is_begun = |format: &Format| !self.fetch.recipes(&target, *format).is_empty();
+                let chosen = Format::V3(token_percent(target.size, rate, self.fetch.limits(0).scratch_bytes));
+                format = TOKEN_PERCENTS.map(Format::V3).into_iter().find(is_begun).unwrap_or(chosen);
             }
             let mut known = self.fetch.recipes(&target, format).into_iter();
             let begun =

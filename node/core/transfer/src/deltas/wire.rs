@@ -9,16 +9,27 @@ use serde::{Deserialize, Serialize};
 use site::rpc::{Callers, Message, PeerProtocol, Route};
 
 use super::bases::{BaseTag, MAX_NAMED};
-use super::choice::NoDelta;
+use super::choice::{NoDelta, TOKEN_PERCENTS};
 use super::sketches::MAX_BASES;
 
 /// A new format of recipes needs a new head. The receiver reads the stream itself, paced like a blob.
 /// The flag says that the bases are those of an earlier offer.
-pub(super) const RECIPE: PeerProtocol<(Request, bool), Vec<u8>> = PeerProtocol {
+/// The number is the percentage of [`delta::Format::V3`].
+pub(super) const RECIPE: PeerProtocol<(Request, bool, u8), Vec<u8>> = PeerProtocol {
+    head: "recipe/3",
+    callers: Callers::Members,
+    request: Message::<(Request, bool, u8)>::canonical(4096)
+        .checked(|(request, is_agreed, percent)| request.is_bounded(*is_agreed) && TOKEN_PERCENTS.contains(percent)),
+    reply: Message::raw(2 * MAX_DATA),
+    route: Route::Separate,
+    timeout: ANSWER_LASTS,
+};
+
+/// The same with sites of 0.5.0.
+pub(super) const RECIPE_V2: PeerProtocol<(Request, bool), Vec<u8>> = PeerProtocol {
     head: "recipe/2",
     callers: Callers::Members,
-    request: Message::<(Request, bool)>::canonical(4096)
-        .checked(|(request, is_agreed)| request.bases.len() <= if *is_agreed { MAX_BASES } else { MAX_NAMED }),
+    request: Message::<(Request, bool)>::canonical(4096).checked(|(request, is_agreed)| request.is_bounded(*is_agreed)),
     reply: Message::raw(2 * MAX_DATA),
     route: Route::Separate,
     timeout: ANSWER_LASTS,
@@ -57,6 +68,12 @@ pub(super) struct Request {
     /// The range of the recipe. An empty one asks only for the first reply.
     pub(super) offset: u64,
     pub(super) length: u64,
+}
+
+impl Request {
+    fn is_bounded(&self, is_agreed: bool) -> bool {
+        self.bases.len() <= if is_agreed { MAX_BASES } else { MAX_NAMED }
+    }
 }
 
 /// A frame of the answer.

@@ -11,6 +11,8 @@ pub(super) struct BitReader<'a> {
     buffer: Vec<u8>,
     /// Position in `buffer`, in bits.
     position: usize,
+    /// The bytes of the source before `buffer`.
+    passed: u64,
     recorded: BitWriter,
 }
 
@@ -21,11 +23,16 @@ impl<'a> BitReader<'a> {
 
     /// A reader of bytes in memory. Only such a one can seek.
     pub(super) fn over(buffer: Vec<u8>) -> Self {
-        Self { source: None, buffer, position: 0, recorded: BitWriter::default() }
+        Self { source: None, buffer, position: 0, passed: 0, recorded: BitWriter::default() }
     }
 
     pub(super) fn position(&self) -> usize {
         self.position
+    }
+
+    /// The bits that were consumed.
+    pub(super) const fn offset(&self) -> u64 {
+        self.passed * 8 + self.position as u64
     }
 
     /// Goes to a bit within the bytes, and forgets what was recorded.
@@ -46,6 +53,7 @@ impl<'a> BitReader<'a> {
     fn refill(&mut self) -> Result<()> {
         let Some(source) = &mut self.source else { return Ok(()) };
         self.buffer.drain(..self.position / 8);
+        self.passed += self.position as u64 / 8;
         self.position %= 8;
         source.take(READ_BYTES).read_to_end(&mut self.buffer)?;
         Ok(())
@@ -78,6 +86,10 @@ impl<'a> BitReader<'a> {
         self.skip(bits)?;
         self.recorded.put(value, bits);
         Ok(value)
+    }
+
+    pub(super) fn record_bytes(&mut self, count: usize) -> Result<()> {
+        (0..count).try_for_each(|_| self.record(8).map(drop))
     }
 
     /// Records the rest of the current byte.

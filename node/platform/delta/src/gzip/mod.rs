@@ -6,8 +6,10 @@ mod huffman;
 mod inner;
 mod pack;
 mod stream;
+mod tokens;
 mod unpack;
 
 pub(crate) use inner::{InnerStreams, MAX_INNER_SEGMENTS};
 pub(crate) use pack::Packer;
+pub(crate) use tokens::{Checkpoint, MAX_HEADER_BYTES, Token, TokenReader, TokenWriter};
 pub(crate) use unpack::Unpacker;

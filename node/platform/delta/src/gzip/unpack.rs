@@ -43,12 +43,16 @@ impl<'a> Unpacker<'a> {
     pub(crate) fn fill(&mut self, segment: &mut Segment) -> Result<()> {
         while !segment.is_full() {
             match &mut self.state {
-                State::Member => self.state = self.member_header(segment)?,
+                State::Member if record_member_header(&mut self.input)? => {
+                    push_verbatim(&mut self.input, segment)?;
+                    self.state = State::Stream(Stream::default());
+                }
+                State::Member => self.state = State::Plain,
                 State::Stream(stream) => {
                     if stream.step(&mut self.input, segment)?.is_break() {
                         self.input.record_padding()?;
                         // Checksum and size, which are reproduced even if they are wrong.
-                        self.record_bytes(8)?;
+                        self.input.record_bytes(8)?;
                         push_verbatim(&mut self.input, segment)?;
                         self.state = State::Member;
                     }
@@ -60,31 +64,27 @@ impl<'a> Unpacker<'a> {
         }
         Ok(())
     }
+}
 
-    fn member_header(&mut self, segment: &mut Segment) -> Result<State> {
-        if !self.input.peek_bytes(GZIP_MAGIC.len())?.starts_with(&GZIP_MAGIC) {
-            return Ok(State::Plain);
-        }
-        self.record_bytes(GZIP_MAGIC.len())?;
-        let flags = self.input.record(8)?;
-        // Time, level and operating system.
-        self.record_bytes(6)?;
-        if flags & HAS_EXTRA != 0 {
-            let len = self.input.record(16)?;
-            self.record_bytes(len)?;
-        }
-        for _ in 0..(flags & (HAS_NAME | HAS_COMMENT)).count_ones() {
-            let len = self.input.peek_bytes(MAX_TEXT_BYTES)?.iter().take(MAX_TEXT_BYTES).position(|&byte| byte == 0);
-            self.record_bytes(len.ok_or(DeltaError::Unsupported("overlong gzip header"))? + 1)?;
-        }
-        if flags & HAS_CHECKSUM != 0 {
-            self.record_bytes(2)?;
-        }
-        push_verbatim(&mut self.input, segment)?;
-        Ok(State::Stream(Stream::default()))
+/// Records the header of a gzip member, if one begins here.
+pub(super) fn record_member_header(input: &mut BitReader<'_>) -> Result<bool> {
+    if !input.peek_bytes(GZIP_MAGIC.len())?.starts_with(&GZIP_MAGIC) {
+        return Ok(false);
     }
-
-    fn record_bytes(&mut self, count: usize) -> Result<()> {
-        (0..count).try_for_each(|_| self.input.record(8).map(drop))
+    input.record_bytes(GZIP_MAGIC.len())?;
+    let flags = input.record(8)?;
+    // Time, level and operating system.
+    input.record_bytes(6)?;
+    if flags & HAS_EXTRA != 0 {
+        let len = input.record(16)?;
+        input.record_bytes(len)?;
     }
+    for _ in 0..(flags & (HAS_NAME | HAS_COMMENT)).count_ones() {
+        let len = input.peek_bytes(MAX_TEXT_BYTES)?.iter().take(MAX_TEXT_BYTES).position(|&byte| byte == 0);
+        input.record_bytes(len.ok_or(DeltaError::Unsupported("overlong gzip header"))? + 1)?;
+    }
+    if flags & HAS_CHECKSUM != 0 {
+        input.record_bytes(2)?;
+    }
+    Ok(true)
 }
