@@ -24,22 +24,32 @@ control() {
 }
 
 # Before 0.6 the service had a dynamic user. The fixed one takes its number, so its files need no new owner.
-# At the next start systemd moves the directories out of /var/lib/private, unless a disk is mounted there.
 create_user() {
-    if grep -qs '^portolan:' /etc/passwd || ! command -v systemd-sysusers >/dev/null; then return; fi
+    if grep -qs '^portolan:' /etc/passwd; then return; fi
     id=$(stat -c %u $private 2>/dev/null) && [ "$id" -ge 61184 ] && [ "$id" -le 65519 ] || id=-
-    mounts=$(grep -hos "${private}[^[:space:]]*" /proc/mounts /etc/fstab /etc/systemd/system/*.mount | sort -u | xargs)
-    if [ -n "$mounts" ]; then
-        mkdir -p "${private_mounts%/*}"
-        printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\n' $private >$private_mounts
-        echo "Portolan keeps using $mounts. To move a disk, mount it without /private, and delete $private_mounts"
-    fi
     # The name is taken while the dynamic user runs.
     if systemd_runs && systemctl --quiet is-active portolan.service; then
         systemctl daemon-reload || true
         if systemctl stop portolan.service; then is_stopped=yes; fi
     fi
-    systemd-sysusers --inline "u portolan $id Portolan /var/lib/portolan"
+    if command -v systemd-sysusers >/dev/null; then
+        systemd-sysusers --inline "u portolan $id Portolan /var/lib/portolan"
+    elif command -v useradd >/dev/null; then
+        useradd --system --user-group --home-dir /var/lib/portolan --shell /usr/sbin/nologin portolan
+    else
+        echo "portolan: create the system user portolan before you start the service" >&2
+    fi
+}
+
+# At the next start systemd moves the directories out of /var/lib/private, which fails if a disk is mounted there.
+keep_private_mounts() {
+    [ -L /var/lib/portolan ] || return 0
+    mounts=$(grep -hosE "${private%/*}(/portolan[^[:space:]]*|/?([[:space:]]|$))" /proc/mounts /etc/fstab /etc/systemd/system/*.mount |
+        xargs -n 1 | sort -u | xargs)
+    [ -n "$mounts" ] || return 0
+    mkdir -p "${private_mounts%/*}"
+    printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\n' $private >$private_mounts
+    echo "Portolan keeps using $mounts, by $private_mounts"
 }
 
 after_install() {
@@ -53,6 +63,7 @@ after_install() {
         return
     fi
     is_stopped=
+    keep_private_mounts
     create_user
     systemd_runs || return 0
     systemctl daemon-reload || true

@@ -45,6 +45,13 @@ pub(crate) fn claim(default: &Path, data: &Path) -> Result<(), Failure> {
         let anew = if before.is_some() { format!("; to start empty, delete {}", record.display()) } else { "".into() };
         return Err(Failure::new(Code::Serve, cause).next(format!("mount its disk, or move the data there{anew}")));
     }
+    // Before 0.6 the service ignored `storage.data`, which may so name an old copy.
+    let is_elsewhere = || fs::canonicalize(data).ok() != fs::canonicalize(default).ok();
+    if before.is_none() && has_data(default) && is_elsewhere() {
+        let (data, default) = (data.display(), default.display());
+        let cause = format!("storage.data ({data}) has data, and so has {default}, which this service has used");
+        return Err(Failure::new(Code::Serve, cause).next(format!("unset storage.data, or move {default} aside")));
+    }
     if before.as_deref() != Some(data) {
         // The lock file shows a later start that this directory is the recorded one, even if the first start fails.
         let created = fs::DirBuilder::new().mode(0o700).recursive(true).create(data);
@@ -68,9 +75,14 @@ fn append_durably(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn systemctl(verb: &str) -> Result<(), String> {
-    let output = Command::new("systemctl").args([verb, "portolan.service"]).stdin(Stdio::null()).output();
+    let output = Command::new("systemctl").args(verb.split(' ')).arg("portolan.service").stdin(Stdio::null()).output();
     let output = output.map_err(|error| error.to_string())?;
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+}
+
+/// Whether the service has ever started.
+pub(crate) fn has_run() -> bool {
+    data_directories().iter().any(|data| data.join(LOCK).exists())
 }
 
 pub(crate) fn is_installed() -> bool {
@@ -85,7 +97,7 @@ pub(crate) fn start() -> Result<impl FnOnce(), Failure> {
             drop(is_needed.then(|| systemctl(verb)));
         }
     };
-    match systemctl("enable").and_then(|()| systemctl("start")) {
+    match systemctl("enable").and_then(|()| systemctl("start --no-block")) {
         Ok(()) => Ok(undo),
         Err(cause) => {
             undo();
@@ -104,7 +116,9 @@ mod tests {
     #[test]
     fn service_starts_empty_only_the_first_time() {
         // Steps: `+DIR` gives a directory data, `-DIR` unmounts it, `DIR` starts there and `!DIR` is refused there.
-        for steps in ["a a +a a -a !a +a a", "b +b -b !b !a", "+a !b a", "+a a !b +b b -b !b", "a -a !a"] {
+        for steps in
+            ["a a +a a -a !a +a a", "b +b -b !b !a", "+a !b a", "+a a !b +b b -b !b", "a -a !a", "+a +b !b -a b"]
+        {
             let dir = Scratch::new();
             fs::create_dir(dir.path("a-service")).unwrap();
             for step in steps.split(' ') {
