@@ -62,6 +62,8 @@ pub struct Setup {
     pub telemetry: Option<u16>,
     /// The registry's port on all addresses of its `space`, in place of a free one on the loopback.
     pub public_port: Option<u16>,
+    /// Pass no `--listen`, so that `init` or `join` can choose the listener.
+    pub default_listener: bool,
 }
 
 impl Setup {
@@ -344,7 +346,10 @@ impl TestNode {
         let data = self.data().display().to_string();
         let address = if self.setup.public_port.is_some() { "0.0.0.0" } else { "127.0.0.1" };
         let listen = format!("{address}:{}", self.port);
-        let mut arguments: Vec<String> = ["serve", "--data", &data, "--listen", &listen].map(String::from).to_vec();
+        let mut arguments: Vec<String> = ["serve", "--data", &data].map(String::from).to_vec();
+        if !self.setup.default_listener {
+            arguments.extend(["--listen".to_owned(), listen]);
+        }
         if self.config_file().exists() {
             arguments.extend(["--config".to_owned(), self.config_file().display().to_string()]);
         }

@@ -4,7 +4,9 @@
 //! checked and the inviting site has admitted it, so a failed request changes nothing.
 
 use std::collections::BTreeMap;
+use std::fs::Permissions;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::os::unix::fs::PermissionsExt as _;
 
 use base::config::read::{SETUP, read_with_setup};
 use base::config::{HostPattern, USUAL_MESH_LISTEN};
@@ -12,6 +14,7 @@ use base::os::SocketPath;
 use cli::setup::{SETUP_SOCKET, SetupReply, SetupRequest};
 use protocol::trust::MeshTrust;
 use site::invitation::InvitationToken;
+use site::membership::leaving::has_left;
 use storage::meta::MeshMembership;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::UnixListener;
@@ -31,6 +34,7 @@ pub(super) fn listen(data: &Path) -> Option<UnixListener> {
     let path = data.join(SETUP_SOCKET);
     drop(std::fs::remove_file(&path));
     let listener = SocketPath::of(&path).and_then(|path| UnixListener::bind(path.path()));
+    let listener = listener.and_then(|it| std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| it));
     listener.inspect_err(|error| tracing::warn!(%error, "`portolan init` and `join` can't reach this node")).ok()
 }
 
@@ -71,30 +75,33 @@ pub(super) async fn until_changed(node: &Node, listener: Option<&UnixListener>) 
 async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&str)) -> Result<bool, String> {
     let NodeStorage { config, env, store, secret, .. } = &*node.storage;
     let mut keys = stored_keys(config)?;
+    let mut mesh = mesh_keys(&request.mesh_hosts, request.mesh_port.or_else(|| mesh_port(config)));
+    keys.extend(mesh.clone());
     let Some(token) = &request.token else {
-        keys.extend(mesh_keys(&request.mesh_hosts, request.mesh_port.or_else(|| mesh_port(config))));
         keys.extend(https_keys(config, &request.https_hosts, request.https_port));
-        return store_keys(node, &keys);
+        return store_keys(node, &keys, progress);
     };
     let token: InvitationToken = token.parse().map_err(|error| MeshStart::from(error).to_string())?;
     let membership = store.meta().membership();
-    if membership.root == token.root && !site::was_removed(store.meta()) {
+    let is_out = site::was_removed(store.meta()) || has_left(store.meta()).map_err(|error| error.to_string())?;
+    if membership.root == token.root && !is_out {
         keys.extend(https_keys(config, &https_hosts(&membership), request.https_port));
-        return store_keys(node, &keys);
+        return store_keys(node, &keys, progress);
     }
     if is_with_others(store.meta()).map_err(|error| error.to_string())? {
         return Err("this node is in a mesh with other sites: run `portolan mesh leave` first".into());
     } else if pre_join::is_there(&*env.fs, &config.storage.data).map_err(|error| error.to_string())? {
         return Err(MeshStart::Migrating.to_string());
     } else if !request.with_data && !is_unused(node) {
-        return Err("this node has images, projects or accounts: bring them along with --with-data".into());
+        return Err("this node has images, projects, accounts or settings: bring them along with --with-data".into());
     }
     // The next start must not fail once the token is spent.
     let listen = request.https_port.map(|port| ("http.listen".into(), quoted(&format!("127.0.0.1:{port}"))));
-    check(node, &listen.into_iter().collect())?;
+    check(node, &mesh.clone().into_iter().chain(listen).collect())?;
     let joined = decide_join(config, env, secret, &token, Retry::ForApproval, progress).await;
     let membership = joined.map_err(|error| error.to_string())?;
-    if let Err(cause) = store_keys(node, &https_keys(config, &https_hosts(&membership), request.https_port)) {
+    mesh.extend(https_keys(config, &https_hosts(&membership), request.https_port));
+    if let Err(cause) = store_keys(node, &mesh, progress) {
         progress(&format!("HTTPS is not turned on: {cause}. Mend that, and repeat this command"));
     }
     Ok(true)
@@ -106,6 +113,7 @@ pub(super) fn is_unused(node: &Node) -> bool {
         snapshot.projects().all(|project| project.name.as_str() == "library")
             && snapshot.users().count() <= 1
             && snapshot.robots().count() + snapshot.groups().count() == 0
+            && !snapshot.has_settings()
     });
     has_defaults && node.handles.store.meta().counts().is_ok_and(|it| it.repositories + it.manifests + it.blobs == 0)
 }
@@ -194,9 +202,19 @@ fn check(node: &Node, keys: &Keys) -> Result<Config, String> {
 }
 
 /// Returns whether the keys change the node's configuration.
-fn store_keys(node: &Node, keys: &Keys) -> Result<bool, String> {
+fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Result<bool, String> {
     let NodeStorage { config, env, .. } = &*node.storage;
     let (next, data) = (check(node, keys)?, &config.storage.data);
+    for (key, in_force) in [
+        ("http.listen", Some(&next.http.listen)),
+        ("http.names", next.http.names.as_ref()),
+        ("mesh.listen", next.mesh.listen.as_ref()),
+        ("mesh.advertise", next.mesh.advertise.as_ref()),
+    ] {
+        if let Some(value) = keys.get(key).filter(|value| in_force.map(|it| quoted(it)).as_ref() != Some(value)) {
+            progress(&format!("warning: {key} = {value} does not apply: the node's configuration overrides it"));
+        }
+    }
     let (part, path) = (data.join(format!("{SETUP}.part")), data.join(SETUP));
     let write = || {
         let file = env.fs.open(&part, Access::Create)?;

@@ -56,6 +56,8 @@ pub const PORT: u16 = 5000;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+type Machine = (Host, Option<SmallDisk>, Setup);
+
 /// A site on its own machine. The node ends before its disk and its network.
 pub struct Site {
     /// Its name in the mesh.
@@ -146,9 +148,16 @@ impl Fleet {
         let authority = if AUTHORITIES.contains(&at) { " --authority" } else { "" };
         let labels = format!("{} https={}", SITES[at].1, host.own_address()).replace(' ', " --label ");
         let invitation = self.sites[HQ].run(&format!("mesh invite {name}{authority} --label {labels}"));
-        setup.set("PORTOLAN__MESH__JOIN", invitation["token"].as_str().unwrap());
-        let mut site = Site { name: name.to_owned(), node: TestNode::with(setup), disk, host };
-        site.node.setup_mut().unset("PORTOLAN__MESH__JOIN");
+        let (token, address) = (invitation["token"].as_str().unwrap(), host.address());
+        let mut site = if setup.program.is_some() {
+            setup.set("PORTOLAN__MESH__JOIN", token);
+            let mut site = Site { name: name.to_owned(), node: TestNode::with(setup), disk, host };
+            site.node.setup_mut().unset("PORTOLAN__MESH__JOIN");
+            site
+        } else {
+            let address = if SHOPS.contains(&at) { String::new() } else { format!(" --address {address}") };
+            self.set_up(name, (host, disk, setup), &format!("join {token}{address}"))
+        };
         wait::until("the administrator", TIMEOUT, || (site.node.admin().get("/v2/").status == 200).then_some(()));
         if BEHIND_HUB.contains(&at) {
             self.move_behind_hub(&mut site);
@@ -162,7 +171,12 @@ impl Fleet {
         if !site.node.has_ended() {
             site.node.kill9();
         }
-        fs::remove_dir_all(site.node.data()).unwrap();
+        // The settings of `join` stand in for a configuration file.
+        let (data, settings) = (site.node.data(), fs::read(site.node.data().join("setup")));
+        fs::remove_dir_all(&data).unwrap();
+        if let Ok(settings) = settings {
+            fs::create_dir(&data).and_then(|()| fs::write(data.join("setup"), settings)).unwrap();
+        }
         let invitation = self.sites[by - usize::from(at < by)].run(&format!("mesh replace {}", site.name));
         site.node.setup_mut().set("PORTOLAN__MESH__JOIN", invitation["token"].as_str().unwrap());
         if BEHIND_HUB.contains(&at) {
@@ -199,17 +213,33 @@ impl Fleet {
         });
     }
 
+    /// Starts a node with plain HTTP, and runs `init` or `join` on its machine.
+    fn set_up(&self, name: &str, (host, disk, setup): Machine, command: &str) -> Site {
+        let node = TestNode::with(Setup { trust: None, default_listener: true, ..setup });
+        let mut site = Site { name: name.to_owned(), node, disk, host };
+        site.run(&format!("{command} --port {PORT}"));
+        site.node.setup_mut().trust = Some(self.ca());
+        site
+    }
+
     fn found(&self) -> Site {
         let ((name, labels), (host, disk, setup)) = (SITES[HQ], self.machine(HQ));
-        // Until it has printed the CA, only a plain listener can show that it is ready.
-        let node = TestNode::with(Setup { telemetry: Some(PORT + 1), ..setup });
-        let mut hq = Site { name: name.to_owned(), node, disk, host };
+        let mut hq = if setup.program.is_some() {
+            // Until it has printed the CA, only a plain listener can show that it is ready.
+            let node = TestNode::with(Setup { telemetry: Some(PORT + 1), ..setup });
+            let hq = Site { name: name.to_owned(), node, disk, host };
+            hq.run(&format!("mesh rename {name}"));
+            hq
+        } else {
+            let init = format!("init {name} --address {}", host.address());
+            self.set_up(name, (host, disk, setup), &init)
+        };
         fs::write(self.ca(), hq.node.cli(&["mesh", "ca"]).expect_success().stdout()).unwrap();
-        hq.node.stop();
-        hq.node.setup_mut().telemetry = None;
-        hq.node.restart();
+        if hq.node.setup_mut().telemetry.take().is_some() {
+            hq.node.stop();
+            hq.node.restart();
+        }
         for command in [
-            &format!("mesh rename {name}"),
             &format!("mesh label {name} {labels}"),
             "user login-at admin tier=hub tier=shop",
             "project create private",
@@ -221,21 +251,17 @@ impl Fleet {
         hq
     }
 
-    fn machine(&self, at: usize) -> (Host, Option<SmallDisk>, Setup) {
+    fn machine(&self, at: usize) -> Machine {
         let (is_shop, line) = (SHOPS.contains(&at), Shape::delayed(2));
         let host = if is_shop { self.network.host_behind_symmetric_nat(line) } else { self.network.host(line) };
         let disk = (at == SMALL).then(|| SmallDisk::mount("256m"));
         let mut setup = Setup {
-            config: format!("[http]\nnames = \"{}\"\n", host.own_address()),
             data: disk.as_ref().map(|disk| disk.path().join("data")),
             space: Some(host.space().clone()),
             trust: Some(self.ca()),
             public_port: Some(PORT),
             ..Setup::default()
         };
-        if !is_shop {
-            setup.config += &format!("[mesh]\nlisten = \"{}:7420\"\n", host.address());
-        }
         if disk.is_some() {
             // With this table, `TestNode` leaves the limits of the disk at their defaults.
             setup.config += "[storage]\n";
@@ -243,6 +269,13 @@ impl Fleet {
         // As on a machine without Trivy, whatever this one has.
         setup.set("PORTOLAN__SCAN__TRIVY", "off");
         (self.configure)(at, &mut setup);
+        // An earlier version has no `init` and `join`.
+        if setup.program.is_some() {
+            setup.config += &format!("[http]\nnames = \"{}\"\n", host.own_address());
+            if !is_shop {
+                setup.config += &format!("[mesh]\nlisten = \"{}:7420\"\n", host.address());
+            }
+        }
         (host, disk, setup)
     }
 }

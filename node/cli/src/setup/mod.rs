@@ -50,6 +50,9 @@ pub(super) struct Init {
 pub(super) struct Join {
     /// The token from `portolan mesh invite` or `portolan mesh enrol`, or - for stdin.
     token: String,
+    /// For a hub or an authority: DNS name or IP address at which other sites reach this machine. Can be repeated.
+    #[arg(long = "address", value_name = "HOST", value_parser = host)]
+    hosts: Vec<String>,
     /// Port for HTTPS, if the invitation has --https. Default: 443, or the present port if the node can't have that.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
@@ -96,10 +99,17 @@ impl LocalNode {
             }
         }
         session.terminal.progress("starting the service portolan");
-        let undo = service::start()?;
+        let (has_run, undo) = (service::has_run(), service::start()?);
         let running = || service::data_directories().into_iter().flat_map(Self::at).find(|it| it.probe("/livez"));
-        let node = until(session, running).ok_or_else(|| late("the service did not start"));
-        node.and_then(|node| change(session, &node)).inspect_err(|_| undo())
+        let node = until(session, running).ok_or_else(|| late("the service did not start, or waits for its disk"));
+        node.and_then(|node| change(session, &node)).map_err(|mut failure| {
+            undo();
+            if let Some(data) = service::data_directories().first().filter(|_| !has_run && service::has_run()) {
+                let folders = format!("{} and /var/lib/portolan-service", data.display());
+                failure.details.push(format!("its first start has made keys: for a disk image, delete {folders}"));
+            }
+            failure
+        })
     }
 
     fn probe(&self, path: &str) -> bool {
@@ -129,7 +139,10 @@ impl LocalNode {
     ) -> Result<(NodeStatus, MeshOverview, bool), Failure> {
         let state = || Ok::<_, Failure>((status::ask(&self.connection)?.typed, overview(&self.connection)?.typed));
         let serves = |(node, mesh): &(NodeStatus, MeshOverview)| {
-            let is_certified = mesh.https.as_ref().is_none_or(|https| https.validity.is_some());
+            let is_certified = mesh
+                .https
+                .as_ref()
+                .is_none_or(|it| it.validity.is_some() && !it.refused && it.missing_names.is_empty());
             is_certified && !node.catching_up && (!needs_link || mesh.agreed.is_some()) && self.probe("/readyz")
         };
         let is_serving = until(session, || state().ok().filter(|it| serves(it) || it.0.out_of_mesh.is_some()));
@@ -180,7 +193,7 @@ fn report(
             "For Docker on another",
             format!("portolan mirror setup docker --server {host} --ca-fingerprint {fingerprint}"),
         ));
-    } else if mesh.https.is_none() {
+    } else if mesh.https.is_none() && mesh.has_other_sites() {
         let label = format!("portolan mesh label {site} https=HOST");
         steps.push(("For HTTPS, run this at an authority, and then repeat the join here", label));
     }
@@ -226,7 +239,8 @@ impl Join {
             if self.token == "-" { read_bounded(std::io::stdin(), Path::new("-"))? } else { self.token.clone() };
         token.parse::<site::invitation::InvitationToken>().map_err(|it| Failure::new(Code::Usage, it.to_string()))?;
         let (token, https_port, with_data) = (Some(token), self.port, self.with_data);
-        let request = SetupRequest { token, https_port, with_data, ..SetupRequest::default() };
+        let request =
+            SetupRequest { token, mesh_hosts: self.hosts.clone(), https_port, with_data, ..SetupRequest::default() };
         let node = LocalNode::change(session, |session, node| {
             node.apply(session, &request)?;
             LocalNode::at(node.data.clone())

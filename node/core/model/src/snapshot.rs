@@ -208,6 +208,12 @@ impl ModelSnapshot {
         self.take_all([entry]);
     }
 
+    /// Whether there is any role, quota, setting or governed item, such as an upstream or a rule.
+    #[must_use]
+    pub fn has_settings(&self) -> bool {
+        self.roles().len() + self.quotas.len() + self.configuration.len() > 0 || !self.items.is_empty()
+    }
+
     /// Denied digests, held tags, and the sites that scan.
     #[must_use]
     pub const fn security(&self) -> &SecurityEntries {

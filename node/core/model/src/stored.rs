@@ -63,6 +63,10 @@ pub struct ItemsById {
 }
 
 impl ItemsById {
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
     /// Stores or removes a value. Returns the id of a value that was stored.
     pub(super) fn take(
         &mut self,

@@ -131,7 +131,9 @@ impl Gather {
         let mut setup = Self::default();
         setup.text(text, &ConfigOrigin::File);
         let has_own_tls = self.values.iter().any(|(path, value)| {
-            ["http.tls.", "http.acme."].iter().any(|table| path.starts_with(table))
+            ["http.tls.", "http.acme.", "http.public_url", "http.trusted_proxies"]
+                .iter()
+                .any(|table| path.starts_with(table))
                 || path == "http.plain" && value.as_bool() == Some(true)
         });
         for (path, value) in setup.values {
