@@ -144,6 +144,12 @@ pub const LOGIN_HEADER: &str = "portolan-login";
 /// The request header with the URL at which a runtime reaches the node, and wants to get its token.
 pub const NODE_URL_HEADER: &str = "portolan-node-url";
 
+/// The start of the digest of a pull probe: 128 bits that no content has.
+pub const PROBE_PREFIX: &str = "sha256:706f72746f6c616e2d70726f62650000";
+
+/// The query that asks for the status of a probe: 204 if it has arrived, or else 202.
+pub const PROBE_STATUS: &str = "portolan-probe";
+
 /// The health of the node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OverallHealthStatus {

@@ -191,6 +191,7 @@ pub struct AppState {
     pulls: trace::OpenPulls,
     blocks: buffer_pool::Blocks,
     prepared: v2::PreparedAnswers,
+    probes: v2::PullProbes,
     /// Answers that their clients have not read yet.
     pub unread: budget::MemoryBudget,
     /// Request bodies in memory.
@@ -223,6 +224,7 @@ impl AppState {
             pulls: trace::OpenPulls::default(),
             blocks,
             prepared: v2::PreparedAnswers::default(),
+            probes: v2::PullProbes::default(),
             unread: budget::MemoryBudget::default(),
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),

@@ -49,7 +49,9 @@ def two_sites(world: World) -> None:
     till.type("--ca-fingerprint", fill={"sha256:…": image.digest}, code=6).has("no CA with this fingerprint")
     fingerprint = first.run("portolan mesh ca | sha256sum").pick(r"\w{64}")
     joined.has(fingerprint)
+    till.type("--ca-fingerprint", fill={"…": f"{fingerprint} --check"}, code=7).has("did not reach", "x509")
     till.type("--ca-fingerprint", fill={"…": fingerprint})
+    till.type("--ca-fingerprint", fill={"…": f"{fingerprint} --check"}).has(f"reached {SHOP}")
     till.run(f"docker pull {SHOP}/library/app:1.2").has(image.digest)
     second.run("portolan project list").has("library").lacks("payroll")
 

@@ -30,6 +30,9 @@ def runtimes(world: World) -> None:
     box.type_quoted("portolan mirror remove containerd")
     daemons.pull_for_pod(box, NGINX).has("connection refused")
     daemons.podman(box)
+    box.type("podman --check", code=7).has("did not reach the node")
+    box.run("portolan mirror setup podman")
+    box.type("podman --check").has("docker.io").lacks("did not")
     for runtime in ("podman", "crio"):
         box.type(f"setup {runtime}")
         box.run(f"podman pull -q {NGINX} && podman images -q --no-trunc").has(image.id)
@@ -42,6 +45,7 @@ def runtimes(world: World) -> None:
     box.type("setup docker")
     box.eventually("curl -s --unix-socket /run/docker.sock http://localhost/info | grep 127.0.0.1:5005")
     box.run("docker pull nginx:1.27").has(image.digest)
+    box.run("portolan mirror setup docker --check").has("docker.io")
 
     box.type("docker save")
     box.run("docker rmi nginx:1.27 && portolan artifact delete hub/library/nginx:1.27 --yes")

@@ -4,6 +4,7 @@
 
 mod backups;
 mod ca;
+mod check;
 mod containerd;
 mod fallback;
 mod follow;
@@ -48,6 +49,9 @@ const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
 const RKE2: &str = "etc/rancher/rke2/registries.yaml";
+
+/// The only registry for which Docker asks a mirror.
+const DOCKER_HUB: &str = "docker.io";
 
 /// The signature settings of podman for the nodes' names.
 const SIGNATURES: &str = "etc/containers/registries.d/50-portolan.yaml";
@@ -120,6 +124,12 @@ pub(super) struct Setup {
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
+    /// Write nothing, and check that the runtime's pulls reach the node. Exits with 7 if one does not.
+    #[arg(long, conflicts_with = "follow")]
+    check: bool,
+    /// For --check: a command that pulls the image in its last argument. Default: the runtime's own, or crictl.
+    #[arg(last = true, value_name = "COMMAND", requires = "check")]
+    pull_command: Vec<String>,
     /// Whether the runtime asks the public registry when the node is down or refuses an image. Default: yes, unless the
     /// project enforces a gate. For containerd, podman and CRI-O.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -192,7 +202,9 @@ fn listed(paths: &[PathBuf], then: &str) -> Vec<String> {
 fn write(session: &mut Session<'_>, files: impl Iterator<Item = Written>, then: &str) -> Result<Exit, Failure> {
     let written = files.map(|file| put(&file).map_err(|error| unreadable(&file.path, &error)).map(|()| file.path));
     let paths = written.collect::<Result<Vec<_>, _>>()?;
-    session.done_in_lines(&listed(&paths, then), &json!({ "written": paths }))
+    let mut lines = listed(&paths, then);
+    lines.push("to check that pulls reach the node, repeat this command with --check".into());
+    session.done_in_lines(&lines, &json!({ "written": paths }))
 }
 
 impl Runtime {
@@ -200,7 +212,7 @@ impl Runtime {
     const fn then(self) -> &'static str {
         match self {
             Self::Containerd => {
-                "containerd reads this at the next pull, if `config_path` of its registry settings names /etc/containerd/certs.d"
+                "containerd reads this at the next pull, if `config_path` of its registry settings is /etc/containerd/certs.d alone, without a colon"
             }
             Self::Docker => "then: systemctl reload docker",
             Self::Podman => "podman reads this at the next pull",
@@ -213,7 +225,7 @@ impl Runtime {
 
 impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        self.check()?;
+        self.check_flags()?;
         let Some(fingerprint) = &self.ca_fingerprint else { return self.set_up(session, None) };
         let (ca, file) = ca::fetch(session, fingerprint)?;
         let global = crate::Global { ca: Some(file.path().to_owned()), ..session.global.clone() };
@@ -229,7 +241,8 @@ impl Setup {
         let own = if self.node.is_empty() && !self.follow { ca::own_address(session)? } else { None };
         let (own, own_ca) = own.unzip();
         ca = ca.or(own_ca);
-        if is_docker && self.node.is_empty() && self.fallback.is_none() {
+        let has_both = self.node.len() == 1 && self.ca_fingerprint.is_some();
+        if is_docker && (self.node.is_empty() || has_both) && self.fallback.is_none() {
             return self.set_up_docker(session, own, ca);
         }
         let urls = match own.filter(|_| !is_docker) {
@@ -246,6 +259,12 @@ impl Setup {
             offers = Survey::of(&nodes, session)?.offers;
         }
         let mirrored = merged(&[self.private.clone(), offers].concat(), &nodes, self.fallback);
+        if self.check {
+            let others = mirrored.iter().map(|one| one.registry.as_str());
+            let all = Vec::from_iter(others.chain(nodes.iter().map(Node::host)));
+            let registries = if is_docker { &[DOCKER_HUB] } else { &all[..] };
+            return check::run(session, (self.at.runtime, &self.pull_command), &nodes, registries);
+        }
         if mirrored.is_empty() && !is_docker && !self.own_images {
             return Err(nothing_to_mirror("; or --own-images"));
         }
@@ -275,10 +294,22 @@ impl Setup {
         ca: Option<String>,
     ) -> Result<Exit, Failure> {
         let mut nodes = nodes_at(&Vec::from_iter(own.or_else(|| session.server())), false, session)?;
+        // Docker takes a name without a dot or a port for one at Docker Hub.
+        nodes.iter_mut().filter(|node| !node.is_plain() && !node.host().contains(['.', ':'])).for_each(|node| {
+            node.url = format!("https://{}:443", node.host());
+        });
         ca.and_then(|text| self.at.trust(&mut nodes, text));
+        let mirror = self.node.first().cloned().map_or_else(|| self.url(session), Ok);
+        if self.check {
+            let mirror = mirror.and_then(|url| nodes_at(&[url], false, session));
+            let (own, mirror) = (nodes.len(), if nodes.is_empty() { mirror? } else { mirror.unwrap_or_default() });
+            nodes.extend(mirror);
+            let names = nodes.iter().enumerate().map(|(at, node)| if at < own { node.host() } else { DOCKER_HUB });
+            return check::run(session, (Runtime::Docker, &self.pull_command), &nodes, &Vec::from_iter(names));
+        }
         let secure = nodes.iter().filter(|node| !node.is_plain());
         let mut files = Vec::from_iter(secure.filter_map(|node| self.at.ca_copy(DOCKER_HOSTS, DOCKER_CA, node)));
-        let then = match self.url(session) {
+        let then = match mirror {
             Ok(mirror) => {
                 files.push(self.at.docker(&nodes_at(&[mirror], false, session)?)?);
                 Runtime::Docker.then().into()
@@ -290,7 +321,7 @@ impl Setup {
     }
 
     /// Rejects flags that do not go together.
-    fn check(&self) -> Result<(), Failure> {
+    fn check_flags(&self) -> Result<(), Failure> {
         if self.at.runtime != Runtime::Containerd && (self.follow || !self.private.is_empty()) {
             return Err(Failure::new(Code::Usage, "--follow and --private work only with containerd"));
         }
@@ -481,9 +512,9 @@ impl Where {
 
     /// Reverts what `setup` wrote, and returns the affected files.
     fn remove(&self) -> Result<Vec<PathBuf>, Failure> {
-        let mut paths = self.written().map_err(|error| unreadable(&self.root, &error))?;
-        paths.extend(self.runtime.ca_file().map(|(path, _)| self.root.join(path)));
-        take_all_back(paths)
+        let settings = self.written().map_err(|error| unreadable(&self.root, &error))?;
+        let restored = take_all_back(settings.clone())?;
+        Ok([restored, take_all_back(self.unused_cas(&settings))?].concat())
     }
 
     /// Files that `setup` may have written.

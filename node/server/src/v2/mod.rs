@@ -12,6 +12,7 @@ pub(crate) mod location;
 mod manifests;
 mod mirror_routes;
 mod prepared;
+mod probes;
 mod push_check;
 mod ranges;
 mod referrers;
@@ -33,6 +34,7 @@ use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, list_queries};
 pub(crate) use prepared::PreparedAnswers;
+pub(crate) use probes::PullProbes;
 use route::{Route, RouteError};
 
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
@@ -40,6 +42,9 @@ const DOCKER_API: HeaderName = HeaderName::from_static("docker-distribution-api-
 
 /// Returns the route's metrics label and the response.
 pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+    if let Some(response) = probes::answer(call) {
+        return ("unknown", Ok(response));
+    }
     let mirror = match mirror_routes::find(call) {
         Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
