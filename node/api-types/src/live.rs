@@ -23,6 +23,8 @@ pub struct CallerSession {
     /// The node's time, in milliseconds since 1970.
     pub now: u64,
     pub may_create_project: bool,
+    /// The value for `portolan mirror setup --ca-fingerprint`; null unless the node serves HTTPS with the mesh's own CA.
+    pub ca_fingerprint: Option<String>,
 }
 
 /// The person behind a session.

@@ -43,7 +43,10 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
 async fn session(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let site = req.call.services().admin.site_for_session(&req.visibility()).await;
     let may_create_project = req.call.authorizer().permit_create_project(req.principal()).is_ok();
-    ApiRequest::json(&CallerSession { user: req.visible(|seen| seen.session_user()), may_create_project, ..site })
+    let ca_fingerprint =
+        crate::system::own_root(req.call).map(|ca| protocol::Digest::sha256(ca.as_bytes()).to_string());
+    let user = req.visible(|seen| seen.session_user());
+    ApiRequest::json(&CallerSession { user, may_create_project, ca_fingerprint, ..site })
 }
 
 async fn changes(req: &ApiRequest<'_>) -> Result<Response, Error> {

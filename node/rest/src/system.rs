@@ -35,7 +35,7 @@ pub(super) fn get_cert(call: &ApiContext) -> Result<Response, Error> {
     Ok(response)
 }
 
-fn own_root(call: &ApiContext) -> Option<String> {
+pub(super) fn own_root(call: &ApiContext) -> Option<String> {
     call.app.certificate.get()?.own_root()
 }
 

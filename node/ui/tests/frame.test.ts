@@ -125,6 +125,15 @@ test('the keyboard alone signs in, navigates, invites and changes the theme', as
   await page.goBack();
   await expect(invite).toBeVisible();
 
+  for (const [text, url] of [
+    ['hq.test/shop/tools/scale:v1', /\/search\?q=hq/],
+    ['CVE-2023-2650', /\/security\?q=CVE-2023-2650$/],
+  ] as const) {
+    await keyboard.press('Control+k');
+    await keyboard.type(`${text}\n`);
+    await expect(page).toHaveURL(url);
+  }
+
   await keyboard.press('Control+k');
   await keyboard.type('high contr\n');
   await page.reload();

@@ -34,14 +34,14 @@ async fn a_session_tells_an_account_where_it_is_and_a_visitor_nothing() {
     let id = edge.enrol("ann").await;
     let cookie = edge.session("ann", PILOT).await;
     let visitor = json!({ "user": null, "site": null, "authority": null, "version": null, "cut_off_seconds": null,
-        "read_only": false, "now": null, "may_create_project": false });
+        "read_only": false, "now": null, "may_create_project": false, "ca_fingerprint": null });
     let token = edge.token(&super::basic(), "repository:open/a:pull").await;
     for headers in ["", "Cookie: sid=over\r\n", "Authorization: Basic YTpi\r\n", &token] {
         assert_eq!(edge.session_of(headers).await, visitor, "{headers}");
     }
     let ann = json!({ "user": { "id": id, "name": "ann", "admin": false, "views_fleet": false }, "site": edge.site.name(), "authority": edge.site.administers(),
         "version": env!("CARGO_PKG_VERSION"), "cut_off_seconds": null, "read_only": false, "now": null,
-        "may_create_project": true });
+        "may_create_project": true, "ca_fingerprint": null });
     assert_eq!(edge.session_of(&cookie).await, ann);
     assert_eq!(edge.session_of(&super::basic()).await["user"]["admin"], true);
 

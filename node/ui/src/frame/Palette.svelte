@@ -5,7 +5,7 @@
   import t from '@text/frame';
   import { appearance, THEMES } from './appearance.svelte';
   import { attempt } from './feedback.svelte';
-  import { projectLink, repositoryLink, siteLink } from './links';
+  import { findingsLink, projectLink, repositoryLink, siteLink } from './links';
   import { pages } from './pages';
   import { resource } from './resource.svelte';
   import { go, link } from './router.svelte';
@@ -53,10 +53,10 @@
     if (session.user) all.push({ kind: 'action', label: t.signOut, target: () => attempt(() => session.signOut()) });
     const place = ({ label }: Choice) => label.toLowerCase().indexOf(wanted);
     const rank = (choice: Choice) => (choice.label.toLowerCase() === wanted ? 0 : place(choice) ? 2 : 1);
-    return all
-      .filter((choice) => place(choice) >= 0)
-      .sort((a, b) => rank(a) - rank(b))
-      .slice(0, MOST);
+    const matches = all.filter((choice) => place(choice) >= 0).sort((a, b) => rank(a) - rank(b));
+    const q = text.trim();
+    const search: Choice = { kind: 'search', label: t.searchFor(q), target: findingsLink(q) ?? link('/search', { q }) };
+    return [...matches.slice(0, MOST), ...(q ? [search] : [])];
   });
   const selected = $derived(Math.min(position, choices.length - 1));
 
@@ -98,7 +98,6 @@
       </li>
     {/each}
   </ul>
-  {#if !choices.length}<p class="muted" role="status">{t.noMatch}</p>{/if}
 </Dialog>
 
 <style>

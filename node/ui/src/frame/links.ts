@@ -15,3 +15,7 @@ export const artifactLink = (repository: string, reference: string, query?: Quer
   link(`/images/${repository}@${reference}`, query);
 
 export const siteLink = (site: string, query?: Query) => link(`/mesh/sites/${site}`, query);
+
+/** The affected images, if `text` is the id of a vulnerability and the user may search all findings. */
+export const findingsLink = (text: string) =>
+  session.viewsFleet && /^(CVE-\d+|GHSA-\w+)-[\w-]+$/i.test(text) ? link('/security', { q: text }) : undefined;

@@ -6,6 +6,7 @@
   import { Card, Command, Load, Page } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
+  import ClientSetup from '../home/ClientSetup.svelte';
   import AccessKeys from './AccessKeys.svelte';
   import PasswordButton from './PasswordButton.svelte';
   import ProfileCard from './ProfileCard.svelte';
@@ -39,6 +40,7 @@
       </div>
       <AccessKeys {user} />
       <Card title={t.account.tools} lead={provider ? t.account.toolsLeadWithKey : t.account.toolsLead}>
+        <ClientSetup />
         <Command label={t.account.docker} text={shell`docker login ${host} --username ${name}`} />
         <Command label={t.account.helm} text={shell`helm registry login ${host} --username ${name}` + plainHttp} />
         <Command

@@ -18,6 +18,9 @@
   const status = resource(() => body(api.GET('/mesh/node/status')), { topics: ['images', 'node'] });
   const sites = $derived(list.data?.filter(({ state }) => state !== 'removed') ?? []);
   const isMesh = $derived(sites.length > 1);
+  const isNew = $derived(
+    session.isAdmin && !!status.data && !status.data.counts.manifests && !status.data.counts.blobs,
+  );
 </script>
 
 <Page title={t.title} lead={t.lead(session.info?.site ?? '')}>
@@ -29,6 +32,10 @@
     </div>
     <CriticalImages />
   </div>
+  {#if isNew && list.data}
+    {#await import('./FirstSteps.svelte') then { default: FirstSteps }}<FirstSteps {isMesh} />{/await}
+    <PushLines title={t.firstPush} />
+  {/if}
   {#if isMesh}<ReleaseGrid brief />{/if}
 
   <Load from={list}>
@@ -40,14 +47,10 @@
     {#if isMesh && (problems.data || problems.error)}<SiteMap sites={judged(sites, problems.data)} />{/if}
   </Load>
 
-  {#if session.isAdmin && status.data && !status.data.counts.manifests && !status.data.counts.blobs}<PushLines
-      title={t.firstPush}
-    />{/if}
-
   {#await import('./Activity.svelte')}
     <div aria-busy="true"></div>
   {:then { default: Activity }}
-    {#if list.data}<Activity {sites} />{/if}
+    {#if list.data && (isMesh || !isNew)}<Activity {sites} />{/if}
   {/await}
 </Page>
 

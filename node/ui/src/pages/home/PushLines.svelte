@@ -4,6 +4,7 @@
   import { session } from '@/frame/session.svelte';
   import { Card, Command } from '@/parts';
   import t from '@text/home';
+  import ClientSetup from './ClientSetup.svelte';
 
   let { title }: { title: string } = $props();
   const image = `${host}/library/alpine`;
@@ -11,6 +12,7 @@
 
 <Card {title} lead={t.pushLead}>
   <div class="stack tight">
+    <ClientSetup />
     <Command text={shell`docker login ${host} -u ${session.user?.name ?? 'NAME'}`} />
     <Command text={shell`docker tag alpine ${image}`} />
     <Command text={shell`docker push ${image}`} />

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
+  import { findingsLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { address, go, link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
@@ -24,7 +25,7 @@
 
   async function search() {
     if (typed.trim() === q) found.reload();
-    else go(link('/search', { q: typed.trim() }));
+    else go(findingsLink(typed.trim()) ?? link('/search', { q: typed.trim() }));
   }
 
   async function save(name: string) {

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, at, body } from '@/api/client';
   import { shell } from '@/frame/format';
+  import { session } from '@/frame/session.svelte';
   import { Check, Command, Dialog, Field, Form, Notice } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
@@ -18,6 +19,7 @@
 
   const form = $state({
     name: '',
+    host: '',
     region: '',
     labels: '',
     projects: '',
@@ -31,7 +33,11 @@
   async function create() {
     const name = form.name.trim();
     const terms = {
-      labels: { ...parseLabels(form.labels), ...(form.region.trim() && { region: form.region.trim() }) },
+      labels: {
+        ...parseLabels(form.labels),
+        ...(form.region.trim() && { region: form.region.trim() }),
+        ...(form.host.trim() && { https: form.host.trim() }),
+      },
       projects: wordsOf(form.projects),
       addresses: wordsOf(form.addresses),
       hours: form.hours,
@@ -49,18 +55,19 @@
     <Notice tone="warning">{t.shownOnce}</Notice>
     <p>{t.terms(form.hours ?? 24, wordsOf(form.projects))}</p>
     <Command label={t.runThere} text={shell`portolan join ${token}`} />
-    <Command label={isKey ? t.runThenEnrolled : t.runThen} text="portolan serve" />
+    <p class="muted small">{t.withoutPackage}</p>
     <div><button class="primary" onclick={onclose}>{common.done}</button></div>
   </Dialog>
 {:else}
   <Dialog title={isKey ? t.enrol : t.invite} {onclose}>
     {#if !isListening}
       <Notice tone="warning">{t.notListening}</Notice>
-      <Command text={'[mesh]\nlisten = "ADDRESS:7420"'} />
+      <Command text={shell`portolan init ${session.info?.site ?? 'NAME'} --address HOST`} />
     {/if}
     <Form submit={isKey ? t.enrolSubmit : t.inviteSubmit} action={create} oncancel={onclose}>
       {#if isKey}<p>{t.enrolLead}</p>{/if}
       <Field label={isKey ? t.keyName : t.siteName} hint={t.siteNameHint} bind:value={form.name} required />
+      {#if !isKey}<Field label={t.httpsHost} hint={t.httpsHostHint} bind:value={form.host} />{/if}
       <Field label={t.region} hint={t.regionHint} bind:value={form.region} />
       <Field label={t.projects} hint={t.projectsHint} bind:value={form.projects} />
       <details>

@@ -7,6 +7,7 @@
   import { session } from '@/frame/session.svelte';
   import { Card, Command, Empty, PagedTable, Time } from '@/parts';
   import words from '@text/projects';
+  import ClientSetup from '../home/ClientSetup.svelte';
   import PrefetchDialog from './PrefetchDialog.svelte';
   import { isCache, isPublic } from './project';
 
@@ -60,6 +61,7 @@
   title={pushes ? commands.push : isCache(project) ? commands.pullThrough : commands.pull}
   lead={isCache(project) ? commands.pullThroughLead : undefined}
 >
+  <ClientSetup />
   {#if session.user && (pushes || !isPublic(project))}
     <Command label={commands.signIn} text={shell`docker login ${host} -u ${session.user.name}`} />
   {/if}

@@ -50,7 +50,9 @@ export default {
     site: 'Site',
     theme: 'Theme',
     action: 'Action',
+    search: 'Search',
   },
+  searchFor: (text: string) => `Search for “${text}”`,
   results: 'Results',
 
   live: { connecting: 'Connecting', streaming: 'Live', polling: 'Live (polling)', unreachable: 'No connection' },

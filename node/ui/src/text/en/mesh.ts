@@ -101,6 +101,8 @@ export default {
   siteName: 'Name of the site',
   siteNameHint: 'Lower-case letters, digits and hyphens, such as shop-7.',
   keyName: 'Name of the key',
+  httpsHost: 'Host for HTTPS',
+  httpsHostHint: 'The DNS name or IP address that its clients use. Empty: it serves only its own machine.',
   regionHint: 'Optional, such as north. The map groups sites by it.',
   labels: 'Site labels',
   uplinkUsage: {
@@ -136,15 +138,14 @@ export default {
   mayDelete: 'Let it delete what other sites pushed',
   mayDeleteHint: 'Otherwise an authority makes such deletes.',
   notListening:
-    'This node does not listen for other sites yet. Add this to its configuration, with an address that they can reach, and restart it:',
+    'This node does not listen for other sites yet. Run this on its machine, with a name or address that they can reach. It also turns on HTTPS:',
   invited: (name: string) => `Invitation for ${name}`,
   enrolled: (name: string) => `Enrolment key ${name}`,
   terms: (hours: number, projects: string[]) =>
     `Valid for ${counted(hours, 'hour')}, for ${projects.length ? `the projects ${projects.join(', ')}` : 'all projects'}.`,
   shownOnce: 'The token is shown only now. Whoever has it can join, so hand it over safely.',
   runThere: 'On the new machine, as root:',
-  runThen: 'Then start its node. The site appears here within seconds.',
-  runThenEnrolled: 'Then start its node.',
+  withoutPackage: 'Without the package, start portolan serve first, and run this in its folder.',
 
   waiting: 'Machines that wait for approval',
   noneWaiting: 'No machine is waiting.',
