@@ -70,6 +70,9 @@ pub struct RolloutSite {
     pub last_contact: Option<Timestamp>,
     /// Null if it is unknown. With `as_of`, an estimate.
     pub missing_bytes: Option<u64>,
+    /// The rate of a download, in the site's last report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<u64>,
     /// The end of the wait, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub until: Option<Timestamp>,

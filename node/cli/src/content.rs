@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api_types::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
+use api_types::content::{
+    Artifact as ArtifactInfo, NativeReportSummary, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq,
+};
 use api_types::system::Statistic;
 use api_types::{Received, request_body};
 use clap::{Args, Subcommand};
@@ -16,7 +18,7 @@ use super::failure::{Code, Failure};
 use super::format::bytes;
 use super::governed::Collection;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
-use super::typed::{Field, or_empty, when};
+use super::typed::{Field, listing, or_empty, when};
 use super::{Session, findings, security, wait};
 
 /// The page size for tag names.
@@ -52,11 +54,40 @@ const ARTIFACT: [Field<ArtifactInfo>; 11] = [
     ("ANNOTATIONS", |artifact| or_empty(artifact.annotations.as_ref().map(|all| json!(all)))),
 ];
 
-const TAGS: [Field<Tag>; 3] = [
-    ("NAME", |tag| tag.name.clone()),
-    ("PUSHED", |tag| when(tag.push_time)),
-    ("PULLED HERE", |tag| when(tag.pull_time)),
+const TAGS: [Field<ListedTag>; 6] = [
+    ("NAME", |row| row.tag.name.clone()),
+    ("PUSHED", |row| when(row.tag.push_time)),
+    ("PULLED HERE", |row| when(row.tag.pull_time)),
+    ("DIGEST", |row| or_empty(row.image.as_ref().map(|image| format!("{:.19}", image.digest)))),
+    ("SIZE", |row| or_empty(row.image.as_ref().map(|image| bytes(image.size.unsigned_abs())))),
+    ("SCAN", |row| scan_result(row.image.as_ref().and_then(|image| image.scan_overview.values().next()))),
 ];
+
+/// A tag, with its image if that is in the repository's list.
+struct ListedTag {
+    tag: Received<Tag>,
+    image: Option<TaggedImage>,
+}
+
+/// An artifact with its tags, each with its own JSON.
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default)]
+struct TaggedImage {
+    id: i64,
+    digest: String,
+    size: i64,
+    scan_overview: BTreeMap<String, NativeReportSummary>,
+    tags: Vec<Received<Tag>>,
+}
+
+/// The worst severity that a scan found.
+fn scan_result(scan: Option<&NativeReportSummary>) -> String {
+    let Some((scan, found)) = scan.and_then(|scan| Some((scan, scan.summary.as_ref()?))) else {
+        return "unknown".into();
+    };
+    let worst = if found.total == 0 { "no findings".into() } else { scan.severity.to_lowercase() };
+    if scan.complete_percent < 100 || !scan.not_judged.is_empty() { format!("{worst}, incomplete") } else { worst }
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Repository {
@@ -198,7 +229,7 @@ impl ArtifactContent {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List { name } => session.print_list(&ARTIFACTS, &artifacts(&node, name)?),
+            Self::List { name } => session.print_list(&ARTIFACTS, &artifacts(&node, name, "")?),
             Self::Show { name } => {
                 session.print_item(&ARTIFACT, &node.read(&format!("{}?with_label=true", artifact(name)?))?)
             }
@@ -263,9 +294,13 @@ fn platforms(artifact: &ArtifactInfo) -> String {
 }
 
 /// The artifacts of a repository. The API lists none for a misspelt name, which is an error here.
-fn artifacts<T: DeserializeOwned + PartialEq>(node: &Connection, name: &str) -> Result<Vec<Received<T>>, Failure> {
+fn artifacts<T: DeserializeOwned + PartialEq>(
+    node: &Connection,
+    name: &str,
+    query: &str,
+) -> Result<Vec<Received<T>>, Failure> {
     let path = repository(name)?;
-    let all = node.read_all(&format!("{path}/artifacts"))?;
+    let all = node.read_all(&format!("{path}/artifacts{query}"))?;
     match all.is_empty().then(|| node.get::<serde_json::Value>(&path)) {
         Some(Err(failure)) if failure.code == Code::NotFound => Err(failure),
         _ => Ok(all),
@@ -285,23 +320,21 @@ pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, F
         let why = if node.is_for_another_site() { "another site answers" } else { "you may not pull here" };
         session.terminal.warn(&format!("{why}, so only the first tags of each image are shown"));
     }
-    session.print_list(&TAGS, &tags)
+    session.print(&listing(&TAGS, &tags), &Vec::from_iter(tags.iter().map(|row| &row.tag)))
 }
 
 /// Returns a repository's tags by name, and whether the list is complete. The artifact list has only the first tags of
 /// each artifact and omits referrers, so the rest come from the registry's tag list, if the caller may read it.
-fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Failure> {
-    /// The tags of an artifact, each with its own JSON.
-    #[derive(PartialEq, Deserialize)]
-    struct Tagged {
-        tags: Vec<Received<Tag>>,
-    }
+fn tags(node: &Connection, name: &str) -> Result<(Vec<ListedTag>, bool), Failure> {
     let path = format!("{}/artifacts", repository(name)?);
-    let mut tags = BTreeMap::new();
-    let named = |tag: Received<Tag>| (tag.name.clone(), tag);
-    for artifact in artifacts::<Tagged>(node, name)? {
-        tags.extend(artifact.typed.tags.into_iter().map(named));
+    let (mut images, mut first_tags) = (BTreeMap::new(), Vec::new());
+    for Received { typed: mut image, .. } in artifacts::<TaggedImage>(node, name, "?with_scan_overview=true")? {
+        first_tags.append(&mut image.tags);
+        images.insert(image.id, image);
     }
+    let named =
+        |tag: Received<Tag>| (tag.name.clone(), ListedTag { image: images.get(&tag.artifact_id).cloned(), tag });
+    let mut tags = BTreeMap::from_iter(first_tags.into_iter().map(named));
     let names = match names(node, name) {
         Err(failure) if failure.code == Code::Denied || node.is_for_another_site() => {
             return Ok((tags.into_values().collect(), false));
@@ -369,7 +402,7 @@ pub(super) fn statistics(session: &mut Session<'_>, node: &Connection) -> Result
 mod tests {
     use super::super::connection::tests::canned;
     use super::*;
-    use crate::typed::{answer_of, listing};
+    use crate::typed::answer_of;
 
     #[test]
     fn an_artifact_is_copied_by_its_whole_name() {
@@ -389,7 +422,7 @@ mod tests {
         let (page, end) = (r#"{"tags":["a","b","c","d"]}"#, r#"{"tags":[]}"#);
         let more = format!("[{b},{c}]");
         let (node, client) = canned(&[(200, &artifacts), (200, page), (200, end), (200, &more), (404, "{}")]);
-        let listed: Vec<_> = tags(&node, "team/x").unwrap().0.iter().map(|tag| tag.name.clone()).collect();
+        let listed: Vec<_> = tags(&node, "team/x").unwrap().0.iter().map(|row| row.tag.name.clone()).collect();
         assert_eq!(listed, ["a", "b", "c"]);
         let asked = client.asked.lock().clone();
         assert_eq!(asked[2], "GET /v2/team/x/tags/list?n=1000&last=d");
@@ -414,6 +447,18 @@ mod tests {
         assert!(client.asked.lock()[0].contains("scope=g"));
         let (node, _) = canned(&[(200, "[]")]);
         assert_eq!(labelled(true).id(&node).unwrap_err().code, Code::NotFound);
+    }
+
+    #[test]
+    fn only_a_complete_scan_has_no_findings() {
+        for (scan, text) in [
+            (json!({ "scan_status": "Running" }), "unknown"),
+            (json!({ "summary": { "total": 0 }, "complete_percent": 100 }), "no findings"),
+            (json!({ "summary": { "total": 0 }, "complete_percent": 50 }), "no findings, incomplete"),
+            (json!({ "summary": { "total": 2 }, "complete_percent": 100, "severity": "High" }), "high"),
+        ] {
+            assert_eq!(scan_result(Some(&answer_of(&scan))), text);
+        }
     }
 
     #[test]

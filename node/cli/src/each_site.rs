@@ -14,7 +14,7 @@ use crate::failure::{Code, Failure};
 use crate::format::count;
 use crate::plain::line;
 use crate::terminal::{Format, Terminal};
-use crate::{Global, Session};
+use crate::{Global, Session, screen};
 
 /// The most output that is kept of one site.
 const MAX_OUTPUT: usize = 64 << 20;
@@ -108,10 +108,10 @@ fn for_each(
                 Box::new(output.clone()),
                 Box::new(io::stderr()),
             );
-            command(
-                &mut Session { host: session.host, global: &global, terminal, warnings: session.warnings.clone() },
-                name,
-            )
+            let mut session =
+                Session { host: session.host, global: &global, terminal, warnings: session.warnings.clone() };
+            let width = screen::current_width().map(|width| width.saturating_sub(name.len() + ": ".len()));
+            screen::with_width(width, || command(&mut session, name))
         };
         let (exit, error) = match outcome {
             Err(failure) if failure.code.exit() == Exit::Usage => return Err(failure),

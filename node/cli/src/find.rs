@@ -8,13 +8,17 @@ use serde_json::json;
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::findings::Findings;
 use super::format::{count, table};
 use super::plain::line;
+use super::terminal::Format;
 use super::transport::{API, segment};
+
+const NOTHING: &str = "nothing was found\n";
 
 /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
 ///
-/// All terms must apply. Without arguments, lists your saved searches.
+/// All terms must apply. A CVE or GHSA id lists the affected images. Without arguments, lists your saved searches.
 #[derive(Debug, Args)]
 pub(super) struct Find {
     /// Words, or project:NAME, type:TYPE, tag:PART, label:NAME, annotation:KEY=PART.
@@ -52,7 +56,7 @@ fn text(named: Option<&SearchResult>, found: &SearchMatches) -> String {
         rows.extend(others.map(|name| vec![name, "repository".into()]));
     }
     rows.extend(found.repositories.iter().map(repository).chain(found.artifacts.iter().map(artifact)));
-    if rows.is_empty() { "nothing was found\n".into() } else { table(&["NAME", "TYPE", "DETAILS"], &rows) }
+    if rows.is_empty() { NOTHING.into() } else { table(&["NAME", "TYPE", "DETAILS"], &rows) }
 }
 
 impl Find {
@@ -75,6 +79,15 @@ impl Find {
             return Ok(Exit::Ok);
         }
         let q = terms.join(" ");
+        let is_listed = session.global.output == Format::Table && self.save.is_none();
+        if let Some(findings) = Findings::of_id(&q).filter(|_| is_listed) {
+            match findings.run(session) {
+                Err(failure) if failure.code == Code::Denied => session.terminal.warn(&format!(
+                    "scan results were not searched: portolan artifact vulnerabilities --cve {q} --project PROJECT"
+                )),
+                outcome => drop(outcome?),
+            }
+        }
         // Harbor's search adds projects, and also answers callers whom the full search refuses.
         let named = (terms.len() == 1)
             .then(|| node.read::<SearchResult>(&format!("{API}/search?q={}", segment(&q))))
@@ -93,7 +106,10 @@ impl Find {
         if let Some(name) = &self.save {
             node.put(&format!("{saved}/{}", segment(name)), &json!({ "q": q }))?;
         }
-        session.terminal.answer(&text(named.as_deref(), &found), &data)?;
+        let text = text(named.as_deref(), &found);
+        if text != NOTHING || !is_listed || Findings::of_id(&q).is_none() {
+            session.terminal.answer(&text, &data)?;
+        }
         if found.more || found.partial {
             session.terminal.warn("the list is not complete: add a term, such as project:NAME");
         }

@@ -71,6 +71,23 @@ fn term(text: &str) -> Result<String, &'static str> {
 }
 
 impl Findings {
+    /// The search of all images for a vulnerability, if `text` is its id.
+    pub(super) fn of_id(text: &str) -> Option<Self> {
+        let (kind, rest) = text.split_once('-')?;
+        let (kind, is_plain) = (kind.to_uppercase(), rest.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'));
+        let is_id = matches!((&*kind, rest.split('-').count()), ("CVE", 2) | ("GHSA", 3)) && is_plain;
+        let cve = Some(format!("{kind}-{rest}"));
+        is_id.then_some(Self {
+            image: None,
+            project: None,
+            cve,
+            severity: None,
+            fixable: false,
+            package: None,
+            limit: 500,
+        })
+    }
+
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         let (mut terms, mut project, mut has_gaps) = (Vec::new(), self.project.as_deref(), false);

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::plain::{cell, width};
+use super::screen;
 
 /// The maximum width of a cell, enough for an image with its digest. `--output json` has the full value.
 const WIDEST: usize = 120;
@@ -18,18 +19,25 @@ const LAST: usize = 2000;
 #[must_use]
 pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
-    columns(&[std::slice::from_ref(&headings), rows].concat())
+    aligned(&[std::slice::from_ref(&headings), rows].concat(), true)
 }
 
 /// Formats rows without headings. Cells are escaped by [`plain`](super::plain).
 #[must_use]
 pub fn columns(rows: &[Vec<String>]) -> String {
+    aligned(rows, false)
+}
+
+fn aligned(rows: &[Vec<String>], has_headings: bool) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or_default();
     let most = |column: usize| if column + 1 == count { LAST } else { WIDEST };
     let shown = |row: &Vec<String>| -> Vec<_> {
         row.iter().enumerate().map(|(column, text)| cell(text, most(column)).into_owned()).collect()
     };
     let rows: Vec<Vec<String>> = rows.iter().map(shown).collect();
+    if let Some(limit) = screen::current_width() {
+        return screen::fit(&rows, has_headings, limit);
+    }
     let widest = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| width(cell)).max();
     let widths: Vec<usize> = (0..count).map(|column| widest(column).unwrap_or_default()).collect();
     let mut out = String::new();

@@ -64,6 +64,7 @@ mod robot;
 mod role;
 mod rollout;
 mod scan;
+mod screen;
 mod secret;
 mod security;
 mod serve;
@@ -185,6 +186,9 @@ pub struct Global {
     /// Output format.
     #[arg(long, short, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
+    /// At a terminal, print every row and column unwrapped, as into a pipe.
+    #[arg(long, global = true)]
+    wide: bool,
     /// Do not print progress on stderr.
     #[arg(long, short, global = true)]
     quiet: bool,
@@ -442,7 +446,8 @@ pub fn main(host: &CommandHost) -> ExitCode {
         cli.global.password = password;
     }
     let terminal = Terminal::standard(cli.global.output, cli.global.quiet);
-    run(&cli, host, terminal).into()
+    let width = screen::of_stdout().filter(|_| !cli.global.wide && cli.global.output == Format::Table);
+    screen::with_width(width, || run(&cli, host, terminal)).into()
 }
 
 /// Runs one command.

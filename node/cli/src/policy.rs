@@ -1,5 +1,6 @@
 //! `portolan replication policy plan|history|rollback`, the dry run of `create` and `edit`, and `portolan why stored`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::Received;
@@ -7,6 +8,7 @@ use api_types::jobs::JobState;
 use api_types::placement::{
     HeldState, PlannedImage, PlannedSite, PolicyFieldChange, PolicyPlan, PolicyVersion, WhyHeld, WhyHeldAt,
 };
+use api_types::replication_status::ReplicationStatus;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use serde_json::{Value, json};
 
@@ -18,6 +20,7 @@ use crate::format::{bytes, count};
 use crate::governed::Collection;
 use crate::job::{JOBS, until_ended};
 use crate::plain::line;
+use crate::terminal::Format;
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, when};
 
@@ -82,16 +85,31 @@ impl PolicyCommand<'_> {
             ("edit", Some(name)) if self.has(DRY_RUN) => {
                 self.plan(session, &json!({ "id": self.policies.id(name)?, "policy": body()? }))
             }
-            ("list", _) if self.project.is_none() => {
-                let hint = "Policies of the whole mesh only. For a project's: portolan replication policy list --project PROJECT";
-                session.terminal.progress(hint);
-                return Ok(None);
-            }
+            ("list", _) if self.project.is_none() => self.list_all(session),
             ("history", Some(name)) => session.print_list(&VERSIONS, &self.versions(name)?),
             ("rollback", Some(name)) => self.roll_back(session, name),
             _ => return Ok(None),
         }
         .map(Some)
+    }
+
+    /// Lists the policies of the mesh and of all projects. JSON has those of the mesh, whose names the other verbs take.
+    fn list_all(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let own = self.policies.list()?;
+        let mut all = own.clone();
+        let status = (session.global.output == Format::Table)
+            .then(|| self.node.get::<ReplicationStatus>(&format!("{API}/mesh/replication-status")).ok());
+        let Some(status) = status.flatten() else {
+            session.terminal.progress("Policies of the whole mesh only. For a project's, add --project PROJECT.");
+            return session.show_list(self.policies.columns(), &own);
+        };
+        for project in status.policies.into_iter().filter_map(|it| it.project).collect::<BTreeSet<_>>() {
+            for mut policy in self.policies.in_project(&project)?.list()? {
+                policy["project"] = json!(project);
+                all.push(policy);
+            }
+        }
+        session.show_list(&[self.policies.columns(), &[("PROJECT", "/project")]].concat(), &all)
     }
 
     fn has(&self, flag: &str) -> bool {

@@ -10,13 +10,13 @@ use base::config::Period;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use http::{Method, StatusCode};
 
-use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::{bytes, count, moment, period, table};
 use crate::plain::line;
 use crate::transport::{API, segment};
+use crate::{Session, screen};
 
 const STATUS: &str = "status";
 const RUN: &str = "run";
@@ -232,9 +232,14 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
         return "there are no replication policies: `portolan replication policy create --help` shows how to make one\n".into();
     }
     let all = || status.policies.iter().flat_map(|policy| policy.sites.iter().map(move |site| (policy, site)));
-    let rows: Vec<_> = all().map(|(policy, site)| row(policy, site)).collect();
-    let mut text =
-        table(&["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
+    let mut listed = Vec::from_iter(all().filter(|(policy, site)| !screen::is_brief() || !is_done(policy, site)));
+    listed.sort_by_key(|(policy, site)| (is_done(policy, site), !site.state.is_failure(), has_answered(site)));
+    let rows = Vec::from_iter(listed.iter().map(|(policy, site)| row(policy, site)));
+    let mut text = summary(status, is_done);
+    if !rows.is_empty() {
+        text.push('\n');
+        text += &table(&["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
+    }
     for (policy, site) in all().filter(|(_, site)| site.last_error.is_some() || !site.lagging.is_empty()) {
         let missing = match site.wanted.saturating_sub(site.held) {
             0 => "images".to_owned(),
@@ -258,7 +263,11 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
             let _ = writeln!(text, "  {}", line(error));
         }
     }
-    text.push('\n');
+    text
+}
+
+fn summary(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSite) -> bool) -> String {
+    let mut text = String::new();
     for policy in &status.policies {
         let (done, all) = (policy.sites.iter().filter(|site| is_done(policy, site)).count(), policy.sites.len());
         let is_idle = policy.sites.iter().all(|site| is_up_to_date(site) && site.wanted == 0);

@@ -20,6 +20,8 @@ A command acts on the node of this machine, as its operator, through the socket 
 from `--password-file` (`-`: stdin) or the variable `PORTOLAN_PASSWORD`, never from a flag.
 
 Data goes to stdout: tables for people, `--output json` for programs. Progress, warnings and errors go to stderr.
+At a terminal, tables fit its width, and `status`, `doctor`, `mesh sites` and `replication policy status` leave out what is
+healthy or rarely needed. A pipe and `--wide` get everything.
 `NO_COLOR` is respected. An error has a stable code, its cause in one line, and a suggested next step; with
 `--output json` it is `{\"error\":{\"code\",\"cause\",\"next\"}}`.
 

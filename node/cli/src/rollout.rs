@@ -17,7 +17,7 @@ use crate::Session;
 use crate::connection::{Connection, decode};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::format::{ago, bytes, count, moment, table};
+use crate::format::{ago, bytes, count, moment, period, table};
 use crate::plain::line;
 use crate::policy_status::{ANSWER, MinSites};
 use crate::transport::{API, segment};
@@ -145,12 +145,18 @@ fn row(site: &RolloutSite, now: Timestamp) -> Vec<String> {
     let until = site.until.map(|until| format!("until {}", moment(until)));
     let own = site.override_digest.as_ref().map(|digest| format!("a tag override gives it {digest:.19}"));
     let as_of = site.as_of.map(|at| format!("last report {}", ago(now, at)));
+    let speed = site.bytes_per_second.map(|rate| {
+        let age = site.as_of.map_or(Duration::ZERO, |at| now.since(at));
+        let total = site.missing_bytes.and_then(|missing| missing.checked_div(rate)).map(Duration::from_secs);
+        let left = total.and_then(|total| total.checked_sub(age)).map(|left| format!(", about {} left", period(left)));
+        format!("{}/s{}", bytes(rate), left.unwrap_or_default())
+    });
     vec![
         site.site.clone(),
         word_of(&site.state),
         site.missing_bytes.map_or_else(|| "unknown".into(), bytes),
         site.last_contact.map_or_else(|| "unknown".into(), |at| ago(now, at)),
-        [own, site.reason.clone(), until, as_of].into_iter().flatten().collect::<Vec<_>>().join(", "),
+        [own, site.reason.clone(), speed, until, as_of].into_iter().flatten().collect::<Vec<_>>().join(", "),
     ]
 }
 

@@ -86,12 +86,14 @@ fn screen(
     rows.extend(coming.lines().map(|line| row("", line.into())));
     rows.push(row("content", content(status)));
     rows.extend(status.disk.content.iter().flat_map(|usage| by_reason(usage, now)));
-    rows.extend([
-        row("uploads", format!("{} open", status.uploads)),
-        row("gc", last(status.gc.as_ref(), now, |report| gc_text(report, false))),
-        row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
-        row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
-    ]);
+    if !wrong.is_empty() || !crate::screen::is_brief() {
+        rows.extend([
+            row("uploads", format!("{} open", status.uploads)),
+            row("gc", last(status.gc.as_ref(), now, |report| gc_text(report, false))),
+            row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
+            row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
+        ]);
+    }
     rows.extend(status.workers.iter().filter_map(|status| worker(status, now)));
     rows.extend(status.uplink.iter().flat_map(uplink));
     rows.extend(super::doctor::storage::rows(status, mesh.has_other_sites(), now));

@@ -105,7 +105,7 @@ pub(super) fn absent(what: &str, name: &str) -> Failure {
 }
 
 /// A heading and the field under it.
-pub(super) type Column = (&'static str, &'static str);
+pub(crate) type Column = (&'static str, &'static str);
 
 /// Objects as rows.
 pub(super) fn rows(of: &[Column], objects: &[Value]) -> String {

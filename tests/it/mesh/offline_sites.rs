@@ -84,7 +84,7 @@ fn an_offline_site_is_named_everywhere_and_passes_no_wait() {
     push::image(&hub.admin(), "shop/till", "v1", "first");
     waits(&hub, "releases --wait --timeout 2m", 0, "2 of 2 sites");
     until_agreed(&hub, 3, &[], SOON);
-    assert!(cli(&hub, "policy list").everything().contains("portolan replication policy list --project PROJECT"));
+    assert!(cli(&hub, "policy list").stdout().contains("releases"));
 
     far.stop();
     until_agreed(&hub, 3, &["store-2"], SOON);

@@ -26,7 +26,8 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::Failure;
-use super::format::columns;
+use super::format::{columns, count};
+use super::screen;
 use super::terminal::{Terminal, Tone};
 use super::transport::API;
 use checks::{Check, State};
@@ -60,22 +61,29 @@ fn exit(checks: &[NodeCheck]) -> Exit {
 }
 
 fn text(checks: &[NodeCheck], terminal: &Terminal) -> String {
-    let (mut words, mut rows) = (Vec::new(), Vec::new());
-    for check in checks {
-        words.push(match check.state {
-            State::Ok => terminal.word(Tone::Good, "ok  "),
-            State::Warn => terminal.word(Tone::Doubtful, "warn"),
-            State::Fail => terminal.word(Tone::Bad, "fail"),
-        });
-        rows.push(vec![check.name.clone(), check.cause.clone()]);
-        let fix = check.fix.as_ref().map(|fix| format!("fix: {fix}"));
-        for line in check.effect.iter().chain(&fix) {
-            words.push(" ".repeat(4));
-            rows.push(vec![String::new(), line.clone()]);
-        }
+    let mut shown = Vec::from_iter(checks);
+    if screen::is_brief() {
+        shown.retain(|check| check.state != State::Ok);
+        shown.sort_by_key(|check| check.state != State::Fail);
     }
-    // Add the state words after alignment: their colour codes have length but no width.
-    words.iter().zip(columns(&rows).lines()).map(|(word, line)| format!("{word}  {line}\n")).collect()
+    let words =
+        [(State::Ok, Tone::Good, "ok  "), (State::Warn, Tone::Doubtful, "warn"), (State::Fail, Tone::Bad, "fail")];
+    let mut rows = Vec::new();
+    for check in &shown {
+        let word = words.iter().filter(|(state, ..)| *state == check.state).map(|(.., word)| *word).collect();
+        rows.push(vec![word, check.name.clone(), check.cause.clone()]);
+        let fix = check.fix.as_ref().map(|fix| format!("fix: {fix}"));
+        rows.extend(check.effect.iter().chain(&fix).map(|line| vec![String::new(), String::new(), line.clone()]));
+    }
+    // Add the colours after alignment: their codes have length but no width.
+    let coloured = |line: &str| {
+        let first =
+            words.iter().find_map(|(_, tone, word)| Some(terminal.word(*tone, word) + line.strip_prefix(word)?));
+        format!("{}\n", first.as_deref().unwrap_or(line))
+    };
+    let passed = (checks.len() - shown.len()) as u64;
+    let summary = (passed > 0).then(|| format!("{} passed; --wide lists all\n", count(passed, "check", "checks")));
+    columns(&rows).lines().map(coloured).chain(summary).collect()
 }
 
 #[cfg(test)]
@@ -101,6 +109,10 @@ warn  clock   late
               tokens fail
               fix: set it
 ";
-        assert_eq!(text(&report(checks.into()).checks, &terminal), expected);
+        let checks = report(checks.into()).checks;
+        assert_eq!(text(&checks, &terminal), expected);
+        let brief =
+            "warn  clock  late\n             tokens fail\n             fix: set it\n1 check passed; --wide lists all\n";
+        assert_eq!(screen::with_width(Some(100), || text(&checks, &terminal)), brief);
     }
 }

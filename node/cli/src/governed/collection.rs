@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::connection::{Connection, SHORT};
 use crate::failure::{Code, Failure};
-use crate::transport::{API, number, project as project_path, segment};
+use crate::transport::{API, Column, number, project as project_path, segment};
 
 /// The items of one kind in one project, or in the system.
 pub(crate) struct Collection<'a> {
@@ -38,6 +38,15 @@ impl<'a> Collection<'a> {
 
     pub(crate) fn labels(node: &'a Connection, project: Option<&'a str>) -> Result<Self, Failure> {
         Self::open(node, LabelKind::SPEC, project)
+    }
+
+    /// The items of the same kind in a project.
+    pub(crate) fn in_project<'b>(&'b self, project: &'b str) -> Result<Collection<'b>, Failure> {
+        Collection::open(self.node, self.spec, Some(project))
+    }
+
+    pub(crate) fn columns(&self) -> &'static [Column] {
+        self.spec.commands.as_ref().map_or(&[], |commands| commands.columns)
     }
 
     /// A command line for these items, to suggest after an error.

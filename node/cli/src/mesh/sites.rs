@@ -10,12 +10,12 @@ use site::SiteFilter;
 
 use super::editing::{label_list, project_list};
 use super::overview::{lag, last_error, overview};
-use crate::Session;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::{count, moment, period};
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
+use crate::{Session, screen};
 
 const SITES: [Field<ListedSite>; 10] = [
     ("SITE", |site| site.overview.site.clone()),
@@ -32,6 +32,17 @@ const SITES: [Field<ListedSite>; 10] = [
     ("ERROR", errors),
 ];
 
+/// The columns at a terminal.
+const BRIEF: [Field<ListedSite>; 7] = [
+    SITES[0],
+    SITES[1],
+    SITES[2],
+    SITES[3],
+    ("LAG", |site| or_empty(lag(&site.overview).filter(|lag| *lag > 0).map(|lag| period(Duration::from_secs(lag))))),
+    SITES[7],
+    SITES[9],
+];
+
 #[derive(Debug, Args)]
 pub(crate) struct Sites {
     /// Only these sites, such as tier=store or 'shop-*'.
@@ -45,7 +56,8 @@ pub(crate) struct Sites {
     /// Only sites whose replication is in this state.
     #[arg(long, value_name = "STATE", value_parser = ["complete", "behind", "failing", "unknown", "none"])]
     replication: Option<String>,
-    /// Sort by name, state, version, last-contact, missing or disk. A leading - reverses the order.
+    /// Sort by name, state, version, last-contact, missing or disk. A leading - reverses the order. Default at a
+    /// terminal: the worst first.
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     sort: Option<String>,
 }
@@ -69,15 +81,30 @@ impl Sites {
         let path = format!("{API}/mesh/site-list?{}", query.join("&"));
         match node.read::<SiteList>(path.trim_end_matches('?')) {
             Ok(list) if list.sites.is_empty() => session.print("No site matches.\n", &list.json["sites"]),
-            Ok(list) => session.print(&listing(&SITES, &list.sites), &list.json["sites"]),
+            Ok(list) => session.print(&self.text(&list.sites), &list.json["sites"]),
             // A node before 0.4 has only the overview.
             Err(failure) if failure.code == Code::NotFound && query.is_empty() => {
                 let mesh = overview(&node)?;
                 let sites: Vec<_> = mesh.sites.iter().cloned().map(ListedSite::from).collect();
-                session.print(&listing(&SITES, &sites), &mesh.json["sites"])
+                session.print(&self.text(&sites), &mesh.json["sites"])
             }
             Err(failure) => Err(failure),
         }
+    }
+
+    fn text(&self, sites: &[ListedSite]) -> String {
+        if !screen::is_brief() {
+            return listing(&SITES, sites);
+        }
+        let shows_removed = sites.iter().all(|site| site.state == SiteState::Removed);
+        let mut shown = Vec::from_iter(sites.iter().filter(|site| shows_removed || site.state != SiteState::Removed));
+        if self.sort.is_none() {
+            shown.sort_by_cached_key(|site| {
+                let is_online = site.state == SiteState::Online;
+                (is_online, site.replication.state.min(Replication::Complete), errors(site).is_empty())
+            });
+        }
+        listing(&BRIEF, shown)
     }
 }
 
@@ -107,4 +134,31 @@ fn errors(ListedSite { overview: site, report, .. }: &ListedSite) -> String {
         .filter(|text| !text.is_empty())
         .collect::<Vec<_>>()
         .join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_lists_the_worst_first_and_no_removed_site() {
+        let site = |(name, state, replication): (&str, _, _)| {
+            let labels = [("https".to_owned(), "long.".repeat(20))].into();
+            let mut site = ListedSite::from(SiteOverview { site: name.into(), labels, ..SiteOverview::default() });
+            (site.state, site.replication.state) = (state, replication);
+            site
+        };
+        let sites = [
+            ("a", SiteState::Online, Replication::Complete),
+            ("b", SiteState::Removed, Replication::None),
+            ("c", SiteState::Online, Replication::Failing),
+            ("d", SiteState::Offline, Replication::Unknown),
+        ]
+        .map(site);
+        let command = Sites { selector: None, state: None, runs: None, replication: None, sort: None };
+        for (width, order) in [(Some(120), "Sdca"), (None, "Sabcd")] {
+            let text = screen::with_width(width, || command.text(&sites));
+            assert_eq!(text.lines().map(|line| &line[..1]).collect::<String>().replace(' ', ""), order, "{text}");
+        }
+    }
 }

@@ -115,6 +115,7 @@ impl Evidence {
             reason: reason.map(|reason| format!("{reason}{doubt}")),
             last_contact: site.last_contact,
             missing_bytes: self.missing_bytes(state),
+            bytes_per_second: report.filter(|_| state == State::Copying).and_then(|it| it.bytes_per_second),
             until: report.filter(|it| state == State::Waiting && it.activity.is_some()).and_then(|it| it.until),
             as_of: report.filter(|_| matches!(self.answer, Answer::NotAsked | Answer::TimedOut)).map(|it| it.at),
         }

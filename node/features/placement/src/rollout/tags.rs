@@ -44,6 +44,7 @@ fn to_row(site: TagSite) -> RolloutSite {
         reason,
         last_contact,
         missing_bytes,
+        bytes_per_second: None,
         until: None,
         as_of,
     }

@@ -85,6 +85,7 @@ pub(crate) struct ImageReport {
     pub(crate) activity: Option<State>,
     pub(crate) until: Option<Timestamp>,
     pub(crate) pending_bytes: Option<u64>,
+    pub(crate) bytes_per_second: Option<u64>,
     pub(crate) error: Option<String>,
 }
 
@@ -245,6 +246,7 @@ impl LastReports {
             activity: is_queued.then_some(last.figures.state),
             until: last.figures.until,
             pending_bytes: lagging.map(|it| it.pending_bytes).filter(|bytes| *bytes > 0),
+            bytes_per_second: last.figures.eta_seconds.and_then(|eta| last.figures.pending_bytes.checked_div(eta)),
             error: lagging.and_then(|it| it.error.clone()),
         })
     }

@@ -28,7 +28,9 @@ impl Placement {
             // A report from before an image got a tag does not count for that tag.
             let shares = work.shares.values().filter(|share| is_shown(&share.scope));
             let tagged = shares.filter_map(|share| share.held.values().max()).max();
-            let progress = json!([figures.state, figures.wanted, figures.held, lagging, stored, tagged]);
+            // A long download is reported once its rate is known, and whenever its time left has halved or doubled.
+            let eta = figures.eta_seconds.and_then(|seconds| (seconds / 30).checked_ilog2());
+            let progress = json!([figures.state, figures.wanted, figures.held, lagging, stored, tagged, eta]);
             Some((fingerprint(&json!([key, work.policy().updated, progress])), *key, report))
         });
         reports.collect()
