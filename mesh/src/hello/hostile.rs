@@ -90,7 +90,7 @@ async fn sites_of_a_mesh_meet() {
         let (ours, theirs) = (host(network, Versions::OURS, Guards::default()), site(Guards::default()));
         let (ours, theirs) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));
         let (ours, theirs) = (ours.unwrap(), theirs.unwrap());
-        assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 3, 3));
+        assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 4, 4));
         assert_eq!((theirs.grant, theirs.received), (Some(grant), None));
         assert_eq!(theirs.chain.len(), if under.is_some() { 2 } else { 1 });
         // Now each may begin exchanges.

@@ -14,7 +14,7 @@ use crate::{Session, status};
 
 /// The host and the rest of `HOST/PROJECT/REPOSITORY`.
 fn split(name: &str) -> Option<(&str, &str)> {
-    let (host, rest) = name.strip_prefix("https://").unwrap_or(name).split_once('/')?;
+    let (host, rest) = name.split_once("://").map_or(name, |(_, rest)| rest).split_once('/')?;
     ((host.contains(['.', ':']) || host == "localhost") && rest.contains('/')).then_some((host, rest))
 }
 

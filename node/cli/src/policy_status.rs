@@ -232,14 +232,14 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
         return "there are no replication policies: `portolan replication policy create --help` shows how to make one\n".into();
     }
     let all = || status.policies.iter().flat_map(|policy| policy.sites.iter().map(move |site| (policy, site)));
-    let mut listed = Vec::from_iter(all().filter(|(policy, site)| !screen::is_brief() || !is_done(policy, site)));
-    listed.sort_by_key(|(policy, site)| (is_done(policy, site), !site.state.is_failure(), has_answered(site)));
-    let rows = Vec::from_iter(listed.iter().map(|(policy, site)| row(policy, site)));
-    let mut text = summary(status, is_done);
-    if !rows.is_empty() {
-        text.push('\n');
-        text += &table(&["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
+    let (mut listed, is_brief) = (Vec::from_iter(all()), screen::is_brief());
+    if is_brief {
+        listed.retain(|(policy, site)| !is_done(policy, site));
+        listed.sort_by_key(|(_, site)| (!site.state.is_failure(), has_answered(site)));
     }
+    let rows = Vec::from_iter(listed.iter().map(|(policy, site)| row(policy, site)));
+    let headings = ["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"];
+    let mut text = if is_brief && rows.is_empty() { String::new() } else { table(&headings, &rows) };
     for (policy, site) in all().filter(|(_, site)| site.last_error.is_some() || !site.lagging.is_empty()) {
         let missing = match site.wanted.saturating_sub(site.held) {
             0 => "images".to_owned(),
@@ -263,7 +263,11 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
             let _ = writeln!(text, "  {}", line(error));
         }
     }
-    text
+    match (is_brief, summary(status, is_done)) {
+        (true, summary) if text.is_empty() => summary,
+        (true, summary) => format!("{summary}\n{text}"),
+        (false, summary) => format!("{text}\n{summary}"),
+    }
 }
 
 fn summary(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSite) -> bool) -> String {

@@ -37,14 +37,14 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
         wrong.push("can't renew its HTTPS certificate".into());
     }
-    let mut text = screen(&status, https.as_ref(), (&wrong, &site.typed), now, &session.terminal);
     let groups = super::problem::ask(&connection).map(|all| all.typed.groups).unwrap_or_default();
     let (all, acknowledged) = groups.iter().fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
-    if all > 0 {
-        text += &format!("problems  {} open, {acknowledged} acknowledged: portolan problem list\n", all - acknowledged);
-    } else if status.cluster.as_ref().is_some_and(|cluster| cluster.leader.is_none()) {
-        text += "problems  unknown without a leader\n";
-    }
+    let problems = if all > 0 {
+        Some(format!("{} open, {acknowledged} acknowledged: portolan problem list", all - acknowledged))
+    } else {
+        status.cluster.as_ref().filter(|cluster| cluster.leader.is_none()).map(|_| "unknown without a leader".into())
+    };
+    let text = screen(&status, https.as_ref(), (&wrong, &site.typed, problems), now, &session.terminal);
     let text = commands_at(&text, session.global.site.as_deref());
     let (https, since) = (&site.json["https"], site.cut_off_since);
     session
@@ -63,7 +63,7 @@ pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
 fn screen(
     status: &NodeStatus,
     https: Option<&Check>,
-    (wrong, mesh): (&[String], &MeshOverview),
+    (wrong, mesh, problems): (&[String], &MeshOverview, Option<String>),
     now: Timestamp,
     terminal: &Terminal,
 ) -> String {
@@ -113,6 +113,7 @@ fn screen(
         rows.push(row(check.name, check.cause));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
     }
+    rows.extend(problems.map(|text| row("problems", text)));
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
 }
@@ -124,7 +125,8 @@ fn site(status: &NodeStatus, mesh: &MeshOverview) -> String {
         (false, _) => Some(format!("connected to {}", ::site::some(linked.into_iter()))),
         (true, has_others) => has_others.then(|| "not connected".into()),
     };
-    Vec::from_iter([mesh.site.clone()].into_iter().chain(connection).chain(status.client_url.clone())).join(", ")
+    Vec::from_iter([mesh.site.clone()].into_iter().chain(connection)).join(", ")
+        + &status.client_url.as_ref().map(|url| format!("; serves {url}")).unwrap_or_default()
 }
 
 /// The stored bytes by their reason to stay, and the age of an old count.
@@ -287,7 +289,7 @@ mod tests {
     fn one_screen_says_it_all() {
         let (terminal, ..) = captured(Format::Table, false);
         let mesh = MeshOverview::default();
-        let shown = screen(&healthy(), None, (&[], &mesh), Timestamp(7_200_000), &terminal);
+        let shown = screen(&healthy(), None, (&[], &mesh, None), Timestamp(7_200_000), &terminal);
         let expected = "\
 node      ok
 version   0.1.0, up 2h
@@ -302,7 +304,7 @@ snapshot  60m ago
 ";
         assert_eq!(shown, expected);
         let away = NodeStatus { other_sites: vec!["shop-2 is offline, last contact 4 min ago".into()], ..healthy() };
-        let shown = screen(&away, None, (&degraded(&away), &mesh), Timestamp(0), &terminal);
+        let shown = screen(&away, None, (&degraded(&away), &mesh, None), Timestamp(0), &terminal);
         assert!(
             shown.starts_with("node      ok")
                 && shown.ends_with("mesh      shop-2 is offline, last contact 4 min ago\n"),
@@ -310,7 +312,7 @@ snapshot  60m ago
         );
         let status = NodeStatus { unscanned: 2, ..healthy() };
         assert!(
-            screen(&status, None, (&[], &mesh), Timestamp(0), &terminal)
+            screen(&status, None, (&[], &mesh, None), Timestamp(0), &terminal)
                 .contains("scans     2 projects ask for scans, and no site scans")
         );
     }

@@ -85,6 +85,10 @@ fn examine(config: &Config, env: &Environment, max_verified: u64) -> Result<Opti
 fn newer_file(config: &Config, env: &Environment, own: Progress) -> Option<&'static str> {
     let (fs, data) = (&*env.fs, &config.storage.data);
     let _lock = lock(fs, data).ok().filter(|_| config.storage.sync == config::Sync::On)?;
+    // A join begins new metadata beside the old log. Its events go on from the log's last when it is first opened.
+    if own.events == 0 && (pre_join::was_unused(fs, data) || pre_join::is_there(fs, data).ok()?) {
+        return None;
+    }
     if AuditLog::open(Arc::clone(&env.fs), data.join("audit"), Health::new()).is_ok_and(|log| log.last() > own.events) {
         return Some("the audit log");
     }

@@ -75,7 +75,8 @@ pub(super) async fn until_changed(node: &Node, listener: Option<&UnixListener>) 
 async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&str)) -> Result<bool, String> {
     let NodeStorage { config, env, store, secret, .. } = &*node.storage;
     let mut keys = stored_keys(config)?;
-    let mut mesh = mesh_keys(&request.mesh_hosts, request.mesh_port.or_else(|| mesh_port(config)));
+    let present_port = mesh_port(config).filter(|_| !request.mesh_hosts.is_empty());
+    let mut mesh = mesh_keys(&request.mesh_hosts, request.mesh_port.or(present_port));
     keys.extend(mesh.clone());
     let Some(token) = &request.token else {
         keys.extend(https_keys(config, &request.https_hosts, request.https_port));
@@ -85,6 +86,8 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     let membership = store.meta().membership();
     let is_out = site::was_removed(store.meta()) || has_left(store.meta()).map_err(|error| error.to_string())?;
     if membership.root == token.root && !is_out {
+        let site = membership.site().unwrap_or_default();
+        progress(&format!("this node is already the site {site} of that mesh, so the token is not used"));
         keys.extend(https_keys(config, &https_hosts(&membership), request.https_port));
         return store_keys(node, &keys, progress);
     }
@@ -93,11 +96,14 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     } else if pre_join::is_there(&*env.fs, &config.storage.data).map_err(|error| error.to_string())? {
         return Err(MeshStart::Migrating.to_string());
     } else if !request.with_data && !is_unused(node) {
-        return Err("this node has images, projects, accounts or settings: bring them along with --with-data".into());
+        return Err(
+            "this node has images, projects, accounts or settings: add --with-data to migrate its content".into()
+        );
     }
     // The next start must not fail once the token is spent.
     let listen = request.https_port.map(|port| ("http.listen".into(), quoted(&format!("127.0.0.1:{port}"))));
-    check(node, &mesh.clone().into_iter().chain(listen).collect())?;
+    let usual = [("mesh.listen".into(), quoted(USUAL_MESH_LISTEN))];
+    check(node, &usual.into_iter().chain(mesh.clone()).chain(listen).collect())?;
     let joined = decide_join(config, env, secret, &token, Retry::ForApproval, progress).await;
     let membership = joined.map_err(|error| error.to_string())?;
     mesh.extend(https_keys(config, &https_hosts(&membership), request.https_port));
@@ -150,7 +156,10 @@ fn listen_address(hosts: &[String], port: u16) -> SocketAddr {
 }
 
 fn mesh_keys(hosts: &[String], port: Option<u16>) -> Keys {
-    let Some(port) = port.filter(|_| !hosts.is_empty()) else { return Keys::new() };
+    let Some(port) = port else { return Keys::new() };
+    if hosts.is_empty() {
+        return [("mesh.listen".into(), quoted(&format!("0.0.0.0:{port}")))].into();
+    }
     let with_port = |host: &String| match host.parse() {
         Ok(HostPattern::Address(ip, _)) => SocketAddr::new(ip, port).to_string(),
         Ok(HostPattern::Name(_)) | Err(_) => format!("{host}:{port}"),

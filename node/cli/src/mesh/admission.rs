@@ -275,6 +275,9 @@ impl Enrol {
 
 fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize) -> Result<Exit, Failure> {
     let answer = session.connection()?.call::<JoinToken>(&format!("{API}/mesh/{route}"), request, SHORT)?;
+    if crate::screen::is_brief() {
+        session.terminal.progress("On the new machine, as root, run portolan join with this token:");
+    }
     session.done(&line(&answer.token), &answer.json)
 }
 

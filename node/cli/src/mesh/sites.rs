@@ -39,7 +39,11 @@ const BRIEF: [Field<ListedSite>; 7] = [
     SITES[2],
     SITES[3],
     ("LAG", |site| or_empty(lag(&site.overview).filter(|lag| *lag > 0).map(|lag| period(Duration::from_secs(lag))))),
-    SITES[7],
+    ("LABELS", |site| {
+        let mut labels = site.overview.labels.clone();
+        labels.retain(|name, _| name.split('.').next() != Some("https"));
+        label_list(&labels)
+    }),
     SITES[9],
 ];
 
@@ -143,7 +147,7 @@ mod tests {
     #[test]
     fn a_terminal_lists_the_worst_first_and_no_removed_site() {
         let site = |(name, state, replication): (&str, _, _)| {
-            let labels = [("https".to_owned(), "long.".repeat(20))].into();
+            let labels = [("tier".to_owned(), "long.".repeat(20))].into();
             let mut site = ListedSite::from(SiteOverview { site: name.into(), labels, ..SiteOverview::default() });
             (site.state, site.replication.state) = (state, replication);
             site

@@ -124,7 +124,7 @@ pub(super) struct Setup {
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
-    /// Write nothing, and check that the runtime's pulls reach the node. Exits with 7 if one does not.
+    /// Write nothing, and check that the pulls of the running runtime reach the node, whatever --root. Exits with 7 if one does not.
     #[arg(long, conflicts_with = "follow")]
     check: bool,
     /// For --check: a command that pulls the image in its last argument. Default: the runtime's own, or crictl.
@@ -339,7 +339,8 @@ impl Setup {
             (Place::There(server), false) => url_of(&server, session.global),
             (Place::There(server), true) => {
                 let cause = format!("the Docker daemon needs the address of mirror.listen at {server}");
-                Err(Failure::new(Code::Usage, cause).next("--node http://HOST:5005"))
+                Err(Failure::new(Code::Usage, cause)
+                    .next("--ca-fingerprint for the node's own images, or --node http://HOST:5005 for Docker Hub"))
             }
             (Place::Here(data), false) => {
                 let url = told(&data, ADDRESS)?;

@@ -56,6 +56,9 @@ pub(super) struct Join {
     /// Port for HTTPS, if the invitation has --https. Default: 443, or the present port if the node can't have that.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
+    /// Port for other sites, UDP and TCP. Default: 7420.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    mesh_port: Option<u16>,
     /// Migrate this node's images and projects into the mesh. Without this, a node that has any is refused.
     #[arg(long)]
     with_data: bool,
@@ -239,14 +242,21 @@ impl Join {
             if self.token == "-" { read_bounded(std::io::stdin(), Path::new("-"))? } else { self.token.clone() };
         token.parse::<site::invitation::InvitationToken>().map_err(|it| Failure::new(Code::Usage, it.to_string()))?;
         let (token, https_port, with_data) = (Some(token), self.port, self.with_data);
-        let request =
-            SetupRequest { token, mesh_hosts: self.hosts.clone(), https_port, with_data, ..SetupRequest::default() };
+        let request = SetupRequest {
+            token,
+            mesh_hosts: self.hosts.clone(),
+            mesh_port: self.mesh_port,
+            https_port,
+            with_data,
+            ..SetupRequest::default()
+        };
         let node = LocalNode::change(session, |session, node| {
             node.apply(session, &request)?;
             LocalNode::at(node.data.clone())
         })?;
         let state = node.until_serving(session, true)?;
-        let steps = with_data.then(|| ("To follow the migration of its data", "portolan mesh migration".into()));
+        let steps = with_data
+            .then(|| ("Its images return as they are migrated. To follow that", "portolan mesh migration".into()));
         report(session, &state, steps.into_iter().collect())
     }
 }

@@ -92,7 +92,9 @@ pub enum MeshError {
     #[error("no invitation and no enrolment key is called {0:?}: `portolan mesh pending` shows them")]
     NoInvitation(String),
     /// A site of that name exists or is invited.
-    #[error("a site called {0:?} already exists or is invited: choose another name")]
+    #[error(
+        "a site called {0:?} already exists or is invited: choose another name, or cancel the invitation with `portolan mesh withdraw`"
+    )]
     Taken(String),
     /// This node's grant does not allow it.
     #[error("this site is not an authority. Run this at an authority (`portolan mesh sites`)")]

@@ -186,7 +186,7 @@ impl Migration {
     /// Returns the reason that the migration can't start yet.
     async fn is_early(&self) -> Option<String> {
         let Some(member) = self.parts.site.member() else {
-            return Some("this site is not connected to its mesh: set mesh.listen".into());
+            return Some("this site is not connected to its mesh yet (`portolan status`)".into());
         };
         if self.parts.site.is_leaving() {
             return Some("this site is about to leave its mesh".into());
@@ -303,11 +303,12 @@ fn ungoverned(before: &ModelBeforeJoin) -> Vec<String> {
     let robots = snapshot.robots().map(|robot| auth::full_name(snapshot, robot));
     let caches =
         snapshot.projects().filter(|project| project.proxied.is_some()).map(|project| project.name.to_string());
-    let kinds: [(&str, BTreeSet<String>); 4] = [
+    let kinds: [(&str, BTreeSet<String>); 5] = [
         ("users", users.collect()),
         ("groups", groups.collect()),
         ("robots", robots.collect()),
         ("caches", caches.collect()),
+        ("upstreams", snapshot.upstreams().all().map(|upstream| upstream.name.to_string()).collect()),
     ];
     let line = |(kind, names): (&str, BTreeSet<String>)| {
         let shown: Vec<&str> = names.iter().take(20).map(String::as_str).collect();

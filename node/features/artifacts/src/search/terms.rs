@@ -84,11 +84,12 @@ impl SearchTerms {
     pub(super) fn with_image_names(&self) -> Option<Self> {
         let split = |term: &SearchTerm| {
             let SearchTerm::Word(word) = term else { return vec![term.clone()] };
-            let name = word.split_once('@').map_or(&**word, |(name, _)| name);
+            let name = word.split_once("://").map_or(&**word, |(_, rest)| rest);
+            let name = name.split_once('@').map_or(name, |(name, _)| name);
             let with_host = name.split_once('/').filter(|(host, rest)| host.contains(['.', ':']) && rest.contains('/'));
             let path = with_host.map_or(name, |(_, path)| path);
             let (repository, tag) = path.split_once(':').map_or((path, None), |(path, tag)| (path, Some(tag)));
-            if word.contains("://") || repository.is_empty() {
+            if repository.is_empty() {
                 return vec![term.clone()];
             }
             let tag = tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag.into()));
@@ -119,7 +120,7 @@ mod tests {
             ("hq.test:5000/shop/till", Some("shop/till")),
             ("hq.test/shop/till:v2@sha256:ab", Some("shop/till tag:v2")),
             ("shop/till tag:v2", None),
-            ("https://example.org/a/b", None),
+            ("docker://hq.test/shop/till:v2", Some("shop/till tag:v2")),
         ] {
             let meant = meant.map(|text| SearchTerms::parse(text).unwrap());
             assert_eq!(SearchTerms::parse(typed).unwrap().with_image_names(), meant, "{typed}");

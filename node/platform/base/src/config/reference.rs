@@ -17,7 +17,7 @@ A node needs no configuration: without any it listens on the loopback address an
 Values come from six places; the later one wins:
 1. the default, as below, or for a few keys [a value that is set for sites](how-to/from-the-desk.md#configure-sites);
 2. the file `setup` in the data directory, which `portolan init` and `portolan join` write. Its `http` keys do not apply
-   beside `http.tls`, `http.acme` or `http.plain`;
+   beside `http.tls`, `http.acme`, `http.plain`, `http.public_url` or `http.trusted_proxies`;
 3. one TOML file: `--config FILE`, or the variable `PORTOLAN_CONFIG`;
 4. the files `FILE.d/*.toml`, in the order of their names;
 5. environment variables: `PORTOLAN__SECTION__KEY`, two underscores for each dot. A value is read as TOML where it is
