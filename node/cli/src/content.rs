@@ -229,7 +229,9 @@ impl ArtifactContent {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List { name } => session.print_list(&ARTIFACTS, &artifacts(&node, repository_of(name), "")?),
+            Self::List { name } => {
+                session.print_list(&ARTIFACTS, &artifacts(&node, model::TypedImage::parse(name).name, "")?)
+            }
             Self::Show { name } => {
                 session.print_item(&ARTIFACT, &node.read(&format!("{}?with_label=true", artifact(name)?))?)
             }
@@ -312,15 +314,10 @@ fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
     node.post_empty(&format!("{}/artifacts?from={}", repository(to)?, segment(from)))
 }
 
-/// A pasted name without its tag and digest. Only for lists: a deletion must not reach beyond what was typed.
-fn repository_of(name: &str) -> &str {
-    image(name).map_or(name, |(repository, _)| repository_of(repository))
-}
-
 /// The tags of a repository.
 pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
     let node = session.connection()?;
-    let (tags, whole) = tags(&node, repository_of(name))?;
+    let (tags, whole) = tags(&node, model::TypedImage::parse(name).name)?;
     if !whole {
         let why = if node.is_for_another_site() { "another site answers" } else { "you may not pull here" };
         session.terminal.warn(&format!("{why}, so only the first tags of each image are shown"));

@@ -6,6 +6,7 @@ use std::ffi::OsString;
 
 use api_types::system::GeneralInfo;
 use clap::{Arg, ArgMatches, Command};
+use model::TypedImage;
 use protocol::url::UrlParts;
 
 use crate::failure::Code;
@@ -13,9 +14,8 @@ use crate::transport::{API, project};
 use crate::{Session, status};
 
 /// The host and the rest of `HOST/PROJECT/REPOSITORY`.
-fn split(name: &str) -> Option<(&str, &str)> {
-    let (host, rest) = name.split_once("://").map_or(name, |(_, rest)| rest).split_once('/')?;
-    ((host.contains(['.', ':']) || host == "localhost") && rest.contains('/')).then_some((host, rest))
+fn split(name: &str) -> Option<(&str, TypedImage<'_>)> {
+    TypedImage::parse(name).split_host().filter(|(_, rest)| rest.name.contains('/'))
 }
 
 fn names_image(argument: &Arg) -> bool {
@@ -57,7 +57,7 @@ pub(crate) fn without_hosts(
     };
     let local = |word: &OsString| {
         let (host, rest) = split(word.to_str().filter(|word| names.iter().any(|name| name == word))?)?;
-        is_own(host).then(|| rest.into())
+        is_own(host).then(|| rest.to_string().into())
     };
     line.map(|word| local(&word).unwrap_or(word)).collect()
 }

@@ -3,6 +3,7 @@
 use api_types::Received;
 use api_types::history::{ChosenManifest, ChosenRecord, HistoryEntry, OpenConflict, VersionReq};
 use clap::{Args, Subcommand};
+use model::TypedImage;
 use protocol::{Digest, RepositoryName, Tag};
 use serde_json::json;
 
@@ -92,7 +93,7 @@ fn usage(cause: String) -> Failure {
 
 impl Named {
     fn parse(text: &str) -> Result<Self, Failure> {
-        let Some((repository, tag)) = text.rsplit_once(':') else {
+        let TypedImage { name: repository, tag: Some(tag), digest: None } = TypedImage::parse(text) else {
             return Err(usage(format!("{text:?} does not include a tag")).next("REPOSITORY:TAG"));
         };
         let tag: Tag = tag.parse().map_err(|error| usage(format!("{tag:?} is not a valid tag: {error}")))?;
@@ -150,7 +151,7 @@ impl Undelete {
             .from
             .as_ref()
             .map_or_else(|| "undelete".into(), |id| format!("undelete?deleted_project={}", segment(id)));
-        let Some((repository, digest)) = self.name.split_once('@') else {
+        let TypedImage { name: repository, digest: Some(digest), .. } = TypedImage::parse(&self.name) else {
             let named = Named::parse(&self.name)?;
             let settled = settle(&session.connection()?, &route, &named, None)?;
             answer(session, &named, &settled)?;

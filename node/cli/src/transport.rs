@@ -40,9 +40,9 @@ pub(super) fn repository(name: &str) -> Result<String, Failure> {
 /// # Errors
 /// [`Code::Usage`] if it has no tag or digest.
 pub(super) fn image(name: &str) -> Result<(&str, &str), Failure> {
-    let at = name.split_once('@').or_else(|| name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
-    match at {
-        Some((repository, reference)) if !repository.is_empty() && !reference.is_empty() => Ok((repository, reference)),
+    let typed = model::TypedImage::parse(name);
+    match typed.reference() {
+        Some(reference) if !typed.name.is_empty() && !reference.is_empty() => Ok((typed.name, reference)),
         Some(_) | None => Err(Failure::new(Code::Usage, format!("{name:?} needs a repository and a tag or digest"))
             .next("PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST")),
     }

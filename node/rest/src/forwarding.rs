@@ -429,8 +429,7 @@ impl Partial<'_> {
 /// The project of an image, by the usual parsing of repository names, in which a single-part name has a project too.
 /// For an invalid image, returns a name that no project of the site can have.
 fn project_of(image: &str) -> String {
-    let name = image.split_once('@').map_or(image, |(name, _)| name);
-    let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
+    let name = model::TypedImage::parse(image).name;
     name.parse::<RepositoryName>().map(|name| name.project_str().to_owned()).unwrap_or_default()
 }
 

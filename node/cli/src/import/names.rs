@@ -80,13 +80,9 @@ pub(super) fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     if !name.contains(['/', ':', '@']) {
         return (None, name.parse().ok());
     }
-    let name = name.split('@').next().unwrap_or_default();
-    let (repository, tag) = match name.rsplit_once(':') {
-        // crane writes this for an image without a tag.
-        Some((repository, "i-was-a-digest")) => (repository, None),
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag.parse().ok()),
-        Some(_) | None => (name, None),
-    };
+    let model::TypedImage { name: repository, tag, .. } = model::TypedImage::parse(name);
+    // crane writes this for an image without a tag.
+    let tag = tag.filter(|tag| *tag != "i-was-a-digest").and_then(|tag| tag.parse().ok());
     let repository = match repository.split_once('/') {
         Some((host, rest)) if is_host(host) => rest,
         Some(_) | None => repository,

@@ -1,6 +1,52 @@
-//! Names of images as container runtimes read them.
+//! Names of images, as people paste them and as container runtimes read them.
 
 use crate::namespace_of;
+
+/// The parts of `[SCHEME://][HOST/]REPOSITORY[:TAG][@DIGEST]`, as they were typed. They are not validated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TypedImage<'a> {
+    /// The repository, with its host if it has one.
+    pub name: &'a str,
+    /// The tag.
+    pub tag: Option<&'a str>,
+    /// The digest.
+    pub digest: Option<&'a str>,
+}
+
+impl<'a> TypedImage<'a> {
+    /// Takes a name apart.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        let text = text.trim().split_once("://").map_or(text.trim(), |(_, rest)| rest);
+        let (tagged, digest) = text.split_once('@').map_or((text, None), |(tagged, digest)| (tagged, Some(digest)));
+        match tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
+            Some((name, tag)) => Self { name, tag: Some(tag), digest },
+            None => Self { name: tagged, tag: None, digest },
+        }
+    }
+
+    /// The host and the rest, if the name begins as a host does. A project's name may have a dot too.
+    #[must_use]
+    pub fn split_host(self) -> Option<(&'a str, Self)> {
+        let (host, name) = self.name.split_once('/')?;
+        (host.contains(['.', ':']) || host == "localhost").then_some((host, Self { name, ..self }))
+    }
+
+    /// The digest, or else the tag.
+    #[must_use]
+    pub fn reference(self) -> Option<&'a str> {
+        self.digest.or(self.tag)
+    }
+}
+
+impl std::fmt::Display for TypedImage<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)?;
+        [(':', self.tag), ('@', self.digest)]
+            .iter()
+            .try_for_each(|(mark, it)| it.map_or(Ok(()), |it| write!(f, "{mark}{it}")))
+    }
+}
 
 /// The parts of a name, with the runtimes' defaults. They are not validated.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,12 +63,14 @@ impl<'a> ImageName<'a> {
     /// Splits a name as a pod or a container has it.
     #[must_use]
     pub fn split(name: &'a str) -> Self {
-        let with_host = name.split_once('/').filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost");
-        let (registry, rest) = with_host.map_or(("docker.io", name), |(host, rest)| (namespace_of(host), rest));
-        let (tagged, digest) = rest.split_once('@').map_or((rest, None), |(tagged, digest)| (tagged, Some(digest)));
-        let (path, tag) = tagged.split_once(':').unwrap_or((tagged, "latest"));
-        let owner = if registry == "docker.io" && !path.contains('/') { "library/" } else { "" };
-        Self { registry, repository: format!("{owner}{path}"), reference: digest.unwrap_or(tag) }
+        let typed = TypedImage::parse(name);
+        let (registry, typed) = typed.split_host().map_or(("docker.io", typed), |(host, it)| (namespace_of(host), it));
+        let owner = if registry == "docker.io" && !typed.name.contains('/') { "library/" } else { "" };
+        Self {
+            registry,
+            repository: format!("{owner}{}", typed.name),
+            reference: typed.reference().unwrap_or("latest"),
+        }
     }
 }
 
@@ -35,6 +83,7 @@ mod tests {
         for (name, registry, repository, reference) in [
             ("nginx", "docker.io", "library/nginx", "latest"),
             ("team/app:1.2", "docker.io", "team/app", "1.2"),
+            (" docker://r.test:5000/team/app\n", "r.test:5000", "team/app", "latest"),
             ("localhost/app", "localhost", "app", "latest"),
             ("[::1]:5000/app:1@sha256:ab", "[::1]:5000", "app", "sha256:ab"),
         ] {

@@ -76,7 +76,7 @@ pub use expression::Expression;
 pub use external::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub use hub_names::short_hub_path;
 pub use id_shares::ROBOT_PREFIX;
-pub use image_name::ImageName;
+pub use image_name::{ImageName, TypedImage};
 pub use items::{BUILT_IN_NAME, built_in_role, built_in_scanner};
 pub use join_import::{BUILT_IN, ModelBeforeJoin, TakeoverReport};
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};

@@ -7,6 +7,7 @@ use base::workers::yield_now;
 use cache::ProxiedRepository;
 use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PartRole, PlacementView, Purpose};
 use model::ProjectEntry;
+use model::TypedImage;
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::{RecordKey, ScopeId};
@@ -87,15 +88,6 @@ impl Content {
             whole.flat_map(|listed| &listed.descriptors).filter(|one| seen.insert(one.to_string())).collect();
         let index = json!({ "schemaVersion": 2, "mediaType": protocol::media_type::OCI_INDEX, "manifests": manifests });
         index.to_string().into_bytes()
-    }
-}
-
-/// Splits `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY[:TAG]@DIGEST` into repository, tag and digest.
-fn split(image: &str) -> (&str, Option<&str>, Option<&str>) {
-    let (named, digest) = image.split_once('@').map_or((image, None), |(named, digest)| (named, Some(digest)));
-    match named.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
-        Some((repository, tag)) => (repository, Some(tag), digest),
-        None => (named, None, digest),
     }
 }
 
@@ -210,7 +202,8 @@ impl Bundles {
             return self.wanted_from_cache(order, &cache, rules, unmatched);
         }
         rules.retain(|rule| rule.is_active() && rule.covers_repository(name.path()) && is_asked(rule));
-        let named: Vec<_> = request.images.iter().filter(|image| matches(split(image).0, name.as_str())).collect();
+        let named: Vec<_> =
+            request.images.iter().filter(|image| matches(TypedImage::parse(image).name, name.as_str())).collect();
         if rules.is_empty() && named.is_empty() {
             return Ok(wanted);
         }
@@ -260,7 +253,7 @@ impl Bundles {
             .request
             .images
             .iter()
-            .filter(|it| cache.repositories().any(|name| matches(split(it).0, name.as_str())))
+            .filter(|it| cache.repositories().any(|name| matches(TypedImage::parse(it).name, name.as_str())))
         {
             for (found, _) in self.cache.manifests(cache) {
                 let mut tags = self
@@ -268,7 +261,7 @@ impl Bundles {
                     .tags_of(cache, &found)
                     .into_iter()
                     .filter(|(tag, _)| !tag.as_str().starts_with(protocol::selection::PREFIX));
-                let (_, pattern, digest) = split(text);
+                let TypedImage { tag: pattern, digest, .. } = TypedImage::parse(text);
                 if digest.map_or_else(
                     || tags.any(|(tag, _)| pattern.is_none_or(|it| matches(it, tag.as_str()))),
                     |it| it == found.to_string(),
@@ -287,7 +280,7 @@ impl Bundles {
         image: &str,
         images: &[PlacedImage],
     ) -> Result<Vec<Digest>, BundleError> {
-        let (_, tag, digest) = split(image);
+        let TypedImage { tag, digest, .. } = TypedImage::parse(image);
         if let Some(digest) = digest {
             let digest = digest.parse().map_err(|why| BundleError::Invalid(format!("{image:?}: {why}")))?;
             let found = self.store.meta().artifact(name, &Reference::Digest(digest))?;

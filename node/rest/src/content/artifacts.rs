@@ -356,13 +356,9 @@ pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 /// Reads `project/repository:tag` or `project/repository@digest`.
 fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
-    let (name, reference) = match text.split_once('@') {
-        Some((name, digest)) => (name, Reference::Digest(digest.parse().ok()?)),
-        None => {
-            let (name, tag) = text.rsplit_once(':')?;
-            (name, Reference::Tag(tag.parse().ok()?))
-        }
-    };
+    let model::TypedImage { name, tag, digest } = model::TypedImage::parse(text);
+    let reference =
+        if let Some(digest) = digest { Reference::Digest(digest.parse().ok()?) } else { tag?.parse().ok()? };
     Some((name.parse().ok()?, reference))
 }
 

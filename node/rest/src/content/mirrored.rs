@@ -28,8 +28,8 @@ fn wrong(what: &str) -> Error {
 pub(crate) fn image_in_query(req: &ApiRequest<'_>) -> Result<(RepositoryName, Reference), Error> {
     let query = req.call.query()?;
     let text = query.one("image")?.unwrap_or_default();
-    let named = text.split_once('@').or_else(|| text.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
-    let (name, reference) = named.unwrap_or((text, "latest"));
+    let image = model::TypedImage::parse(text);
+    let (name, reference) = (image.name, image.reference().unwrap_or("latest"));
     let repository: RepositoryName = name.parse().map_err(|_| wrong("the name is invalid"))?;
     let reference = reference.parse().map_err(|_| wrong("the tag or digest is invalid"))?;
     Ok((repository, reference))

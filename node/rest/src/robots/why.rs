@@ -48,7 +48,7 @@ fn permission(action: &str) -> Result<Permission, Error> {
 
 /// The digest of an image, or else its tag.
 fn reference_of(image: &str) -> Option<Reference> {
-    image.split_once('@').or_else(|| image.rsplit_once(':'))?.1.parse().ok()
+    model::TypedImage::parse(image).reference()?.parse().ok()
 }
 
 /// The target of an image name: a repository, or only a project.
@@ -59,12 +59,7 @@ enum Place {
 
 impl Place {
     fn read(image: &str) -> Result<Self, Error> {
-        let bare = image.split_once('@').map_or(image, |(name, _)| name);
-        // A colon before a slash would be a port, but names here have no registry host.
-        let bare = match bare.rsplit_once(':') {
-            Some((name, tag)) if !tag.contains('/') => name,
-            Some(_) | None => bare,
-        };
+        let bare = model::TypedImage::parse(image).name;
         // A name with a tag is an image, even if it has only one part.
         let project = || bare.parse().ok().filter(|_| bare == image && !bare.contains('/')).map(Self::Project);
         let repository = || bare.parse().ok().map(Self::Repository);

@@ -46,6 +46,7 @@ type Sought<'t> = (&'t SearchTerm, Fingerprint);
 fn sought(term: &SearchTerm) -> Sought<'_> {
     let fingerprint = match term {
         SearchTerm::Word(text) | SearchTerm::Tag(text) | SearchTerm::Type(text) => Fingerprint::of([text]),
+        SearchTerm::Digest(_) => Fingerprint::of([""]),
         SearchTerm::Label(pair) | SearchTerm::Annotation(pair) => Fingerprint::of(pair.splitn(2, '=')),
     };
     (term, fingerprint)
@@ -71,6 +72,7 @@ impl Progress {
 /// The searchable data of an artifact. The manifest and the configuration are read only if the rest does not decide.
 #[derive(Default)]
 struct Facts {
+    digest: Option<Digest>,
     tags: Vec<Tag>,
     labels: Vec<String>,
     kind: String,
@@ -92,6 +94,9 @@ impl Facts {
         };
         match term {
             SearchTerm::Tag(part) => tag(part),
+            SearchTerm::Digest(start) => {
+                self.digest.filter(|it| it.to_string().starts_with(start)).map(|_| "digest".into())
+            }
             SearchTerm::Type(kind) => {
                 (self.kind.eq_ignore_ascii_case(kind) || (kind == "model" && self.kind == "CNAI")).then(String::new)
             }
@@ -107,7 +112,8 @@ impl Facts {
 
     /// Whether the tags and labels meet a term, or else the unread manifest and configuration may.
     fn may_meet(&self, (term, needed): &Sought<'_>, known: Option<&Fingerprint>) -> bool {
-        let may_be_inside = !matches!(term, SearchTerm::Tag(_)) && known.is_none_or(|known| known.may_contain(needed));
+        let may_be_inside = !matches!(term, SearchTerm::Tag(_) | SearchTerm::Digest(_))
+            && known.is_none_or(|known| known.may_contain(needed));
         may_be_inside || self.meets(term).is_some()
     }
 
@@ -280,7 +286,7 @@ impl Artifacts {
             progress.found.partial |= tags.len() >= MAX_LOOKED;
             let labels =
                 self.model.read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
-            let facts = Facts { tags, labels, ..Facts::default() };
+            let facts = Facts { digest: Some(digest), tags, labels, ..Facts::default() };
             let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
             if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
                 self.match_artifact(name, (digest, pushed), facts, terms, &mut progress.found).await?;

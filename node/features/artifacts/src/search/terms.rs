@@ -1,5 +1,6 @@
 //! Parsing of a search text into terms, all of which must match. Matching is case-insensitive.
 
+use model::TypedImage;
 use protocol::ProjectName;
 
 /// The longest text, in bytes, and the most terms.
@@ -13,6 +14,8 @@ pub(super) enum SearchTerm {
     Word(String),
     /// A substring of a tag.
     Tag(String),
+    /// The start of a digest.
+    Digest(String),
     /// The type of an artifact.
     Type(String),
     /// The name of a label; or the key of a label in an image's configuration, with a part of its value after `=`.
@@ -80,20 +83,19 @@ impl SearchTerms {
         Ok(Self { project, terms })
     }
 
-    /// The search with each word like `HOST/shop/till:v2` as a repository and a tag; `None` if it has no such word.
+    /// The search with each word like `HOST/shop/till:v2` as a repository and a tag or digest; `None` if it has no such word.
     pub(super) fn with_image_names(&self) -> Option<Self> {
         let split = |term: &SearchTerm| {
             let SearchTerm::Word(word) = term else { return vec![term.clone()] };
-            let name = word.split_once("://").map_or(&**word, |(_, rest)| rest);
-            let name = name.split_once('@').map_or(name, |(name, _)| name);
-            let with_host = name.split_once('/').filter(|(host, rest)| host.contains(['.', ':']) && rest.contains('/'));
-            let path = with_host.map_or(name, |(_, path)| path);
-            let (repository, tag) = path.split_once(':').map_or((path, None), |(path, tag)| (path, Some(tag)));
-            if repository.is_empty() {
-                return vec![term.clone()];
-            }
-            let tag = tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag.into()));
-            [SearchTerm::Word(repository.into())].into_iter().chain(tag).collect()
+            let typed = TypedImage::parse(word);
+            let image = typed.split_host().map(|(_, rest)| rest).filter(|it| it.name.contains('/')).unwrap_or(typed);
+            let version = match (image.name, image.tag, image.digest) {
+                ("", ..) => return vec![term.clone()],
+                ("sha256" | "sha512", Some(_), None) => return vec![SearchTerm::Digest(word.clone())],
+                (_, _, Some(digest)) => Some(SearchTerm::Digest(digest.into())),
+                (_, tag, None) => tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag.into())),
+            };
+            [SearchTerm::Word(image.name.into())].into_iter().chain(version).collect()
         };
         let terms = Vec::from_iter(self.terms.iter().flat_map(split));
         (terms != self.terms).then(|| Self { project: self.project.clone(), terms })
@@ -118,12 +120,17 @@ mod tests {
             ("shop/till:v2", Some("shop/till tag:v2")),
             ("till:v2 type:image", Some("till tag:v2 type:image")),
             ("hq.test:5000/shop/till", Some("shop/till")),
-            ("hq.test/shop/till:v2@sha256:ab", Some("shop/till tag:v2")),
             ("shop/till tag:v2", None),
             ("docker://hq.test/shop/till:v2", Some("shop/till tag:v2")),
         ] {
             let meant = meant.map(|text| SearchTerms::parse(text).unwrap());
             assert_eq!(SearchTerms::parse(typed).unwrap().with_image_names(), meant, "{typed}");
+        }
+        let (word, digest) = (SearchTerm::Word("shop/till".into()), SearchTerm::Digest("sha256:ab".into()));
+        for (typed, meant) in
+            [("hq.test/shop/till:v2@sha256:ab", vec![word, digest.clone()]), ("sha256:AB", vec![digest])]
+        {
+            assert_eq!(SearchTerms::parse(typed).unwrap().with_image_names().unwrap().terms, meant);
         }
     }
 
