@@ -48,7 +48,7 @@ keep_private_mounts() {
         xargs -n 1 | sort -u | xargs)
     [ -n "$mounts" ] || return 0
     mkdir -p "${private_mounts%/*}"
-    printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\n' $private >$private_mounts
+    printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\nExecPaths=-%s\n' $private $private >$private_mounts
     echo "Portolan keeps using $mounts, by $private_mounts"
 }
 

@@ -186,7 +186,7 @@ pub enum ServeError {
     /// The logs.
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
-    /// The node has stopped to reopen its store, for this many times in a row; 0 for a new setup.
+    /// The node has stopped to reopen its store, for this many times in a row; 0 for a new setup or program.
     #[error("the store has to be reopened")]
     Reopening(u32),
     /// A second signal arrived, or work did not stop.
@@ -280,6 +280,10 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     let reopening = tokio::select! {
         reopening = signals.next_or_failure(&node.storage) => reopening,
         () = Box::pin(setup::until_changed(&node, setup.as_ref())) => Some(0),
+        () = node.services.upgrade.until_restart() => {
+            node.app.readiness().restarting();
+            Some(0)
+        }
     };
     signals.unless_repeated(node.stop(config, &part), reopening).await
 }
@@ -335,14 +339,19 @@ impl Signals {
     async fn unless_repeated(
         &mut self,
         stop: impl Future<Output = Result<(), ServeError>>,
-        reopening: Option<u32>,
+        mut reopening: Option<u32>,
     ) -> Result<(), ServeError> {
         tracing::info!("stopping: running requests may finish; a second signal stops the node immediately");
-        tokio::select! {
-            outcome = stop => reopening.map_or(outcome, |count| Err(ServeError::Reopening(count))),
-            () = self.next() => {
+        let mut stop = std::pin::pin!(stop);
+        loop {
+            tokio::select! {
+                outcome = &mut stop => return reopening.map_or(outcome, |count| Err(ServeError::Reopening(count))),
+                () = self.next() => reopening = None,
+            }
+            // A service manager signals both the launcher and its child. The launcher takes the second signal.
+            if !upgrade::launcher::is_launched() {
                 tracing::warn!("stopped at once");
-                Err(ServeError::Aborted)
+                return Err(ServeError::Aborted);
             }
         }
     }

@@ -82,10 +82,40 @@ mv deb-systemd-invoke root/usr/bin/
 # The first site: a failed command leaves the service off. A node without its disk does not start, and returns with it.
 inside "${install[deb]}"
 refused 'name' inside 'portolan init "h q" --address 127.0.0.1'
-same "$(state ActiveState) $(state UnitFileState)" 'inactive disabled'
-inside 'portolan init hq --address 127.0.0.1' | grep 'hq serves https://127.0.0.1'
+same "$(state ActiveState) $(state UnitFileState) $(find root/var/lib -name 'portolan*')" 'inactive disabled '
+refused 'invitation' inside "portolan join portolan-join-1.x"
+COSIGN_PASSWORD='' cosign generate-key-pair --output-key-prefix root/root/release
+printf '%s\n' "PORTOLAN_ADMIN_PASSWORD=$PASSWORD" PORTOLAN__UPGRADE__TRIAL=2s >root/etc/portolan/environment
+inside 'portolan init hq --address 127.0.0.1 --upgrade-keys /root/release.pub' | grep 'hq serves https://127.0.0.1'
 inside 'portolan mesh ca' >ca.crt
-inside 'systemctl stop portolan; mv /var/lib/portolan /var/lib/disk; systemctl start portolan'
+
+# It upgrades itself to the release's own image, under a newer label, and goes back from a program that exits.
+publish() {
+    local -x SSL_CERT_FILE=$PWD/ca.crt COSIGN_PASSWORD=''
+    crane mutate "127.0.0.1:443/system/portolan:$VERSION" -t "127.0.0.1:443/system/portolan:$1" -l "org.opencontainers.image.version=$1" "${@:2}"
+    cosign sign --yes --key root/root/release.key --use-signing-config=false --tlog-upload=false "127.0.0.1:443/system/portolan:$1"
+}
+inside 'portolan project create system'
+login 443 "$PASSWORD"
+skopeo copy --dest-tls-verify=false --dest-creds "admin:$PASSWORD" "oci-archive:$DIST/portolan-$VERSION.oci.tar" \
+    "docker://127.0.0.1:443/system/portolan:$VERSION"
+publish 9.1.0
+inside 'portolan tag add system/portolan:9.1.0 stable; portolan tag move system/portolan:stable --to 9.1.0 --wait'
+inside "ls -l /proc/[0-9]*/exe 2>/dev/null | grep /var/lib/portolan/programs/"
+mkdir -p broken/usr/bin
+printf '#!/bin/sh\ncase "$*" in *--check*) exit 0 ;; esac\nexit 3\n' >broken/usr/bin/portolan
+tar -cf broken.tar -C broken usr
+publish 9.2.0 --append broken.tar
+refused '9.2.0 exited with 3' inside 'portolan tag move system/portolan:stable --to 9.2.0 --wait || { sleep 1; portolan status; false; }'
+inside 'systemctl restart portolan'
+eventually inside 'portolan status | grep "9.1.0 is confirmed"'
+same "$(state NRestarts) $(inside 'journalctl -u portolan | grep -c -e "stopped at once" -e "Failed with" || true')" '0 0'
+: >root/etc/portolan/environment
+
+inside 'systemctl stop portolan; mkdir -p /var/lib/private; mv /var/lib/portolan /var/lib/private/portolan
+    mount --bind /var/lib/private/portolan /var/lib/private/portolan; systemctl start --no-block portolan'
+eventually inside 'journalctl -u portolan | grep -e "move the data of /var/lib/private" -e "STATE_DIRECTORY"'
+inside 'systemctl stop portolan; umount /var/lib/private/portolan; rm -rf /var/lib/portolan; mv /var/lib/private/portolan /var/lib/disk; systemctl start portolan'
 eventually inside 'journalctl -u portolan | grep "has had its data"'
 inside 'mount --bind /var/lib/disk /var/lib/portolan'
 eventually curl -fsS --cacert ca.crt https://127.0.0.1/readyz
@@ -93,9 +123,16 @@ inside "${remove[deb]}; umount /var/lib/portolan; mv -T /var/lib/disk /var/lib/p
 only_data_is_left
 
 # The service of 0.5.0, with a dynamic user, a sealed key and back-ups: on the root disk, and on a disk of their own.
+# PORTOLAN_PREVIOUS_DEB names the real package; without it, its unit runs this program.
 for mount in : 'mount --bind /var/lib/private/portolan-backups /var/lib/private/portolan-backups'; do
-    inside "${install[deb]}; userdel portolan; mkdir -p /etc/systemd/system/portolan.service.d /etc/credstore.encrypted"
-    cp "$REPO/tests/install/portolan-0.5.0.service" root/usr/lib/systemd/system/portolan.service
+    if [[ ${PORTOLAN_PREVIOUS_DEB-} ]]; then
+        cp "$PORTOLAN_PREVIOUS_DEB" root/root/previous.deb
+        inside 'dpkg -i /root/previous.deb'
+    else
+        inside "${install[deb]}"
+        cp "$REPO/tests/install/portolan-0.5.0.service" root/usr/lib/systemd/system/portolan.service
+    fi
+    inside 'userdel portolan; mkdir -p /etc/systemd/system/portolan.service.d /etc/credstore.encrypted'
     printf '[Service]\nStateDirectory=portolan-backups\n' >root/etc/systemd/system/portolan.service.d/backups.conf
     printf '%s\n' "PORTOLAN_ADMIN_PASSWORD=$PASSWORD" PORTOLAN__BACKUP__TO=/var/lib/portolan-backups >root/etc/portolan/environment
     inside 'systemctl daemon-reload; systemctl enable --now portolan'

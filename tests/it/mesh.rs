@@ -39,6 +39,7 @@ mod sites;
 mod stolen;
 mod sync;
 mod undelete;
+mod upgrades;
 
 use std::time::Duration;
 

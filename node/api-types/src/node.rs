@@ -119,6 +119,9 @@ pub struct NodeStatus {
     /// The background workers. Empty from nodes before 0.5.0.
     #[serde(default)]
     pub workers: Vec<WorkerStatus>,
+    /// Null without `upgrade.keys`.
+    #[serde(default)]
+    pub upgrade: Option<crate::release::UpgradeStatus>,
 }
 
 /// A background worker of a node.

@@ -280,6 +280,8 @@ problem_kinds! {
     PendingJoins = "pending_joins", "Machines waiting for approval", local: true;
     /// The mesh has no active authority or only one, or an authority is suspended.
     Authorities = "authorities", "Authorities", local: false;
+    /// This site can't run the version that it should upgrade to, or has gone back from it.
+    Upgrade = "upgrade", "Failed upgrades", local: true;
     /// Sites with an old version hold the level of the mesh back.
     OldVersion = "old_version", "Sites to upgrade", local: false;
     /// A setting of this site or of its database puts data at risk.

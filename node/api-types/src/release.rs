@@ -9,6 +9,41 @@ use crate::content::NativeReportSummary;
 use crate::sites::SiteState;
 use crate::{Ignored, JsonSchema, Time};
 
+/// The repository of the program's own image.
+pub const PROGRAM_REPOSITORY: &str = "system/portolan";
+/// The tag that sites with `upgrade.keys` run. A site serves it once it has confirmed that version.
+pub const PROGRAM_TAG: &str = "stable";
+
+/// The upgrade of a node's own program.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UpgradeStatus {
+    /// The confirmed version. During a trial it is the previous one.
+    pub version: String,
+    /// The image of that version, if it is known.
+    #[schemars(with = "Option<String>")]
+    pub image: Option<Digest>,
+    /// The image that the tag names for this site.
+    #[schemars(with = "Option<String>")]
+    pub wanted: Option<Digest>,
+    pub state: UpgradeState,
+    /// The reason why the node does not run `wanted`.
+    pub reason: Option<String>,
+    /// The last output of a version that failed.
+    pub last_lines: Vec<String>,
+}
+
+/// The progress of an upgrade. `refused` is an order to run an older version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeState {
+    Current,
+    #[default]
+    Waiting,
+    Trial,
+    Refused,
+    Failed,
+}
+
 /// Moves a tag.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -121,7 +156,8 @@ pub struct TagSite {
     pub as_of: Option<Timestamp>,
 }
 
-/// Whether a site serves the expected version.
+/// Whether a site serves the expected version. Only the program's own tag has `unmanaged` sites, which do not upgrade
+/// themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TagSiteState {
@@ -130,6 +166,7 @@ pub enum TagSiteState {
     Unknown,
     Changing,
     Serving,
+    Unmanaged,
 }
 
 /// Creates or changes a tag override. An absent field stays.

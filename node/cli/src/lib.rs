@@ -370,7 +370,8 @@ impl Session<'_> {
     fn wanted(&self, more: Vec<Flag>) -> ConfigRequest {
         let data = self.global.data.as_ref();
         let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
-        ConfigRequest { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect(), only: None }
+        let flags = data.into_iter().chain(more).collect();
+        ConfigRequest { file: self.global.config.clone(), flags, ..ConfigRequest::default() }
     }
 
     /// The URL of the node to act on; `None` for this machine's node.

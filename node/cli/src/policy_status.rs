@@ -120,7 +120,8 @@ pub(crate) fn run(
         }
     };
     let status = || {
-        ask(Method::GET, format!("replication-status?{}", [&query[..], &["metered=true".into()]].concat().join("&")))
+        let reach = format!("metered=true&reported={}", !arguments.get_flag(WAIT));
+        ask(Method::GET, format!("replication-status?{}", [&query[..], &[reach]].concat().join("&")))
     };
     let started =
         (verb == RUN).then(|| ask(Method::POST, format!("replication-runs?{}", query.join("&")))).transpose()?;

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::Received;
-use api_types::release::{RunningCanary, TagChange, TagSite, TagSiteState, TagSites};
+use api_types::release::{PROGRAM_REPOSITORY, PROGRAM_TAG, RunningCanary, TagChange, TagSite, TagSiteState, TagSites};
 use base::config::Period;
 use clap::{Args, Subcommand};
 use http::{Method, StatusCode};
@@ -131,7 +131,7 @@ impl Release {
                 change.run(session, "rollback", &body)
             }
             Self::Sites { name } => {
-                let all = session.connection()?.read::<TagSites>(&path(name, "sites?metered=true")?)?;
+                let all = session.connection()?.read::<TagSites>(&path(name, "sites?metered=true&reported=true")?)?;
                 session.print(&listing(&all), &all)
             }
         }
@@ -188,21 +188,35 @@ impl Change {
         let is_done = |site: &TagSite| {
             site.state == TagSiteState::Serving && (site.served == change.to || ends && site.overridden)
         };
-        let total = change.sites.len() + change.unreached.len();
-        let (begun, needed, mut shown) = (clock.monotonic(), self.min_sites.of(total), None);
+        let is_program = image(&self.name)? == (PROGRAM_REPOSITORY, PROGRAM_TAG);
+        let (begun, mut shown) = (clock.monotonic(), None);
         loop {
             let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER)?;
             let waited = clock.monotonic().saturating_sub(begun);
             if answer.status == StatusCode::OK {
                 let mut all: TagSites = decode(&answer.body)?;
+                let unmanaged = Vec::from_iter(all.sites.extract_if(.., |site| site.state == TagSiteState::Unmanaged));
+                let counted =
+                    |sites: &[String]| sites.iter().filter(|it| unmanaged.iter().all(|site| site.site != **it)).count();
+                let (following, unreached) = (counted(&change.sites), counted(&change.unreached));
+                let needed = self.min_sites.of(following + unreached).max(usize::from(is_program));
                 all.sites.retain(|site| change.sites.contains(&site.site));
                 let done = all.sites.iter().filter(|site| is_done(site)).count();
                 if shown.replace(done) != Some(done) {
-                    session
-                        .terminal
-                        .progress(&format!("Served at {done} of {}.", count(total as u64, "site", "sites")));
+                    let sites = count((following + unreached) as u64, "site", "sites");
+                    let verb = if is_program { "Confirmed" } else { "Served" };
+                    session.terminal.progress(&format!("{verb} at {done} of {sites}."));
                 }
-                if done >= needed.min(change.sites.len()) || waited >= self.timeout.0 {
+                // A site that has gone back tries again only the next day.
+                let failed = all.sites.iter().filter(|site| is_program && site.state == TagSiteState::Failing).count();
+                if done >= needed.min(following) || failed > 0 && done + failed == following || waited >= self.timeout.0
+                {
+                    if !unmanaged.is_empty() {
+                        let names = site::some(unmanaged.iter().map(|it| it.site.as_str()));
+                        session
+                            .terminal
+                            .warn(&line(&format!("not counted, as they do not upgrade themselves: {names}")));
+                    }
                     for site in all.sites.iter().filter(|site| !is_done(site)) {
                         let why = site.reason.as_deref().unwrap_or("it serves another version");
                         session.terminal.warn(&line(&format!("{}: {why}", site.site)));

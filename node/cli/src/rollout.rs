@@ -76,10 +76,16 @@ impl Rollout {
             let none = recent.rollouts.is_empty().then(|| "No replication policy sends an image to a site.\n".into());
             return session.print(&none.unwrap_or_else(|| listing(&RECENT, &recent.rollouts)), &recent);
         };
-        let path = format!("{}&metered=true&site={sites}", crate::prefetch::path(image, "rollout")?);
+        let path = self.path(image, &sites)?;
         let progress = if self.wait { self.poll(session, &node, &path)? } else { node.read(&path)? };
         session.terminal.answer(&text(&progress, self.all, session.host.clock.now()), &progress)?;
         Ok(if self.wait && progress.stored < self.needed(&progress) { Exit::Degraded } else { Exit::Ok })
+    }
+
+    /// Without --wait or --site, the sites' reports stand for their answers.
+    fn path(&self, image: &str, sites: &str) -> Result<String, Failure> {
+        let reported = !self.wait && sites.is_empty();
+        Ok(format!("{}&metered=true&reported={reported}&site={sites}", crate::prefetch::path(image, "rollout")?))
     }
 
     fn needed(&self, progress: &Progress) -> u64 {
@@ -181,4 +187,24 @@ fn text(progress: &Progress, lists_all: bool, now: Timestamp) -> String {
         text += &format!("\n{}", table(&["SITE", "STATE", "MISSING", "LAST CONTACT", "REASON"], &rows));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn time_left_allows_for_the_age_of_the_report() {
+        for (age, rate, expected) in
+            [(0, 1000, "/s, about 10m"), (300, 1000, "about 5m"), (900, 1000, "/s, last"), (0, 0, "/s, last")]
+        {
+            let site = json!({
+                "site": "shop", "state": "copying", "site_state": "online", "missing_bytes": 600_000, "bytes_per_second": rate, "as_of": 0,
+            });
+            let shown = row(&serde_json::from_value(site).unwrap(), Timestamp(age * 1000)).join(" ");
+            assert!(shown.contains(expected), "{shown}");
+        }
+    }
 }

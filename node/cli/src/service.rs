@@ -80,22 +80,55 @@ fn systemctl(verb: &str) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
 }
 
-/// Whether the service has ever started.
-pub(crate) fn has_run() -> bool {
-    data_directories().iter().any(|data| data.join(LOCK).exists())
+/// The default directory before the service's first start.
+pub(crate) struct Unstarted {
+    data: PathBuf,
+    /// `None` if the directory did not exist.
+    entries: Option<Vec<PathBuf>>,
+}
+
+fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(folder)?.map(|it| Ok(it?.path())).collect()
+}
+
+impl Unstarted {
+    /// `None` if the service has ever started, or has been given data.
+    pub(crate) fn service() -> Option<Self> {
+        Self::at(Path::new(DATA)).filter(|_| matches!(fs::exists(PRIVATE_DATA), Ok(false)))
+    }
+
+    fn at(data: &Path) -> Option<Self> {
+        let traces = [record_of(data), data.join(METADATA), data.join("identity"), data.join(LOCK)];
+        let entries = if fs::exists(data).ok()? { Some(entries(data).ok()?) } else { None };
+        traces.iter().all(|it| matches!(fs::exists(it), Ok(false))).then(|| Self { data: data.into(), entries })
+    }
+
+    /// Removes the keys and the record that a stopped service has made there since, unless it got content.
+    pub(crate) fn restore(self) {
+        fn has_files(path: &Path) -> bool {
+            entries(path).map_or(path.exists(), |all| all.iter().any(|it| has_files(it)))
+        }
+        let record = record_of(&self.data);
+        if recorded(&self.data).as_ref() == Some(&self.data) && !has_files(&self.data.join("blobs")) {
+            let all = entries(&self.data).unwrap_or_default().into_iter().chain(record.parent().map(PathBuf::from));
+            for path in all.filter(|it| self.entries.as_ref().is_none_or(|old| !old.contains(it))) {
+                drop(fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)));
+            }
+            drop(self.entries.is_none().then(|| fs::remove_dir(&self.data)));
+        }
+    }
 }
 
 pub(crate) fn is_installed() -> bool {
     Path::new("/run/systemd/system").is_dir() && systemctl("cat").is_ok()
 }
 
-/// Enables and starts the service. Returns the function that puts it back as it was.
-pub(crate) fn start() -> Result<impl FnOnce(), Failure> {
+/// Enables and starts the service. Returns the function that puts it back as it was, which tells whether it stopped it.
+pub(crate) fn start() -> Result<impl FnOnce() -> bool, Failure> {
     let (was_enabled, was_active) = (systemctl("is-enabled").is_ok(), systemctl("is-active").is_ok());
     let undo = move || {
-        for (verb, is_needed) in [("stop", !was_active), ("disable", !was_enabled)] {
-            drop(is_needed.then(|| systemctl(verb)));
-        }
+        drop((!was_enabled).then(|| systemctl("disable")));
+        !was_active && systemctl("stop").is_ok()
     };
     match systemctl("enable").and_then(|()| systemctl("start --no-block")) {
         Ok(()) => Ok(undo),
@@ -112,6 +145,33 @@ mod tests {
     use base::os::scratch::Scratch;
 
     use super::*;
+
+    #[test]
+    fn only_an_empty_first_start_is_forgotten() {
+        // The files from before the command, those of the start, and the entries that stay.
+        for (old, new, left) in [
+            ("", "meta.redb identity/node.key", ""),
+            ("setup", "meta.redb identity/node.key", "setup"),
+            ("", "meta.redb blobs/sha256/ab", "blobs lock meta.redb"),
+            ("meta.redb", "lock", "lock meta.redb"),
+        ] {
+            let dir = Scratch::new();
+            let create = |name: &str| {
+                let path = dir.path("data").join(name);
+                fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(&path, "")).unwrap();
+            };
+            old.split_whitespace().for_each(create);
+            let before = Unstarted::at(&dir.path("data"));
+            fs::create_dir(dir.path("data-service")).unwrap();
+            claim(&dir.path("data"), &dir.path("data")).unwrap();
+            new.split_whitespace().for_each(create);
+            before.map(Unstarted::restore).unwrap_or_default();
+            let mut names = Vec::from_iter(entries(&dir.path("data")).into_iter().flatten());
+            names.sort();
+            assert_eq!(names, Vec::from_iter(left.split_whitespace().map(|name| dir.path("data").join(name))));
+            assert_eq!(dir.path("data-service").exists(), left.contains("meta"), "{old}");
+        }
+    }
 
     #[test]
     fn service_starts_empty_only_the_first_time() {

@@ -94,6 +94,11 @@ fn screen(
             row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
         ]);
     }
+    if let Some(upgrade) = &status.upgrade {
+        let reason = upgrade.reason.as_deref().unwrap_or("it is the version of system/portolan:stable");
+        rows.push(row("upgrade", format!("{} is confirmed; {reason}", upgrade.version)));
+        rows.extend(upgrade.last_lines.iter().map(|line| row("", format!("> {line}"))));
+    }
     rows.extend(status.workers.iter().filter_map(|status| worker(status, now)));
     rows.extend(status.uplink.iter().flat_map(uplink));
     rows.extend(super::doctor::storage::rows(status, mesh.has_other_sites(), now));

@@ -22,6 +22,7 @@ use resources::{GovernedResource, KindSpec, Resources};
 use scanning::Scanning;
 use site::Site;
 use storage::snapshots::Snapshots;
+use upgrade::{Programs, Upgrade};
 use webhooks::Webhooks;
 use wiring::{Handles, Registrations};
 
@@ -47,6 +48,7 @@ pub struct Services {
     pub replication: Arc<Replication>,
     pub lifecycle: Arc<Lifecycle>,
     pub admin: Arc<Admin>,
+    pub upgrade: Arc<Upgrade>,
     /// The owner of two sources of metrics. Open connections keep the metrics, which must not keep a former term alive.
     _sources: Arc<dyn std::fmt::Debug + Send + Sync>,
 }
@@ -62,12 +64,14 @@ pub struct FeatureParts<'a> {
     pub migration: Option<Arc<Migration>>,
     /// The node's key.
     pub secret: NodeSecret,
+    /// The programs that the node has downloaded for itself.
+    pub programs: Programs,
 }
 
 impl Services {
     /// Creates all services, and adds their jobs, workers and peer protocols to `registrations`.
     pub fn new(node: &Handles, parts: FeatureParts<'_>, registrations: &mut Registrations) -> Self {
-        let FeatureParts { authenticator, snapshots, migration, secret } = parts;
+        let FeatureParts { authenticator, snapshots, migration, secret, programs } = parts;
         registrations.metrics(&node.site);
         registrations.metrics(&node.jobs);
         let sources = (Arc::new(node.transfers.clone()), Arc::new(node.cache.clone()));
@@ -81,6 +85,8 @@ impl Services {
         scanning.register(registrations, unscanned);
         let placement = Placement::new(node, &core);
         placement.register(registrations);
+        let upgrade = Upgrade::new(node, &core, &placement, programs);
+        upgrade.register(registrations);
         let bundles = Bundles::new(node, &core, &placement);
         let webhooks = Webhooks::new(node, &core);
         webhooks.register(registrations);
@@ -115,6 +121,7 @@ impl Services {
             replication,
             lifecycle,
             admin,
+            upgrade,
             _sources: Arc::new(sources),
         }
     }

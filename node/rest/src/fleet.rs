@@ -5,7 +5,7 @@ use api_types::sites::NamedSite;
 use artifacts::READ_ARTIFACT;
 use auth::policy::{Permission, Resource, Verb};
 use base::workers::slot_pools::without_slot;
-use placement::{RolloutOptions, RolloutQuery, SiteQuery};
+use placement::{Reach, RolloutOptions, RolloutQuery, SiteQuery};
 use resources::from_word;
 use serde::de::DeserializeOwned;
 use server::Response;
@@ -22,8 +22,8 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
-        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. With `metered` every site is asked; otherwise only unmetered sites whose report lacks the answer.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<Rollout>).list_queries();
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<Rollout>).list_queries();
     "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. Also the running canaries and holds. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
@@ -55,6 +55,16 @@ fn word<T: DeserializeOwned>(name: &str, text: Option<&str>, choices: &str) -> R
 }
 
 /// It requires a login, since it names sites and queries them.
+/// The sites to ask, by the parameters `metered` and `reported`.
+pub(crate) fn reach(req: &ApiRequest<'_>) -> Result<Reach, Error> {
+    let query = req.call.query()?;
+    Ok(match (crate::node::flag(&query, "metered")?, crate::node::flag(&query, "reported")?) {
+        (false, _) => Reach::Unmetered,
+        (true, true) => Reach::Unreported,
+        (true, false) => Reach::All,
+    })
+}
+
 async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
     req.logged_in()?;
     let (query, (name, reference)) = (req.call.query()?, image_in_query(req)?);
@@ -73,10 +83,10 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
         }
         None => None,
     };
-    let (placement, metered) = (&req.call.services().placement, crate::node::flag(&query, "metered")?);
+    let (placement, reach) = (&req.call.services().placement, reach(req)?);
     let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
     let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
-    match placement.rollout((&permit, permission), (&name, &reference), metered, options.as_ref()).await {
+    match placement.rollout((&permit, permission), (&name, &reference), reach, options.as_ref()).await {
         Ok(rollout) => ApiRequest::json(&rollout),
         Err(why) => Err(crate::content::mirrored::not_cached(req, &permit, (&name, &reference), why.into()).await),
     }

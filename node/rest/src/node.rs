@@ -23,7 +23,11 @@ use crate::request::ApiRequest;
 
 pub(super) async fn get_node_status(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (req.call, req.fleet()?);
-    let status = call.services().admin.status(permit).await?;
+    let mut status = call.services().admin.status(permit).await?;
+    // They are lines of the node's log.
+    if call.authorizer().permit_administration(req.principal()).is_err() {
+        status.upgrade.iter_mut().for_each(|upgrade| upgrade.last_lines.clear());
+    }
     let proxy = call.app.parts.settings.config.proxy.outbound().unwrap_or_default();
     let outbound_proxy = proxy.map(|proxy| OutboundProxyStatus {
         https: proxy.https.map(|server| server.to_string()),

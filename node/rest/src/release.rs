@@ -25,8 +25,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
     "getTagSites" => sites(req).await,
-        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "The version of a tag that each site serves, and those in use. For accounts that may pull it; `site`, a selector, needs `release:create`. With `metered` every site is asked; otherwise only unmetered sites whose report lacks the answer.")
-            .with(&[Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<TagSites>);
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "The version of a tag that each site serves, and those in use. For accounts that may pull it; `site`, a selector, needs `release:create`. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
+            .with(&[Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<TagSites>);
 };
 
 fn tag(req: &ApiRequest<'_>) -> Result<Tag, Error> {
@@ -68,16 +68,17 @@ async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
     req.logged_in()?;
     let release = req.permit_of_path(RELEASE).ok();
     let (permit, query) = (req.permit_of_path(fleet::PULL)?, req.call.query()?);
-    let (filter, metered) = (fleet::selector(query.one("site")?)?, crate::node::flag(&query, "metered")?);
+    let (filter, reach) = (fleet::selector(query.one("site")?)?, fleet::reach(req)?);
     if filter.is_some() && release.is_none() {
         return Err(error::denied("selecting sites needs the permission release:create"));
     }
+    let fleet = req.call.authorizer().permit_fleet(req.principal());
     let (name, tag, _turn) = (repository_in(req, &permit)?, tag(req)?, forwarding::turn_to_ask_all(req.call).await?);
     ApiRequest::json(
         &req.call
             .services()
             .placement
-            .tag_sites((&permit, release.as_ref()), (&name, &tag), metered, filter.as_ref())
+            .tag_sites((&permit, release.as_ref(), fleet.as_ref()), (&name, &tag), reach, filter.as_ref())
             .await?,
     )
 }

@@ -14,8 +14,8 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getReplicationStatus" => status(req).await,
-        get("/mesh/replication-status", "placement", FLEET, "The sites' progress with the replication policies. With `metered` every site is asked; otherwise only unmetered sites that have not reported all as complete.")
-            .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
+        get("/mesh/replication-status", "placement", FLEET, "The sites' progress with the replication policies. Unmetered sites are asked if their report is out of date. With `metered` every site is asked, or with `reported` too, every one whose report is out of date.")
+            .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered"), Param::flag("reported")]).gives(of::<ReplicationStatus>);
     "runPolicy" => run(req).await,
         post(Effect::Change, "/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
             .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>);
@@ -27,11 +27,8 @@ fn unknown() -> Error {
 
 async fn status(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (services, permit, query) = (req.call.services(), req.fleet()?, req.call.query()?);
-    let query = StatusQuery {
-        policy: query.one("policy")?,
-        project: query.one("project")?,
-        metered: crate::node::flag(&query, "metered")?,
-    };
+    let query =
+        StatusQuery { policy: query.one("policy")?, project: query.one("project")?, reach: crate::fleet::reach(req)? };
     let turn = forwarding::turn_to_ask_all(req.call).await?;
     ApiRequest::json(&services.placement.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
 }

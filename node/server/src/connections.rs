@@ -51,6 +51,8 @@ const HTTP2_SEND: usize = 256 * 1024;
 const HTTP2_PING: Duration = Duration::from_secs(20);
 /// Samples of a connection's activity in each idle timeout.
 const SAMPLES: u32 = 10;
+/// The longest drain before an upgrade. No connection is accepted meanwhile, and clients retry a transfer that was cut.
+const RESTART_DRAIN: Duration = Duration::from_millis(300);
 
 /// Takes over connections that other sites make to the main listener: a client that requests `portolan/…` by ALPN is a
 /// peer.
@@ -285,6 +287,7 @@ impl ListenerState {
         E: std::fmt::Display,
     {
         let limit = match why {
+            End::Stopping if self.apps.get().readiness().is_restarting() => self.times.drain.min(RESTART_DRAIN),
             End::Stopping => self.times.drain,
             End::Idle | End::Unused => Duration::from_secs(1),
             End::Stalled => {

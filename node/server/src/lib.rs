@@ -114,7 +114,16 @@ impl Readiness {
 
     /// Marks the node as stopping. This is irreversible.
     pub fn draining(&self) {
-        self.0.store(2, Ordering::Relaxed);
+        self.0.fetch_max(2, Ordering::Relaxed);
+    }
+
+    /// Marks the node as stopping for an upgrade, which no long transfer may hold up.
+    pub fn restarting(&self) {
+        self.0.store(3, Ordering::Relaxed);
+    }
+
+    fn is_restarting(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 3
     }
 
     /// The reason why the node is not ready; `None` if it is.

@@ -258,7 +258,7 @@ fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceField
         return fields;
     };
     fields.last_error = admin.problem_for_others(&status);
-    fields.version = status.version;
+    fields.version = status.upgrade.map_or(status.version, |it| it.version);
     fields.disk_total = status.disk.total;
     fields.disk_used = status.disk.total.saturating_sub(status.disk.available);
     fields.counts = presence::PresenceCounts {

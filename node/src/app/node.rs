@@ -1,5 +1,7 @@
 //! The services of a node in one role, from their construction to their stop.
 
+use base::os::outbound::Destination;
+
 use super::*;
 
 /// The services of a node, opened and not yet listening.
@@ -45,6 +47,8 @@ impl Node {
         let NodeStorage { config, env, secret, engines, cluster, .. } = &**storage;
         let (store, data, leads) = (Arc::clone(&storage.store), &config.storage.data, role == Role::Leader);
         let requests = if cluster.is_some() { TaskScope::new() } else { storage.scope.clone() };
+        let programs = upgrade::Programs::at(Arc::clone(&env.fs), data);
+        upgrade::limit_level(&programs, store.meta());
         if leads {
             storage.recover_replaced_log().await?;
         }
@@ -142,6 +146,7 @@ impl Node {
             snapshots: storage.snapshots.clone(),
             migration,
             secret: secret.clone(),
+            programs,
         };
         let services = Services::new(&handles, parts, &mut registrations);
         let mut scopes = vec![storage.scope.clone(), workers.clone(), engines.clone()];
@@ -193,6 +198,11 @@ impl Node {
         self.services.admin.listens_on(addresses(bound), address.url.clone());
         self.services.admin.set_checks(cli::doctor::inside_node);
         self.services.webhooks.listens_at(address.url.clone(), address.is_guess.then(|| address.registry.clone()));
+        let (ip, port) = (bound.main.ip(), bound.main.port());
+        let loopback = if ip.is_ipv4() { "127.0.0.1" } else { "::1" };
+        let host = if ip.is_unspecified() { loopback.into() } else { ip.to_string() };
+        let listener = if bound.tls { Destination::Tls { host, port } } else { Destination::Plain { host, port } };
+        self.services.upgrade.listens_on(listener, Destination::Socket(config.storage.data.join(cli::SOCKET)));
         let mut own = config.clone();
         own.http.public_url = None;
         self.services.scanning.open_to_adapters(AdapterAccess {

@@ -42,8 +42,11 @@ pub(super) async fn until_due(storage: &NodeStorage) -> u32 {
     }
 }
 
-/// Replaces this process. Returns only on failure.
+/// Replaces this process, or has the launcher do that. Returns only on failure.
 pub(super) fn start_again(count: u32) -> ServeError {
+    if count == 0 && upgrade::launcher::is_launched() {
+        std::process::exit(upgrade::launcher::RESTART);
+    }
     let start = |program| Command::new(program).args(std::env::args_os().skip(1)).env(COUNT, count.to_string()).exec();
     drop(std::env::current_exe().map(start));
     // An upgrade has replaced the file.

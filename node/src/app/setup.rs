@@ -23,7 +23,7 @@ use super::sites::{Retry, decide_join, is_with_others};
 use super::*;
 
 const HTTPS_PORT: u16 = 443;
-const MAX_REQUEST: u64 = 16 * 1024;
+const MAX_REQUEST: u64 = 128 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The keys of the file [`SETUP`], with their values in TOML.
@@ -77,7 +77,9 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     let mut keys = stored_keys(config)?;
     let present_port = mesh_port(config).filter(|_| !request.mesh_hosts.is_empty());
     let mut mesh = mesh_keys(&request.mesh_hosts, request.mesh_port.or(present_port));
+    mesh.extend(request.upgrade_keys.iter().map(|pem| ("upgrade.keys".into(), quoted(pem))));
     keys.extend(mesh.clone());
+    mesh.extend(keys.get_key_value("upgrade.keys").map(|(key, value)| (key.clone(), value.clone())));
     let Some(token) = &request.token else {
         keys.extend(https_keys(config, &request.https_hosts, request.https_port));
         return store_keys(node, &keys, progress);
@@ -108,7 +110,7 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     let membership = joined.map_err(|error| error.to_string())?;
     mesh.extend(https_keys(config, &https_hosts(&membership), request.https_port));
     if let Err(cause) = store_keys(node, &mesh, progress) {
-        progress(&format!("HTTPS is not turned on: {cause}. Mend that, and repeat this command"));
+        progress(&format!("HTTPS and upgrades are not turned on: {cause}. Mend that, and repeat this command"));
     }
     Ok(true)
 }
@@ -198,6 +200,7 @@ fn check(node: &Node, keys: &Keys) -> Result<Config, String> {
     let next = read_with_setup(config.request(), Some(&to_text(keys)))
         .map_err(|errors| Vec::from_iter(errors.iter().map(ToString::to_string)).join("; "))?
         .config;
+    upgrade::check_config(&next)?;
     let own = [port_of(&config.http.listen), node.handles.site.member().and_then(|_| mesh_port(config))];
     for (listen, is_mesh) in [(Some(&next.http.listen), false), (next.mesh.listen.as_ref(), true)] {
         if let Some(listen) = listen.filter(|it| !own.contains(&port_of(it))) {
@@ -219,6 +222,7 @@ fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Resul
         ("http.names", next.http.names.as_ref()),
         ("mesh.listen", next.mesh.listen.as_ref()),
         ("mesh.advertise", next.mesh.advertise.as_ref()),
+        ("upgrade.keys", next.upgrade.keys.as_ref()),
     ] {
         if let Some(value) = keys.get(key).filter(|value| in_force.map(|it| quoted(it)).as_ref() != Some(value)) {
             progress(&format!("warning: {key} = {value} does not apply: the node's configuration overrides it"));
@@ -234,7 +238,7 @@ fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Resul
         env.fs.sync_dir(data)
     };
     write().map_err(|error| format!("{} can't be written: {error}", path.display()))?;
-    Ok((&next.http, &next.mesh) != (&config.http, &config.mesh))
+    Ok((&next.http, &next.mesh, &next.upgrade) != (&config.http, &config.mesh, &config.upgrade))
 }
 
 #[cfg(test)]

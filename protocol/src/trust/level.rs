@@ -38,6 +38,9 @@ pub enum LevelRefusal {
         /// The sites below that level.
         sites: Vec<String>,
     },
+    /// This site's previous version could not read the record.
+    #[error("this {0} needs the version that is on trial at this site: repeat the change once that is confirmed")]
+    OnTrial(RecordKind),
     /// This site can't edit a value without damaging it.
     #[error(
         "this {0} has settings from a newer version of Portolan: upgrade this site, or make the change at a newer one"
@@ -58,6 +61,8 @@ fn first_names(sites: &[String]) -> String {
 pub struct LevelSurvey<'a> {
     trust: &'a MeshTrust,
     me: NodeKey,
+    /// The highest level that this node states and writes.
+    limit: FormatLevel,
 }
 
 /// The number of nodes at each level, so that no write walks all sites.
@@ -103,11 +108,17 @@ impl MeshTrust {
     /// The levels of all sites, as seen by the node `me`.
     #[must_use]
     pub const fn levels(&self, me: NodeKey) -> LevelSurvey<'_> {
-        LevelSurvey { trust: self, me }
+        LevelSurvey { trust: self, me, limit: FormatLevel::CURRENT }
     }
 }
 
 impl LevelSurvey<'_> {
+    /// The survey of a node that may go back to a version which reads only up to `limit`.
+    #[must_use]
+    pub fn up_to(self, limit: FormatLevel) -> Self {
+        Self { limit: self.limit.min(limit), ..self }
+    }
+
     fn stated(&self, node: &NodeKey) -> LevelStatement {
         self.trust.statements.get(node).copied().unwrap_or(UNSTATED)
     }
@@ -150,7 +161,7 @@ impl LevelSurvey<'_> {
     /// The level of the mesh.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        self.levels_of_others().fold(FormatLevel::CURRENT, Ord::min).max(self.trust.pinned)
+        self.levels_of_others().fold(self.limit, Ord::min).max(self.trust.pinned)
     }
 
     /// Whether an edit keeps the unknown fields of the versions it follows. At the first level it must not: older sites
@@ -217,6 +228,7 @@ impl LevelSurvey<'_> {
         match kind.level_of(value) {
             FormatLevel::FIRST => Ok(Vec::new()),
             needed if needed <= self.level() => Ok(self.due_after(grant, needed)),
+            needed if needed > self.limit && self.limit < FormatLevel::CURRENT => Err(LevelRefusal::OnTrial(kind)),
             needed => Err(LevelRefusal::HeldBack { kind, needed, sites: self.others_below(needed) }),
         }
     }
@@ -234,7 +246,7 @@ impl LevelSurvey<'_> {
             return due;
         }
         let before = self.stated(&self.me);
-        let now = LevelStatement { reads: FormatLevel::CURRENT, wrote: before.wrote.max(wrote), ..before };
+        let now = LevelStatement { reads: self.limit, wrote: before.wrote.max(wrote), ..before };
         if let Some(serial) = before.serial.checked_add(1).filter(|_| now != before) {
             due.push((RecordKind::LEVEL, LevelStatement { serial, ..now }.to_bytes()));
         }

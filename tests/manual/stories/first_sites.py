@@ -78,6 +78,8 @@ def with_data(world: World) -> None:
     first, _, token = first_site(world)
     second = world.machine(SHOP)
     second.start(f"PORTOLAN_ADMIN_PASSWORD={PASSWORD} portolan serve").prints(nodes.READY)
+    second.run("portolan upstream create --preset dockerhub")
+    second.type("portolan join", fill=token, code=1).has("settings")
     image = images.push(second, "library/own:1")
     second.type("--with-data", fill=token | {" --with-data": ""}, code=1).has("--with-data")
     second.type("--with-data", fill=token)
@@ -87,3 +89,16 @@ def with_data(world: World) -> None:
     first.run("portolan mirror setup podman --own-images")
     images.pull(first, "library/own:1", image, HQ)
     second.eventually("portolan mesh migration | grep 'all data'")
+
+
+@story(PAGE)
+def two_meshes_at_one_client(world: World) -> None:
+    first, other, till = first_site(world)[0], nodes.serve(world.machine(SHOP)), world.machine("till")
+    other.run(f"portolan init other --address {SHOP}")
+    for node, host in ((first, HQ), (other, SHOP)):
+        fingerprint = node.run("portolan mesh ca | sha256sum").pick(r"\w{64}")
+        till.run(f"portolan mirror setup containerd --own-images --server {host} --ca-fingerprint sha256:{fingerprint}")
+        ca = till.read(f"/etc/containerd/certs.d/{host}/hosts.toml").pick(r"portolan-ca-\w+\.crt")
+        till.run(f"curl -fsS --cacert /etc/containerd/{ca} https://{host}/readyz")
+    till.run("ls /etc/containerd/portolan-ca-* | wc -l").has("2")
+    till.run("portolan mirror remove containerd; find /etc/containerd -type f").lacks("portolan-ca-")

@@ -13,13 +13,13 @@ def pull_while_cut_off(world: World) -> None:
 
     # Larger than the blobs that come with a manifest.
     image = images.load(box, "docker", "alpine:latest", size=200_000)
-    first = box.start(world.page.command("7420 portolan serve"))
+    first = box.start(world.page.command("portolan serve"))
     password = first.prints(nodes.FIRST_PASSWORD)
     box.type_block("docker login", password=password).has("Login Succeeded", "Pushed")
 
-    box.type("mesh invite")
-    box.type("mesh join")
     box.start(world.page.command("serve --data store")).prints(nodes.READY)
+    box.type("mesh invite")
+    box.type("portolan join").has("store serves")
     nodes.linked(box, "store")
     box.eventually("curl -fsS 127.0.0.1:5010/v2/library/alpine/tags/list | grep latest")
     box.type("mesh sites").has("store", "online")

@@ -81,7 +81,7 @@ impl Rollout {
         loop {
             let (mut images, mut unjudged, mut is_busy) = (Vec::<Progress>::new(), unnamed.clone(), false);
             for name in &names {
-                let path = format!("{}&metered=true&site={at}", crate::prefetch::path(name, "rollout")?);
+                let path = self.path(name, at)?;
                 let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER)?;
                 is_busy |= answer.status == StatusCode::TOO_MANY_REQUESTS;
                 match answer.status {

@@ -43,6 +43,9 @@ pub(super) struct Init {
     /// Port for other sites, UDP and TCP. Default: 7420.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     mesh_port: Option<u16>,
+    /// A file with the cosign public keys that sign releases. The node then upgrades itself through the mesh.
+    #[arg(long, value_name = "FILE", value_parser = release_keys)]
+    upgrade_keys: Option<String>,
 }
 
 /// Set up this machine as a site of a mesh. Starts the service if it is installed.
@@ -59,6 +62,9 @@ pub(super) struct Join {
     /// Port for other sites, UDP and TCP. Default: 7420.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     mesh_port: Option<u16>,
+    /// A file with the cosign public keys that sign releases. The node then upgrades itself through the mesh.
+    #[arg(long, value_name = "FILE", value_parser = release_keys)]
+    upgrade_keys: Option<String>,
     /// Migrate this node's images and projects into the mesh. Without this, a node that has any is refused.
     #[arg(long)]
     with_data: bool,
@@ -68,6 +74,11 @@ pub(super) struct Join {
 pub(crate) fn host(text: &str) -> Result<String, &'static str> {
     let host = text.trim_matches(['[', ']']).parse::<HostPattern>().ok().filter(|_| !text.contains('/'));
     host.map(|host| host.to_string()).ok_or("write a DNS name or an IP address, without a scheme or a port")
+}
+
+/// Reads a file of public keys.
+fn release_keys(path: &str) -> Result<String, String> {
+    upgrade::release_keys(path).map(|(_, text)| text)
 }
 
 /// This machine's running node.
@@ -81,7 +92,7 @@ impl LocalNode {
         Ok(Self { connection: Connection::local(&data)?, data })
     }
 
-    /// Runs `change` on the node. A service that was started for it is stopped again if it fails.
+    /// Runs `change` on the node. If it fails, a service that was started for it is put back as it was.
     fn change<T>(
         session: &mut Session<'_>,
         change: impl FnOnce(&mut Session<'_>, &Self) -> Result<T, Failure>,
@@ -102,16 +113,18 @@ impl LocalNode {
             }
         }
         session.terminal.progress("starting the service portolan");
-        let (has_run, undo) = (service::has_run(), service::start()?);
+        let (unstarted, undo) = (service::Unstarted::service(), service::start()?);
         let running = || service::data_directories().into_iter().flat_map(Self::at).find(|it| it.probe("/livez"));
-        let node = until(session, running).ok_or_else(|| late("the service did not start, or waits for its disk"));
-        node.and_then(|node| change(session, &node)).map_err(|mut failure| {
+        let Some(node) = until(session, running) else {
             undo();
-            if let Some(data) = service::data_directories().first().filter(|_| !has_run && service::has_run()) {
-                let folders = format!("{} and /var/lib/portolan-service", data.display());
-                failure.details.push(format!("its first start has made keys: for a disk image, delete {folders}"));
+            return Err(late("the service did not start, or waits for its disk"));
+        };
+        change(session, &node).inspect_err(|_| {
+            // The token may be spent although the command has failed.
+            let is_alone = overview(&node.connection).is_ok_and(|mesh| !mesh.typed.has_other_sites());
+            if let (true, Some(unstarted)) = (undo() && is_alone, unstarted) {
+                unstarted.restore();
             }
-            failure
         })
     }
 
@@ -213,6 +226,7 @@ impl Init {
             mesh_port: self.mesh_port,
             https_hosts: self.hosts.clone(),
             https_port: self.port,
+            upgrade_keys: self.upgrade_keys.clone(),
             ..SetupRequest::default()
         };
         let state = LocalNode::change(session, |session, node| {
@@ -248,6 +262,7 @@ impl Join {
             mesh_port: self.mesh_port,
             https_port,
             with_data,
+            upgrade_keys: self.upgrade_keys.clone(),
             ..SetupRequest::default()
         };
         let node = LocalNode::change(session, |session, node| {

@@ -30,6 +30,9 @@ pub struct SetupRequest {
     pub token: Option<String>,
     /// Whether a node with content may join.
     pub with_data: bool,
+    /// The public keys that sign releases, as PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade_keys: Option<String>,
 }
 
 /// A line of the response.

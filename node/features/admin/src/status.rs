@@ -81,6 +81,7 @@ impl Admin {
             bucket: self.bucket_status()?,
             history: None,
             uplink: self.site.uplink_usage(),
+            upgrade: self.placement.upgrade_status(),
             workers: self.supervisor.health().into_iter().map(worker_status).collect(),
         })
     }

@@ -8,6 +8,7 @@ use storage::meta::Counts;
 pub fn healthy() -> Status {
     Status {
         version: "0.1.0".into(),
+        upgrade: None,
         started: Timestamp(0),
         uptime_seconds: 7200,
         listen: vec!["127.0.0.1:5000".into()],

@@ -63,7 +63,7 @@ pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
 pub use release::{TagCommand, TagOverrideKind};
 pub use reports::{NodeHealth, ReportedAmounts};
-pub use rollout::{RolloutOptions, RolloutQuery};
+pub use rollout::{Reach, RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use sync::MANUAL;
 pub use sync::job::ReplicateJob;
@@ -101,6 +101,7 @@ pub struct Placement {
     copies: Arc<copies::CopiesState>,
     in_use: Arc<in_use::InUse>,
     reports: Arc<reports::ReportsState>,
+    upgrade: Arc<base::cost::Mutex<Option<api_types::release::UpgradeStatus>>>,
 }
 
 impl Placement {
@@ -117,6 +118,7 @@ impl Placement {
             plans: Arc::default(),
             pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::default(),
+            upgrade: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
             reports: Arc::new(reports::ReportsState::new(node.clock.monotonic())),
         })

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
+use api_types::placement::{HeldState, LastKnownCopy, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
 use auth::policy::AdminPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
 use gates::{EvidenceSource, RefusalKind};
@@ -14,7 +14,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use site::SiteFilter;
 
 use crate::ledger::{PartId, PartLedger};
-use crate::sync::last_known::LastReports;
+use crate::sync::last_known::{LastReports, SoughtImage};
 use crate::{Placement, SHOWN_TAGS};
 
 /// Rows of a page: by default, and at most.
@@ -133,7 +133,7 @@ impl MatrixPage<'_> {
         let residency = placement.residency(path);
         for (at, image) in shown {
             let (mut forms, mut cells, mut parts) = (BTreeMap::new(), Vec::new(), Vec::new());
-            let mut refusals = BTreeMap::new();
+            let (mut refusals, sought) = (BTreeMap::new(), SoughtImage::new(name, image));
             for site in &self.sites {
                 let rules = wanting.remove(&(at, site.key)).unwrap_or_default();
                 let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
@@ -152,9 +152,10 @@ impl MatrixPage<'_> {
                     forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
                     held: HeldState::Lacks,
                     refusal: refusals.get(&platforms).cloned(),
-                    last_known: rules
-                        .iter()
-                        .find_map(|rule| self.reports.copy(&site.key, (view, project.scope, *rule), name, image)),
+                    last_known: rules.iter().find_map(|rule| {
+                        let report = self.reports.image(&site.key, (view, project.scope, *rule), &sought)?;
+                        Some(LastKnownCopy { held: report.is_stored?, as_of: report.at })
+                    }),
                 });
             }
             let row = MatrixImage {

@@ -16,6 +16,8 @@ pub const SPARE: &str = "spare";
 pub const IN_USE: &str = "in-use";
 /// The scanner's databases and working folders.
 pub const SCANNER: &str = "scanner";
+/// The programs that the node has downloaded for itself.
+pub const PROGRAMS: &str = "programs";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
 pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
 /// Entries that file systems create in an empty directory.
@@ -33,7 +35,7 @@ pub enum InBackup {
 }
 
 /// The top-level entries of a data directory, by their name up to the first dot.
-pub const ENTRIES: [(&str, InBackup); 23] = [
+pub const ENTRIES: [(&str, InBackup); 24] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
@@ -58,6 +60,7 @@ pub const ENTRIES: [(&str, InBackup); 23] = [
     (SERIES, InBackup::LeftOut),
     (UPLINK, InBackup::LeftOut),
     (SCANNER, InBackup::LeftOut),
+    (PROGRAMS, InBackup::LeftOut),
 ];
 
 /// Returns the treatment of `name` in a back-up, or `None` if a node creates no such file.

@@ -61,7 +61,11 @@ async fn named_execution(req: &ApiRequest<'_>) -> Result<(PlacementPolicy, Origi
 
 async fn progress(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
     let permit = req.administrator()?;
-    let query = StatusQuery { policy: Some(&policy.name), project: req.matched.param("project_name"), metered: false };
+    let query = StatusQuery {
+        policy: Some(&policy.name),
+        project: req.matched.param("project_name"),
+        reach: placement::Reach::Unmetered,
+    };
     let asking = Box::pin(async {
         let turn = forwarding::turn_to_ask_all(req.call).await?;
         Ok::<_, Error>(req.call.services().placement.replication_status(permit, query, turn).await)

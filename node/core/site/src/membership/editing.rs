@@ -13,8 +13,17 @@ use super::renewal::{Labels, check_readable};
 use super::{MeshError, Operation, Site};
 
 /// The labels that sites act on.
-pub const BUILT_IN_LABELS: [&str; 8] =
-    ["region", "uplink", "metered", super::uplink::ALLOWANCE_LABEL, "window", "rate", "time-zone", "record-limit"];
+pub const BUILT_IN_LABELS: [&str; 9] = [
+    "region",
+    "uplink",
+    "metered",
+    super::uplink::ALLOWANCE_LABEL,
+    "window",
+    "rate",
+    "time-zone",
+    "record-limit",
+    "upgrade-window",
+];
 
 /// A change of a site's name or labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -36,7 +36,7 @@ impl Site {
 
     async fn state_level(&self, has_stated: &mut bool) -> Result<(), MeshError> {
         let meta = self.store.meta();
-        let mut due = meta.trust().levels(meta.author()).due(&meta.membership().grant);
+        let mut due = meta.trust().levels(meta.author()).up_to(meta.level_limit()).due(&meta.membership().grant);
         // Once per run: two machines with one key and different versions would correct each other for ever.
         due.retain(|(kind, _)| *kind != RecordKind::LEVEL || !*has_stated);
         let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant, self.clock.now());

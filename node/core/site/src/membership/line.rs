@@ -20,6 +20,8 @@ const NAP: Duration = Duration::from_millis(200);
 pub struct SiteLimits {
     /// The labels `window` and `time-zone`.
     pub calendar: Calendar,
+    /// The labels `upgrade-window` and `time-zone`.
+    pub upgrades: Calendar,
     /// The label `rate`, in bytes per second.
     pub rate: Option<u64>,
 }
@@ -30,18 +32,23 @@ impl SiteLimits {
         let zone = labels.get("time-zone").map_or("", String::as_str);
         let is_zone = Calendar::parse(None, zone).is_ok();
         // Values stay words, because older authorities refuse to edit a site that has any other.
-        let window = labels.get("window");
-        let text = window.map(|text| text.replace('_', " "));
-        let calendar = Calendar::parse(text.iter().flat_map(|it| it.split('/')), if is_zone { zone } else { "" });
+        let [(calendar, is_window), (upgrades, is_upgrade_window)] = ["window", "upgrade-window"].map(|label| {
+            let text = labels.get(label).map(|text| text.replace('_', " "));
+            let calendar = Calendar::parse(text.iter().flat_map(|it| it.split('/')), if is_zone { zone } else { "" });
+            let is_valid = calendar.is_ok() && labels.get(label).is_none_or(|text| super::is_word(text));
+            (calendar.unwrap_or_else(|_| Calendar::open()), is_valid)
+        });
         let rate = labels.get("rate").map(|text| read_rate(text).filter(|rate| *rate >= 1000));
-        let error = if calendar.is_err() || window.is_some_and(|text| !super::is_word(text)) {
+        let error = if !is_window {
             Some("the label window takes days, times or both, such as 22:00-06:00 or Mon-Fri_22:00-06:00/Sat-Sun")
+        } else if !is_upgrade_window {
+            Some("the label upgrade-window takes days, times or both, such as 02:00-04:00 or Sat-Sun_02:00-04:00")
         } else if rate == Some(None) {
             Some("the label rate takes 1kB/s or more, such as 5MB/s or 20Mbit/s")
         } else {
             (!is_zone).then_some("the label time-zone takes the IANA name of a zone, such as Europe/Berlin")
         };
-        (Self { calendar: calendar.unwrap_or_else(|_| Calendar::open()), rate: rate.flatten() }, error)
+        (Self { calendar, upgrades, rate: rate.flatten() }, error)
     }
 
     /// Whether there is a window or a rate.
@@ -124,11 +131,12 @@ mod tests {
     fn an_invalid_label_is_named_and_limits_nothing() {
         for (name, good, bad) in [
             ("window", "Mon-Fri_22:00-06:00/Sat-Sun", ["front", "22-06", "Sat/"]),
+            ("upgrade-window", "02:00-04:00", ["night", "2-4", "Sat/"]),
             ("rate", "20Mbit/s", ["high", "0", "20"]),
             ("time-zone", "America/New_York", ["Berlin", "Mars/Olympus", "1"]),
         ] {
             let parse = |value: &str| SiteLimits::parse(&Labels::from([(name.to_owned(), value.to_owned())]));
-            assert_eq!((parse(good).0.is_limited(), parse(good).1), (name != "time-zone", None));
+            assert_eq!((parse(good).0.is_limited(), parse(good).1), (["window", "rate"].contains(&name), None));
             for (limits, error) in bad.map(parse) {
                 assert!(!limits.is_limited() && error.unwrap().contains(name), "{name}");
             }

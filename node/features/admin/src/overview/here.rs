@@ -5,6 +5,7 @@ use api_types::node::{NodeFault, NodeStatus};
 use api_types::overview::ProblemSeverity::{Error, Warning};
 use api_types::overview::storage_rules::{self, StorageFinding};
 use api_types::overview::{ProblemKind as Kind, rules};
+use api_types::release::{UpgradeState, UpgradeStatus};
 use api_types::sites::MeshOverview;
 use api_types::uplink::AllowanceState;
 use protocol::Timestamp;
@@ -25,6 +26,7 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
         found.push(Problem::new(Kind::StaleTags, Warning, summary, advice).because(tags).command("portolan status"));
     }
     found.extend(status.uplink.as_ref().and_then(|uplink| allowance(site, uplink.state?)));
+    found.extend(status.upgrade.as_ref().and_then(|upgrade| failed_upgrade(site, upgrade)));
     found.extend(clock(site, mesh.clock_behind));
     found.extend(mesh.https.as_ref().and_then(|https| certificate(https, now)));
     found.extend(rules::root_key(mesh).map(|finding| {
@@ -110,6 +112,13 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
                 .command_for("portolan replication policy status", &trouble.policy)
         }
     })
+}
+
+fn failed_upgrade(site: &str, upgrade: &UpgradeStatus) -> Option<Problem> {
+    let reason = upgrade.reason.as_ref().filter(|_| upgrade.state == UpgradeState::Failed)?;
+    let advice = "It serves as before. Mend the cause, or move the tag system/portolan:stable to another version.";
+    let problem = Problem::new(Kind::Upgrade, Warning, format!("{site} stays at {}.", upgrade.version), advice);
+    Some(problem.because([reason]).command("portolan status"))
 }
 
 pub(super) fn behind(site: &str, project: &str) -> Problem {

@@ -46,7 +46,7 @@ type Sets = BTreeMap<String, Arc<ReviewedSet>>;
 /// A manifest or an index that a set protects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeptVersion {
-    scope: ScopeId,
+    pub(crate) scope: ScopeId,
     /// Its repository.
     pub repository: RepositoryName,
     /// Its digest.
@@ -134,7 +134,7 @@ impl Placement {
                 "a set of images in use can't be read: report it again, or delete it".into(),
             ));
         }
-        let of_overrides = self.kept_for_overrides()?;
+        let of_overrides = self.kept_for_overrides()?.into_iter().chain(self.kept_programs().unwrap_or_default());
         Ok(sets.values().flat_map(|set| &set.stored.kept).cloned().chain(of_overrides).collect())
     }
 

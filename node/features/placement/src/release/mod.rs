@@ -1,6 +1,7 @@
 //! Releases: moving a tag and taking it back, at all sites or at some. `sites` asks each site what it serves.
 
 mod kind;
+pub(crate) mod program;
 pub(crate) mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::release::{TagSite, TagSiteState as State, TagSites};
+use api_types::release::{TagSite, TagSiteState as State, TagSites, UpgradeState, UpgradeStatus};
 use api_types::sites::{SiteOverview, SiteState};
-use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
+use auth::policy::{AccessTarget, FleetPermit, Permission, ProjectPermit, Resource, Verb, rights};
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use site::SiteFilter;
 use site::rpc::{Callers, FanOut, Message, PeerProtocol, PeerProtocols, Route};
 
+use super::program::is_program_tag;
 use crate::Placement;
 use crate::reports::Section;
 use crate::rollout::Reach;
@@ -56,14 +57,31 @@ pub(crate) struct ServedTag {
     fails: bool,
     in_use: Option<Vec<Digest>>,
     in_use_stale: bool,
+    /// For the program's own tag: whether the site upgrades itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    upgrades: bool,
 }
 
 impl ServedTag {
+    /// Whoever may pull reads it, so it has none of a failed version's output.
+    fn of_program(expected: Option<Digest>, status: UpgradeStatus) -> Self {
+        let (UpgradeStatus { version, image: served, state, reason, .. }, is_current) =
+            (status.clone(), status.wanted == expected);
+        let reason = if is_current { reason } else { Some("the upgrade has not begun".into()) };
+        let fails = is_current && matches!(state, UpgradeState::Failed | UpgradeState::Refused);
+        let obstacle = reason.map(|reason| format!("{version} is confirmed; {reason:.1000}"));
+        // Without `stored`, a site that has to change does not count as serving.
+        let stored = is_current && state == UpgradeState::Current;
+        Self { expected, served, stored, obstacle, fails, upgrades: true, ..Self::default() }
+    }
+
     fn state(&self, expected: Option<Digest>, is_overridden: bool) -> (State, Option<String>) {
         match self.obstacle.clone() {
             _ if self.expected != expected => (State::Changing, Some("the change has not reached it yet".into())),
             obstacle if self.fails => (State::Failing, obstacle),
-            obstacle if self.served != expected || is_overridden && !self.stored => (State::Changing, obstacle),
+            obstacle if self.served != expected || (is_overridden || self.upgrades) && !self.stored => {
+                (State::Changing, obstacle)
+            }
             obstacle => (State::Serving, obstacle.map(|why| format!("{why}: a pull needs the uplink"))),
         }
     }
@@ -89,8 +107,10 @@ impl Placement {
         if registry.override_here(name, tag)?.is_some() {
             registry.review_changeovers(Some(name)).await.ok();
         }
-        let expected =
-            registry.override_here(name, tag)?.and_then(|it| it.digest).or(registry.newest_version(name, tag)?);
+        let expected = self.expected_version(name, tag)?;
+        if is_program_tag(name, tag) {
+            return Ok(self.upgrade_status().map(|it| ServedTag::of_program(expected, it)).unwrap_or_default());
+        }
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
         let is_download = |it: &PullObstacle| matches!(it, PullObstacle::NotStored | PullObstacle::PartlyStored);
@@ -115,6 +135,7 @@ impl Placement {
                 .map(|it| format!("{:.1000}", failure.map_or_else(|| it.to_string(), |why| format!("{it}: {why}")))),
             in_use: in_use.map(|all| all.into_iter().take(MAX_IN_USE).collect()),
             in_use_stale: stale == Some(true),
+            upgrades: false,
         })
     }
 
@@ -128,7 +149,8 @@ impl Placement {
         changeovers.sort_by_key(|it| it.ended.is_some());
         let overridden = changeovers.into_iter().take(REPORTED_OVERRIDES).map(|it| (it.repository, it.tag));
         let mut sections = Vec::new();
-        for (name, tag) in BTreeSet::from_iter(overridden.chain(wanted.into_iter().take(REPORTED_TAGS))) {
+        let wanted = wanted.into_iter().take(REPORTED_TAGS).chain(self.program_tag());
+        for (name, tag) in BTreeSet::from_iter(overridden.chain(wanted)) {
             let scope = self.model.read(|snapshot| snapshot.project_of_repository(&name).map(|it| it.scope));
             match (scope, self.served_here(&name, &tag).await) {
                 (Some(scope), Ok(served)) => sections.push(Section::Tag(scope, name, tag, served)),
@@ -156,13 +178,14 @@ impl Placement {
         let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
         let (mut sites, received) = (self.serving_sites(project, name).await, self.received_reports());
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
-        let mut reported = BTreeMap::new();
+        let (mut reported, mut unmanaged, is_program) = (BTreeMap::new(), BTreeSet::new(), is_program_tag(name, tag));
         for (site, section) in self.reported_sections(&Section::tag_key(project.scope, name, tag))? {
             let report = received
                 .get(&site)
                 .filter(|it| it.is_current() && overviews.get(&site).is_some_and(|it| it.is_online()));
-            if let (Some(report), Section::Tag(.., served)) = (report, section) {
-                reported.insert(site, (served, report.at));
+            if let Section::Tag(.., served) = section {
+                unmanaged.extend((is_program && !served.upgrades).then_some(site));
+                reported.extend(report.map(|report| (site, (served, report.at))));
             }
         }
         let asked = sites.iter().filter(|site| {
@@ -179,7 +202,10 @@ impl Placement {
             let (served, as_of) = reported.remove(&site.key).filter(|_| !answers.contains_key(&site.key)).unzip();
             let answer = answers.remove(&site.key).or(served.map(Ok));
             let expected = winner.map_or(digest, |it| it.digest);
+            let answered = answer.as_ref().and_then(|it| it.as_ref().ok());
+            let is_unmanaged = answered.map_or(unmanaged.contains(&site.key), |it| is_program && !it.upgrades);
             let (state, reason) = match &answer {
+                _ if is_unmanaged => (State::Unmanaged, Some("it does not upgrade itself".into())),
                 Some(Ok(answer)) => answer.state(expected, winner.is_some()),
                 Some(Err(site::rpc::CallError::Unreachable(_))) => (State::Unknown, Some("it did not answer".into())),
                 Some(Err(error)) => (State::Unknown, Some(error.to_string())),
@@ -189,7 +215,7 @@ impl Placement {
                 None => (State::Offline, Some("it can't be reached, and may serve an earlier version".into())),
             };
             let ServedTag { served, stored, in_use, in_use_stale, .. } =
-                answer.and_then(Result::ok).unwrap_or_default();
+                answer.and_then(Result::ok).filter(|_| !is_unmanaged).unwrap_or_default();
             TagSite {
                 region: site.region().to_owned(),
                 site: site.name,
@@ -210,12 +236,43 @@ impl Placement {
         Ok(rows.collect())
     }
 
+    /// The rows of the sites that never get the program's image.
+    async fn sites_without_program(
+        &self,
+        listed: &[TagSite],
+        overviews: &BTreeMap<NodeKey, SiteOverview>,
+        filter: Option<&SiteFilter>,
+    ) -> Vec<TagSite> {
+        let (view, listed) =
+            (self.content.placement_view().await, BTreeSet::from_iter(listed.iter().map(|it| &it.site)));
+        let others = view.sites().iter().filter(|site| {
+            !listed.contains(&site.name) && filter.is_none_or(|it| it.selects(&site.name, &site.labels))
+        });
+        let row = |site: &protocol::placement::PlacedSite| TagSite {
+            site: site.name.clone(),
+            region: site.region().to_owned(),
+            state: State::Unmanaged,
+            site_state: overviews.get(&site.key).map_or(SiteState::Unknown, SiteOverview::state),
+            expected: None,
+            overridden: false,
+            override_id: None,
+            served: None,
+            stored: false,
+            reason: Some("it does not carry the project system".into()),
+            last_contact: overviews.get(&site.key).and_then(|it| it.last_contact),
+            in_use: None,
+            in_use_stale: false,
+            as_of: None,
+        };
+        others.map(row).collect()
+    }
+
     /// The version of a tag that each site serves, and those that it reports in use.
     pub async fn tag_sites(
         &self,
-        (permit, release): (&ProjectPermit, Option<&ProjectPermit>),
+        (permit, release, fleet): (&ProjectPermit, Option<&ProjectPermit>, Option<&FleetPermit>),
         (name, tag): (&RepositoryName, &Tag),
-        metered: bool,
+        reach: Reach,
         filter: Option<&SiteFilter>,
     ) -> Result<TagSites, ArtifactError> {
         proven(permit, Permission::new(Resource::Repository, Verb::Pull), name)?;
@@ -229,8 +286,11 @@ impl Placement {
             return Err(ArtifactError::UnknownArtifact);
         }
         let previous = self.previous_version(name, tag).await?;
-        let known = (&self.site_overviews().await, Reach::of(metered));
+        let known = (&self.site_overviews().await, reach);
         let mut sites = self.served_at_sites(permit.project(), (name, tag), known, filter).await?;
+        if is_program_tag(name, tag) && fleet.is_some() {
+            sites.extend(self.sites_without_program(&sites, known.0, filter).await);
+        }
         sites.iter_mut().filter(|_| release.is_none()).for_each(|site| site.region.clear());
         let (usage, project) = (Permission::new(Resource::Log, Verb::List), AccessTarget::Project(permit.name()));
         if !self.model.read(|snapshot| rights::allows(snapshot, permit.holder(), usage, project)) {

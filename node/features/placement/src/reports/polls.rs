@@ -42,7 +42,7 @@ fn stated_version(site: &SiteOverview) -> Option<String> {
 
 /// The same, if the status is recent.
 fn current_version(site: &SiteOverview) -> Option<String> {
-    if site.here { Some(VERSION.to_owned()) } else { stated_version(site).filter(|_| site.fresh) }
+    stated_version(site).filter(|_| site.fresh && !site.here)
 }
 
 /// The last known version of each site, by node.
@@ -105,6 +105,7 @@ impl Placement {
                 versions.insert(site.to_string(), report.node.version.clone());
             }
         }
+        versions.insert(self.store.meta().author().to_string(), self.confirmed_version());
         SiteVersions(versions)
     }
 
@@ -114,7 +115,7 @@ impl Placement {
         let (mut versions, mut due) = (BTreeMap::new(), Vec::new());
         for site in self.site.site_states().await.sites {
             let Ok(key) = site.node.parse::<NodeKey>() else { continue };
-            if received.get(&key).is_some_and(|it| !it.is_overdue) {
+            if site.here || received.get(&key).is_some_and(|it| !it.is_overdue) {
                 continue;
             }
             let may_ask = site.is_online() && (is_watched || !site.metered && !self.site.is_metered_here());

@@ -14,7 +14,6 @@ use protocol::roster::Roster as _;
 use serde_json::json;
 use site::rpc::CallError;
 
-use super::polls::VERSION;
 use super::{MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NodeReport, REPORT, Request, Section, repeat_interval};
 use crate::Placement;
 use crate::in_use::Announced;
@@ -117,7 +116,7 @@ impl Placement {
         };
         let hubs = picture.iter().flat_map(|it| &it.sites).filter(|it| it.role == Some(Role::Hub));
         let (hubs, health) = (hubs.map(|it| it.key.to_string()).collect(), self.reports.health.lock().clone());
-        let mut node = NodeReport { version: VERSION.into(), health, hubs, ..NodeReport::default() };
+        let mut node = NodeReport { version: self.confirmed_version(), health, hubs, ..NodeReport::default() };
         node.is_paused = self.site.background_paused_until().is_some();
         let blocks = self.blocks_hash();
         let Ok(used) = self.digests_in_use(&BTreeSet::new()).await else { return (node, None) };

@@ -19,7 +19,7 @@ use site::SiteFilter;
 
 use crate::Placement;
 use crate::sync::cached::bare_image;
-pub(crate) use survey::Reach;
+pub use survey::Reach;
 use survey::{Survey, tally};
 
 /// Rollouts in a list: by default, and at most.
@@ -74,12 +74,12 @@ pub(crate) fn sends(rule: &PlacementRule) -> bool {
 }
 
 impl Placement {
-    /// The rollout of one image. With `metered` all sites are asked, otherwise only unmetered ones without a report on it.
+    /// The rollout of one image.
     pub async fn rollout(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
         (name, reference): (&RepositoryName, &Reference),
-        metered: bool,
+        reach: Reach,
         options: Option<&RolloutOptions>,
     ) -> Result<Rollout, ArtifactError> {
         proven(permit, permission, name)?;
@@ -96,12 +96,12 @@ impl Placement {
         if !release.rules.is_empty() {
             self.refresh_reports().await;
         }
-        let survey = Survey::new(self, &view, Reach::of(metered), options.map(|options| &options.permit)).await;
+        let survey = Survey::new(self, &view, reach, options.map(|options| &options.permit)).await;
         let filter = options.and_then(|it| it.sites.as_ref());
         let mut rollout = survey.rollout(project, &release, &survey.audience(project, &release, filter)?).await?;
         if let Reference::Tag(tag) = reference {
             rollout.tag = Some(tag.to_string());
-            let known = (&survey.overviews, Reach::of(metered));
+            let known = (&survey.overviews, reach);
             rollout = self.with_overrides(rollout, project, (name, tag), known, filter).await?;
         }
         // Labels are not for everybody who may pull.
@@ -135,6 +135,14 @@ impl Placement {
             newest.extend(releases.into_iter().map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
+        }
+        if let Some((name, tag)) = self.program_tag().filter(|(name, _)| query.includes(name))
+            && let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())
+            && let Some(mut release) = self.find_release(&view, &project, &name, &Reference::Tag(tag.clone())).await?
+        {
+            release.image.tags = vec![tag.to_string()];
+            newest.retain(|(_, it)| it.name != name);
+            newest.push((project, release));
         }
         let survey = Survey::new(self, &view, Reach::Here, Some(permit)).await;
         let mut rollouts = survey

@@ -24,27 +24,34 @@ use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
 use crate::reports::ReceivedReports;
 use crate::reports::polls::SiteVersions;
 use crate::site_list::natural;
-use crate::sync::last_known::LastReports;
+use crate::sync::last_known::{LastReports, SoughtImage};
 
 /// Most sites that are asked although they have reported the image as stored.
 const RECHECKED: usize = 64;
 
-/// The sites that a survey asks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+/// The sites that a view asks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reach {
+    /// None but this one.
     Here,
-    /// Those whose report lacks the answer, unless they are metered.
+    /// The unmetered ones whose report lacks the answer.
+    #[default]
+    Unmetered,
+    /// All whose report lacks the answer.
     Unreported,
+    /// All.
     All,
 }
 
 impl Reach {
-    pub(crate) const fn of(metered: bool) -> Self {
-        if metered { Self::All } else { Self::Unreported }
-    }
-
     pub(crate) fn asks(self, site: &SiteOverview, has_reported: bool) -> bool {
-        site.may_answer() && (self == Self::All || self == Self::Unreported && !site.metered && !has_reported)
+        site.may_answer()
+            && match self {
+                Self::Here => false,
+                Self::Unmetered => !has_reported && !site.metered,
+                Self::Unreported => !has_reported,
+                Self::All => true,
+            }
     }
 }
 
@@ -254,6 +261,7 @@ impl<'a> Survey<'a> {
             forms.push(ledger.add(self.placement, (project.scope, name), image.digest, platforms).await?);
         }
         let facts = Vec::from_iter(forms.iter().map(|parts| (ledger.size(parts), ledger.platform_warning(parts))));
+        let sought = SoughtImage::new(name, image);
         let evidence = |target: &Target<'_>| {
             let (size, warning) = facts[target.form];
             let is_behind = target.site.here && self.placement.model.is_behind_on(name);
@@ -264,7 +272,7 @@ impl<'a> Survey<'a> {
                 refusal: behind.or_else(|| refusals[target.form].clone()),
                 obstacle: target.obstacle.or(warning).map(str::to_owned),
                 is_reporting: target.is_reporting,
-                ..self.reported(&target.key, project, release, &target.rules)
+                ..self.reported(&target.key, project, (release, &sought), &target.rules)
             }
         };
         let mut all = Vec::from_iter(audience.targets.iter().map(|target| (target, evidence(target))));
@@ -292,7 +300,8 @@ impl<'a> Survey<'a> {
     /// The reason why a site that is known to lack an image lacks it; `None` if no rule sends it there.
     pub(super) fn reason_at(&self, site: &NodeKey, project: &ProjectEntry, release: &Release<'_>) -> Option<String> {
         let wanted = self.wanted(&self.view.for_project(project), release);
-        let reported = self.reported(site, project, release, wanted.get(site)?);
+        let sought = SoughtImage::new(&release.name, &release.image);
+        let reported = self.reported(site, project, (release, &sought), wanted.get(site)?);
         let overview = self.overview(self.view.sites().iter().find(|it| it.key == *site)?);
         Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview, "").reason
     }
@@ -338,11 +347,10 @@ impl<'a> Survey<'a> {
         &self,
         site: &NodeKey,
         project: &ProjectEntry,
-        release: &Release<'_>,
+        (release, sought): (&Release<'_>, &SoughtImage<'_>),
         rules: &[&PlacementRule],
     ) -> Evidence {
-        let Release { name, image, .. } = release;
-        let reports = rules.iter().map(|rule| self.reports.image(site, (self.view, project.scope, *rule), name, image));
+        let reports = rules.iter().map(|rule| self.reports.image(site, (self.view, project.scope, *rule), sought));
         let telling = reports.min_by_key(|report| {
             let (is_stored, activity) = report.as_ref().map_or((None, None), |it| (it.is_stored, it.activity));
             (is_stored == Some(true), is_stored.is_none(), activity.is_none(), activity)
@@ -368,9 +376,7 @@ impl<'a> Survey<'a> {
     ) -> Result<(), ArtifactError> {
         let asks = |(target, evidence): &&mut (&Target<'_>, Evidence)| {
             let site = &target.site;
-            target.is_allowed
-                && (site.here
-                    || self.reach != Reach::Here && self.reach.asks(site, site.is_online() && evidence.has_reported()))
+            target.is_allowed && (site.here || self.reach.asks(site, site.is_online() && evidence.has_reported()))
         };
         let (stored, mut asked): (Vec<_>, Vec<_>) = all.iter_mut().filter(asks).partition(|(_, it)| it.is_stored());
         asked.extend(stored.into_iter().take(RECHECKED));

@@ -22,20 +22,22 @@ use storage::error::InternalError;
 use super::survey::{Reach, Survey, tally};
 use super::{MAX_RECENT, NAMED, RolloutQuery};
 use crate::Placement;
+use crate::release::program::is_program_tag;
 
-/// A site's row in the rollout of the version that it should serve.
-fn to_row(site: TagSite) -> RolloutSite {
+/// A site's row in the rollout of the version that it should serve; `None` if it does not count.
+fn to_row(site: TagSite) -> Option<RolloutSite> {
     let state = match site.state {
         TagSiteState::Serving => State::Stored,
         TagSiteState::Changing => State::Waiting,
         TagSiteState::Failing => State::Failing,
         TagSiteState::Offline => State::Offline,
         TagSiteState::Unknown => State::Unknown,
+        TagSiteState::Unmanaged => return None,
     };
     let TagSite { site, region, site_state, expected, overridden, reason, last_contact, as_of, .. } = site;
     let override_digest = expected.filter(|_| overridden).map(|it| it.to_string());
     let missing_bytes = (state == State::Stored).then_some(0);
-    RolloutSite {
+    Some(RolloutSite {
         site,
         region,
         state,
@@ -47,7 +49,7 @@ fn to_row(site: TagSite) -> RolloutSite {
         bytes_per_second: None,
         until: None,
         as_of,
-    }
+    })
 }
 
 impl Placement {
@@ -84,10 +86,14 @@ impl Placement {
         known: (&BTreeMap<NodeKey, SiteOverview>, Reach),
         filter: Option<&SiteFilter>,
     ) -> Result<Rollout, ArtifactError> {
+        if is_program_tag(name, tag) {
+            let sites = self.served_at_sites(project, (name, tag), known, filter).await?;
+            return Ok(Rollout { sites: sites.into_iter().filter_map(to_row).collect(), targeted: true, ..rollout });
+        }
         let Some(changed) = self.last_override(project.scope, name, tag)? else { return Ok(rollout) };
         let mut rows: BTreeMap<_, _> = rollout.sites.drain(..).map(|row| (row.site.clone(), row)).collect();
         for site in self.served_at_sites(project, (name, tag), known, filter).await? {
-            let (is_overridden, served) = (site.overridden, to_row(site));
+            let (is_overridden, Some(served)) = (site.overridden, to_row(site)) else { continue };
             let is_silent = matches!(served.state, State::Offline | State::Unknown);
             let is_unproven = |row: &RolloutSite| {
                 row.state == State::Stored && served.state != State::Stored && !(is_silent && row.as_of > Some(changed))
@@ -130,7 +136,7 @@ impl Placement {
                     digest: digest.to_string(),
                     pushed: it.updated,
                     targeted: true,
-                    sites: sites.into_iter().map(to_row).collect(),
+                    sites: sites.into_iter().filter_map(to_row).collect(),
                     ..Rollout::default()
                 };
                 let rollout = tally(rollout, Some(NAMED));

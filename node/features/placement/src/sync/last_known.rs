@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::live::ChangeTopic;
-use api_types::placement::LastKnownCopy;
 use api_types::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State};
 use content::{ArtifactError, PlacementView};
 use protocol::identity::NodeKey;
@@ -64,11 +63,18 @@ impl StoredImages {
         let hash = blake3::hash(format!("{}@{digest}", name.project()).as_bytes());
         hash.as_bytes().first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
     }
+}
 
-    /// `None` for an image that may have been left out.
-    fn includes(&self, name: &RepositoryName, image: &PlacedImage) -> Option<bool> {
-        let is_named = self.hashes.contains(&Self::hash(name, &image.digest));
-        (is_named || Some(image.pushed) > self.cut_at).then_some(is_named)
+/// An image that is looked up in the reports of many sites.
+pub(crate) struct SoughtImage<'a> {
+    name: &'a RepositoryName,
+    image: &'a PlacedImage,
+    hash: u64,
+}
+
+impl<'a> SoughtImage<'a> {
+    pub(crate) fn new(name: &'a RepositoryName, image: &'a PlacedImage) -> Self {
+        Self { name, image, hash: StoredImages::hash(name, &image.digest) }
     }
 }
 
@@ -119,21 +125,31 @@ impl LastReport {
         figures
     }
 
+    /// Whether a poll would probably return nothing new. A waiting site is polled after `again`.
+    pub(super) fn is_recent(&self, now: Timestamp, again: Duration) -> bool {
+        let state = self.figures.state;
+        let is_moving = matches!(state, State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp);
+        matches!(state, State::Complete | State::Disabled) || !is_moving && now < self.at.plus(again)
+    }
+
     pub(super) fn names_all_stored(&self) -> bool {
         self.stored.as_ref().is_some_and(|stored| stored.cut_at.is_none())
     }
 
-    fn lagging(&self, name: &RepositoryName, image: &PlacedImage) -> Option<&LaggingImage> {
-        self.figures.lagging.iter().find(|it| it.digest == image.digest && it.repository == *name)
+    fn lagging(&self, SoughtImage { name, image, .. }: &SoughtImage<'_>) -> Option<&LaggingImage> {
+        self.figures.lagging.iter().find(|it| it.digest == image.digest && it.repository == **name)
     }
 
-    fn names(&self, name: &RepositoryName, image: &PlacedImage) -> Option<bool> {
-        self.stored.as_ref()?.includes(name, image)
+    /// `None` for an image that may have been left out.
+    fn names(&self, sought: &SoughtImage<'_>) -> Option<bool> {
+        let stored = self.stored.as_ref()?;
+        let is_named = stored.hashes.contains(&sought.hash);
+        (is_named || Some(sought.image.pushed) > stored.cut_at).then_some(is_named)
     }
 
     /// Whether the site is known to have lacked the image, or can't have reported on it.
-    fn lacks(&self, name: &RepositoryName, image: &PlacedImage) -> bool {
-        self.lagging(name, image).is_some() || !self.names(name, image).unwrap_or(image.pushed <= self.at)
+    fn lacks(&self, sought: &SoughtImage<'_>) -> bool {
+        self.lagging(sought).is_some() || !self.names(sought).unwrap_or(sought.image.pushed <= self.at)
     }
 }
 
@@ -185,45 +201,14 @@ impl LastReports {
         self.changed.insert(site);
     }
 
-    /// Whether polling the site again would probably return nothing new. A waiting site is polled after `again`.
-    pub(super) fn is_up_to_date(
-        &self,
-        site: &NodeKey,
-        key: &PolicyKey,
-        basis: Option<&u64>,
-        (now, again): (Timestamp, Duration),
-    ) -> bool {
-        self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
-            let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
-            let is_moving = matches!(
-                last.figures.state,
-                State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp
-            );
-            is_final || (!is_moving && now < last.at.plus(again))
-        })
-    }
-
-    /// Returns the state of an image that a rule wants at a site, if the site's last report on that rule determines it.
-    pub(crate) fn copy(
-        &self,
-        site: &NodeKey,
-        rule: (&PlacementView, ScopeId, &PlacementRule),
-        name: &RepositoryName,
-        image: &PlacedImage,
-    ) -> Option<LastKnownCopy> {
-        let report = self.image(site, rule, name, image)?;
-        Some(LastKnownCopy { held: report.is_stored?, as_of: report.at })
-    }
-
     /// A site's last report on a rule, as far as it concerns an image that the rule wants there.
     pub(crate) fn image(
         &self,
         site: &NodeKey,
         (view, project, rule): (&PlacementView, ScopeId, &PlacementRule),
-        name: &RepositoryName,
-        image: &PlacedImage,
+        sought: &SoughtImage<'_>,
     ) -> Option<ImageReport> {
-        let policy = rule.policy();
+        let (policy, image) = (rule.policy(), sought.image);
         let key = (scope_of(view, project, rule), policy.id);
         let last = self.on(site, &key, rule)?;
         let names_all_missing =
@@ -232,7 +217,7 @@ impl LastReports {
         let is_shifting = policy.min_copies > 0 || rule.depends_on_pulls();
         let is_current = self.current.contains(&(*site, key));
         let covers_all = names_all_missing && !is_shifting && is_current;
-        let (lagging, named) = (last.lagging(name, image), last.names(name, image));
+        let (lagging, named) = (last.lagging(sought), last.names(sought));
         let held = lagging.is_none() && named.unwrap_or(image.pushed <= last.at);
         let is_certain = !held || named.is_some() || covers_all;
         let is_queued = lagging.is_some() || !held && !names_all_missing && image.pushed <= last.at;
@@ -240,9 +225,7 @@ impl LastReports {
             at: last.at,
             is_current,
             is_stored: is_certain.then_some(held),
-            is_refused: last.stored.as_ref().is_some_and(|it| {
-                !it.refused.is_empty() && it.refused.contains(&StoredImages::hash(name, &image.digest))
-            }),
+            is_refused: last.stored.as_ref().is_some_and(|it| it.refused.contains(&sought.hash)),
             activity: is_queued.then_some(last.figures.state),
             until: last.figures.until,
             pending_bytes: lagging.map(|it| it.pending_bytes).filter(|bytes| *bytes > 0),
@@ -392,7 +375,9 @@ impl Placement {
                         let Some(image) = inventory.images.get(to.image) else { continue };
                         let key = (scope_of(view, project.scope, to.rule), to.rule.policy().id);
                         let is_missing = match reports.get(site, &key) {
-                            Some(last) if last.created == to.rule.policy().created => last.lacks(name, image),
+                            Some(last) if last.created == to.rule.policy().created => {
+                                last.lacks(&SoughtImage::new(name, image))
+                            }
                             _ => lost.is_some_and(|lost| image.pushed > lost),
                         };
                         let tally = tallies.entry((*site, key)).or_default();

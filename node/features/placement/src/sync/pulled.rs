@@ -34,7 +34,7 @@ impl Placement {
     }
 
     /// Makes one attempt, and returns the obstacle if the image is still incomplete.
-    pub(crate) async fn fetch_pulled_image(
+    pub async fn fetch_pulled_image(
         &self,
         name: &RepositoryName,
         digest: Digest,

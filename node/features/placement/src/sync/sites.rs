@@ -26,8 +26,8 @@ use super::last_known::{LastReport, StoredImages};
 use super::status::MAX_LAGGING;
 use super::work_queue::{PolicyWork, WorkQueue};
 use super::{NO_POLICY, PolicyKey};
-use crate::Placement;
 use crate::reports::polls::VERSION;
+use crate::{Placement, Reach};
 
 const PLACEMENT: PeerProtocol<Question, Report> = PeerProtocol {
     head: "placement/1",
@@ -57,8 +57,8 @@ pub struct StatusQuery<'a> {
     pub policy: Option<&'a str>,
     /// Only the policies of this project.
     pub project: Option<&'a str>,
-    /// Whether metered sites are polled too.
-    pub metered: bool,
+    /// The sites that are asked.
+    pub reach: Reach,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -115,9 +115,7 @@ impl WorkQueue {
 /// The sites that a round polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
-    All,
-    /// The unmetered sites, apart from those that have reported all as complete.
-    Unmetered,
+    Within(Reach),
     /// The unmetered online sites that send no reports, if their last answer is out of date, or is this old and not final.
     Outdated(Duration),
 }
@@ -156,8 +154,7 @@ impl Placement {
         if query.policy.is_some() && policies.is_empty() {
             return None;
         }
-        let asked = if query.metered { Asked::All } else { Asked::Unmetered };
-        Some(self.ask_sites(policies, None, asked, Some(turn)).await)
+        Some(self.ask_sites(policies, None, Asked::Within(query.reach), Some(turn)).await)
     }
 
     /// Asks sites for their versions, which come with any report. Sites that the round did not get to are left out.
@@ -186,7 +183,7 @@ impl Placement {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "job/replicate".to_owned());
         let details = json!({ "action": "run", "parameters": { "policy": name, "project": project } });
         self.audit.record(permit.actor(), request, AuditEvent { after: Some(details), ..event });
-        Some(self.ask_sites(policies, Some(self.clock.now()), Asked::All, Some(turn)).await)
+        Some(self.ask_sites(policies, Some(self.clock.now()), Asked::Within(Reach::All), Some(turn)).await)
     }
 
     #[base::boxed]
@@ -222,7 +219,10 @@ impl Placement {
                     answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
                 }
                 Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
-                Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && is_background => {
+                Some(seen)
+                    if seen.metered && !matches!(asked, Asked::Within(Reach::All | Reach::Unreported))
+                        || !seen.is_online() && is_background =>
+                {
                     answers.insert(site.key, Err(State::NotAsked));
                 }
                 Some(_) | None => questions.push_back((site.key, question)),
@@ -231,16 +231,14 @@ impl Placement {
         let sites = Vec::from_iter(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()));
         let (bases, mut last) = (self.bases(&policies, &sites, &may_hold), self.last_reports(sites).await);
         questions.retain(|(site, question)| {
-            let again = match asked {
-                Asked::Outdated(again) => again,
-                Asked::Unmetered
-                    if is_caught_up && is_reporting(site) && shown.get(site).is_some_and(|it| it.is_online()) =>
-                {
-                    Duration::ZERO
-                }
-                Asked::Unmetered | Asked::All => return true,
+            let is_reported = is_caught_up && is_reporting(site) && shown.get(site).is_some_and(|it| it.is_online());
+            let is_known = |(key, _): &(_, _)| {
+                let report = last.get(site, key).filter(|it| Some(&it.basis) == bases.get(&(*site, *key)));
+                report.is_some_and(|report| match asked {
+                    Asked::Outdated(again) => report.is_recent(began, again),
+                    Asked::Within(reach) => is_reported && reach != Reach::All,
+                })
             };
-            let is_known = |(key, _): &(_, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again));
             !question.policies.iter().all(is_known) || answers.insert(*site, Err(State::NotAsked)).is_some()
         });
         answers.extend(self.ask_all(questions, turn).await);

@@ -71,6 +71,7 @@ pub(super) fn problems(config: &Config) -> impl Iterator<Item = (&'static str, &
             "mesh.peers",
             "makes each node a site, and cluster.database makes them one: set only one",
         ),
+        (config.upgrade.keys.is_some(), "upgrade.keys", "needs a lone node: upgrade the nodes of a site one by one"),
         (mesh.join_with_data, "mesh.join_with_data", "needs a lone node: join first, then set cluster.database"),
         (
             http.acme.as_ref().is_some_and(|acme| acme.http_listen.is_none()),

@@ -51,6 +51,8 @@ pub struct ConfigSources {
     pub flags: Vec<Flag>,
     /// The keys and sections that the caller uses; `None`: all. Others keep their defaults, and are not checked.
     pub only: Option<&'static [&'static str]>,
+    /// With `only`: whether unknown keys are ignored, since a newer version is to read them.
+    pub ignores_unknown: bool,
 }
 
 /// The origin of each key that has a value.
@@ -87,7 +89,7 @@ pub fn load(sources: &ConfigSources) -> Result<LoadedConfig, Vec<ConfigError>> {
         gather.add_setup(setup);
     }
     if let Some(used) = sources.only {
-        gather.keep_only(used);
+        gather.keep_only(used, sources.ignores_unknown);
     }
     gather.finish()
 }
@@ -202,7 +204,7 @@ impl Gather {
 
     /// Forgets the values and errors of all other keys. An error stays if it may be about a used key: a broken line, or an
     /// unknown key that is not clearly a slip for another one.
-    fn keep_only(&mut self, used: &[&str]) {
+    fn keep_only(&mut self, used: &[&str], ignores_unknown: bool) {
         let is_within = |inner: &str, outer: &str| format!("{inner}.").starts_with(&format!("{outer}."));
         let is_used = |path: &str| used.iter().any(|used| is_within(path, used) || is_within(used, path));
         self.values.retain(|path, _| is_used(path));
@@ -210,7 +212,7 @@ impl Gather {
         self.errors.retain(|error| {
             let Some(path) = error.key.as_deref() else { return true };
             let is_known = keys::all().key(path).is_some() || keys::all().is_section(path);
-            is_used(path) || (!is_known && keys::all().nearest(path).is_none_or(is_used))
+            is_used(path) || (!is_known && !ignores_unknown && keys::all().nearest(path).is_none_or(is_used))
         });
     }
 

@@ -73,11 +73,33 @@ pub struct Config {
     pub proxy: Proxy,
     /// A listener for container runtimes that do not name the upstream registry in their requests.
     pub mirror: MirrorConfig,
+    /// Upgrades of the program through the mesh.
+    pub upgrade: UpgradeConfig,
     /// Logs.
     pub log: LogConfig,
     /// The origins of the values. It is no key.
     #[serde(skip)]
     pub origins: KeyOrigins,
+}
+
+/// Upgrades of the program through the mesh. The node follows the tag `system/portolan:stable`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[serde(rename = "Upgrade")]
+pub struct UpgradeConfig {
+    /// A file with the cosign public keys that sign releases, or the keys themselves. Unset: the node does not upgrade
+    /// itself.
+    #[schemars(example = "/etc/portolan/release.pub")]
+    pub keys: Option<String>,
+    /// The time for which a new version has to run before it is confirmed. It has half as long again, and at least a
+    /// minute more, to serve and to reach another site.
+    pub trial: Period,
+}
+
+impl Default for UpgradeConfig {
+    fn default() -> Self {
+        Self { keys: None, trial: Period(Duration::from_secs(600)) }
+    }
 }
 
 /// The default address for other sites, at a node that has joined a mesh.

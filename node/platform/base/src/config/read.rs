@@ -23,6 +23,8 @@ pub struct ConfigRequest {
     pub flags: Vec<Flag>,
     /// See [`ConfigSources::only`].
     pub only: Option<&'static [&'static str]>,
+    /// See [`ConfigSources::ignores_unknown`].
+    pub ignores_unknown: bool,
 }
 
 /// Reads everything and makes the configuration.
@@ -57,9 +59,10 @@ fn sources(
     wanted: ConfigRequest,
     env: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<ConfigSources, Vec<ConfigError>> {
-    let mut sources = ConfigSources { flags: wanted.flags, only: wanted.only, ..ConfigSources::default() };
+    let ConfigRequest { file, flags, only, ignores_unknown } = wanted;
+    let mut sources = ConfigSources { flags, only, ignores_unknown, ..ConfigSources::default() };
     let mut errors = Vec::new();
-    if let Some(path) = &wanted.file {
+    if let Some(path) = &file {
         read_text(path).map_or_else(|error| errors.push(error), |text| sources.file = Some(text));
         for drop_in in drop_ins(path).unwrap_or_else(|error| refuse(&mut errors, error)) {
             read_text(&drop_in).map_or_else(|error| errors.push(error), |text| sources.drop_ins.push(text));

@@ -158,7 +158,7 @@ mod tests {
         assert!(mesh.listen.is_some() && mesh.advertise.is_some() && mesh.join.is_some());
         assert!(mesh.https.is_some() && mesh.discover.is_some());
         let (mirror, proxy) = (std::mem::take(&mut config.mirror), std::mem::take(&mut config.proxy));
-        assert!(mirror.listen.is_some());
+        assert!(mirror.listen.is_some() && config.upgrade.keys.take().is_some());
         assert!(proxy.credentials.is_some() && proxy.direct.is_some() && proxy.through.is_some());
         assert_eq!(config, Config::default());
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use base::cost::RwLock;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Entropy;
+use protocol::record::FormatLevel;
 use protocol::record::value::{
     self, BlobClaim, MAX_CHILDREN, ManifestValue, ProjectLife, ProjectSettings, TagMode, TagValue,
 };
@@ -38,6 +39,8 @@ pub struct Author {
     /// The site's name, which a renewed grant does not change. `None` for the root itself.
     site: Option<Arc<str>>,
     entropy: Arc<dyn Entropy>,
+    /// The highest level that it states and writes. Shared by all clones.
+    pub(super) level_limit: Arc<RwLock<FormatLevel>>,
 }
 
 /// A node's mesh and the grants that admit it.
@@ -109,7 +112,8 @@ impl Author {
     #[must_use]
     pub fn new(secret: NodeSecret, membership: MeshMembership, entropy: Arc<dyn Entropy>) -> Self {
         let site = membership.site().map(Arc::from);
-        Self { secret, membership: Arc::new(RwLock::new(Arc::new(membership))), site, entropy }
+        let level_limit = Arc::new(RwLock::new(FormatLevel::CURRENT));
+        Self { secret, membership: Arc::new(RwLock::new(Arc::new(membership))), site, entropy, level_limit }
     }
 
     /// Creates the author for the holder of a root key.
@@ -199,7 +203,7 @@ impl Author {
     ) -> Result<Prepared, MetaError> {
         let fitted = view.fit(records, trust, self.key(), &self.membership().grant, topic, value)?;
         let value = fitted.as_deref().or(value);
-        let levels = trust.levels(self.key());
+        let levels = trust.levels(self.key()).up_to(*self.level_limit.read());
         let before = levels.check_write(&self.membership().grant, topic.kind, value)?;
         let own = |kind| Topic { scope: ScopeId::trust(trust.mesh()), kind, key: RecordKey::hash(&self.key().0) };
         let before = before.into_iter().map(|(kind, value)| (own(kind), value)).collect();

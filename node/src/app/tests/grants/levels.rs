@@ -65,6 +65,11 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     first.node.handles.site.end("kiosk", SiteEndReason::Retired, act(&first.env)).await.unwrap();
     eventually("the level rises", async || first.node.handles.site.shown().await.level == FormatLevel::CURRENT.0).await;
     assert_eq!(first.required(), FormatLevel::FIRST);
+    // On trial, a version writes nothing above its predecessor's level.
+    first.node.handles.store.meta().limit_level(FormatLevel::FIRST);
+    let refusal = first.edit_app(Some(FieldTag::optional(900))).await;
+    assert!(matches!(refusal, Err(MetaError::Level(LevelRefusal::OnTrial(_)))), "{refusal:?}");
+    first.node.handles.store.meta().limit_level(FormatLevel::CURRENT);
     let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
     assert!(!fields.is_empty() && first.required() == FormatLevel(2));
     assert_eq!(first.edit_app(None).await.unwrap(), fields);

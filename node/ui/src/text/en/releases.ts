@@ -13,7 +13,7 @@ export default {
   unknown: 'Unknown',
   nothing: 'Not served',
   columns: { site: 'Site', served: 'Serves', state: 'State', inUse: 'In use' },
-  states: { failing: 'Failing', offline: 'Offline', unknown: 'Unknown', changing: 'Changing', serving: 'Up to date' },
+  states: { failing: 'Failing', offline: 'Offline', unknown: 'Unknown', changing: 'Changing', serving: 'Up to date', unmanaged: 'Not counted' },
   inState: (version: string, state: string) => `${version}, ${state.toLowerCase()}`,
   expected: (version: string) => `should serve ${version}`,
   overridden: 'Override',

@@ -13,6 +13,7 @@ export const TONES = {
   unknown: 'neutral',
   changing: 'info',
   serving: 'good',
+  unmanaged: 'neutral',
 } as const;
 
 export const releaseLink = (repository: string, tag?: string) => repositoryLink(repository, { tab: 'sites', tag });

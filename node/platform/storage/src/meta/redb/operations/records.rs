@@ -144,6 +144,17 @@ impl MetaStore {
         self.shared.author.key()
     }
 
+    /// The highest level that this node states and writes. During the trial of a version it is the previous one's.
+    #[must_use]
+    pub fn level_limit(&self) -> protocol::record::FormatLevel {
+        *self.shared.author.level_limit.read()
+    }
+
+    /// Sets [`MetaStore::level_limit`].
+    pub fn limit_level(&self, limit: protocol::record::FormatLevel) {
+        *self.shared.author.level_limit.write() = limit;
+    }
+
     /// Its secret key.
     #[must_use]
     pub fn secret(&self) -> &protocol::identity::NodeSecret {
