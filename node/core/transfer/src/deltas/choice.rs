@@ -151,6 +151,15 @@ pub(super) const fn token_percent(size: u64, rate: u64, scratch_bytes: u64) -> u
     }
 }
 
+/// Whether a token recipe is sent while it is made, by its length for the bytes of the layer so far. No content recipe can
+/// replace it then, so where bytes count it waits for its end.
+pub(super) const fn releases_tokens(size: u64, percent: u8, (read, length): (u64, u64)) -> bool {
+    percent > TOKEN_PERCENTS[0] && read >= size / 8 && length > HEADER && length <= read / 100 * percent as u64 / 2
+}
+
+/// Most bytes that the codec writes before its first segment.
+pub(super) const HEADER: u64 = 16;
+
 /// The longest recipe that is sent for this many bytes of a layer.
 pub(super) const fn longest_recipe(layer: u64) -> u64 {
     layer / 10 * 9
@@ -195,6 +204,19 @@ mod tests {
             [(METERED, roomy, 6), (200_000, roomy, 6), (3_000_000, roomy, 25), (METERED, size, 90)]
         {
             assert_eq!(token_percent(size, rate, scratch), percent, "{rate} {scratch}");
+        }
+    }
+
+    #[test]
+    fn a_token_recipe_is_released_once_its_start_is_short() {
+        for (percent, read, length, expected) in [
+            (25, 2000, 100, true),
+            (25, 500, 20, false),
+            (25, 2000, 400, false),
+            (25, 2000, 4, false),
+            (6, 7000, 20, false),
+        ] {
+            assert_eq!(releases_tokens(8000, percent, (read, length)), expected, "{percent} {read} {length}");
         }
     }
 

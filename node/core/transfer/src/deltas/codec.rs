@@ -16,7 +16,7 @@ use storage::blobs::OpenBlob;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::choice::longest_recipe;
+use super::choice::{HEADER, TOKEN_PERCENTS, longest_recipe, releases_tokens};
 use super::recipes::{Recipe, Stage};
 use crate::Transfers;
 
@@ -26,9 +26,6 @@ const MAX_UNPACKED: u64 = 32 << 30;
 /// The time for making a recipe: this, and a second for so many bytes of the layer.
 const ENCODE_TIME: Duration = Duration::from_secs(120);
 const SLOWEST_ENCODER: u64 = 256 << 10;
-
-/// Most bytes that the codec writes before its first segment.
-const HEADER: u64 = 16;
 
 /// Rebuilt pieces that wait for the disk.
 const PIPE: usize = 16;
@@ -205,6 +202,8 @@ impl Transfers {
         // The recipes before it in the queue have grown since it was admitted.
         if !self.trim_recipes(0) {
             return Err(io::Error::other("there is no room for another recipe"));
+        } else if !self.0.deltas.recipes.is_awaited(recipe, self.0.parts.clock.monotonic()) {
+            return Ok(Stage::Failed);
         }
         let (old, new) = (self.open_bases(recipe, runtime)?, self.open_stored(layer, runtime)?);
         let tree = store.open_tree(layer).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
@@ -212,17 +211,31 @@ impl Transfers {
         let mut out = Cursor::new(&*recipe.file, |end| running(written.replace(end)));
         io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
         let limits = self.limits(longest_recipe(size) - outboard_len(size));
-        // Its length decides, so none of a token recipe is released before its end.
         if let (Format::V3(percent), Some(base)) = (recipe.format, old.first()) {
-            let (mut base, mut layer) = (Cursor::new(&*base.file, running), Cursor::new(&*new.file, running));
-            let most = (size / 100 * u64::from(percent)).min(limits.output_bytes);
-            match tokens::encode(&mut base, &mut layer, &mut out, most) {
-                Ok(()) => {
+            let is_too_long = Cell::new(false);
+            let mut layer = Cursor::new(&*new.file, |read| {
+                let (length, is_released) = (written.get().saturating_sub(outboard_len(size)), recipe.len() > 0);
+                if (is_released || releases_tokens(size, percent, (read, length)))
+                    && written.get() <= longest_recipe(read)
+                {
+                    recipe.grow_to(written.get());
+                } else if !is_released && length > size / 100 * u64::from(percent) {
+                    is_too_long.set(true);
+                    return Err(io::ErrorKind::FileTooLarge.into());
+                }
+                running(read)
+            });
+            let most = if percent == TOKEN_PERCENTS[0] { size / 100 * u64::from(percent) } else { limits.output_bytes };
+            match tokens::encode(&mut Cursor::new(&*base.file, running), &mut layer, &mut out, most) {
+                Ok(()) if recipe.len() > 0 || written.get() - outboard_len(size) <= size / 100 * u64::from(percent) => {
                     recipe.grow_to(written.get());
                     return Ok(Stage::Complete);
                 }
-                Err(DeltaError::Io(error)) => return Err(error),
-                Err(_) => {
+                Err(DeltaError::Io(error)) if !is_too_long.get() => return Err(error),
+                Ok(()) | Err(_) if recipe.len() > 0 => {
+                    return recipe.file.set_len(recipe.len()).map(|()| Stage::Useless);
+                }
+                Ok(()) | Err(_) => {
                     written.set(out.seek(SeekFrom::Start(outboard_len(size)))?);
                     recipe.file.set_len(written.get())?;
                 }

@@ -25,6 +25,9 @@ const MAX_BYTES: u64 = 1 << 30;
 const IN_USE: Duration = Duration::from_secs(60);
 const KEPT: Duration = Duration::from_secs(48 * 3600);
 
+/// The time after its last use at which a recipe leaves the encoder's queue.
+const AWAITED: Duration = Duration::from_secs(15);
+
 /// A layer in a repository. A recipe holds parts of it, and so serves no other repository.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Target {
@@ -117,12 +120,20 @@ type Table = BTreeMap<(Target, Format, Vec<Base>), (Arc<Recipe>, Duration)>;
 pub(super) struct Recipes(Mutex<Table>);
 
 impl Recipes {
-    /// The bytes of the layers whose recipes are being made. Those of the same repository would share the link as well.
+    /// The bytes of the layers whose recipes are being made. Other layers of its repository would share the link as well.
     pub(super) fn backlog(&self, target: &Target) -> u64 {
+        let is_extra = |other: &Target| other.repository != target.repository || other.digest == target.digest;
         let table = self.0.lock();
-        let others =
-            table.iter().filter(|(key, (it, _))| it.stage() == Stage::Making && key.0.repository != target.repository);
-        others.map(|(key, _)| key.0.size).sum()
+        table
+            .iter()
+            .filter(|(key, (it, _))| it.stage() == Stage::Making && is_extra(&key.0))
+            .map(|(key, _)| key.0.size)
+            .sum()
+    }
+
+    /// Whether a site has asked for a recipe of late. One that waits does so every few seconds.
+    pub(super) fn is_awaited(&self, recipe: &Recipe, now: Duration) -> bool {
+        !self.0.lock().values().any(|(it, used)| std::ptr::eq(&**it, recipe) && now > *used + AWAITED)
     }
 
     /// Drops failed and old recipes, and then idle ones until there is room, also for `further` ones. Returns whether there is.
