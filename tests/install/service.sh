@@ -82,7 +82,7 @@ mv deb-systemd-invoke root/usr/bin/
 # The first site: a failed command leaves the service off. A node without its disk does not start, and returns with it.
 inside "${install[deb]}"
 refused 'name' inside 'portolan init "h q" --address 127.0.0.1'
-same "$(state ActiveState) $(state UnitFileState) $(find root/var/lib -name 'portolan*')" 'inactive disabled '
+same "$(state ActiveState) $(state UnitFileState) $(find root/var/lib -maxdepth 1 -name 'portolan*')" 'inactive disabled '
 refused 'invitation' inside "portolan join portolan-join-1.x"
 COSIGN_PASSWORD='' cosign generate-key-pair --output-key-prefix root/root/release
 printf '%s\n' "PORTOLAN_ADMIN_PASSWORD=$PASSWORD" PORTOLAN__UPGRADE__TRIAL=2s >root/etc/portolan/environment

@@ -1,6 +1,6 @@
 //! `portolan tag move`, `tag rollback` and `tag sites`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
@@ -191,8 +191,14 @@ impl Change {
         let is_program = image(&self.name)? == (PROGRAM_REPOSITORY, PROGRAM_TAG);
         let (begun, mut shown) = (clock.monotonic(), None);
         loop {
-            let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER)?;
+            let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER);
             let waited = clock.monotonic().saturating_sub(begun);
+            // The node that is asked restarts for the upgrade too.
+            if is_program && waited < self.timeout.0 && answer.as_ref().map_or(true, |it| it.status.is_server_error()) {
+                node.pause(&*clock, PAUSES.0);
+                continue;
+            }
+            let answer = answer?;
             if answer.status == StatusCode::OK {
                 let mut all: TagSites = decode(&answer.body)?;
                 let unmanaged = Vec::from_iter(all.sites.extract_if(.., |site| site.state == TagSiteState::Unmanaged));
@@ -211,11 +217,10 @@ impl Change {
                 let failed = all.sites.iter().filter(|site| is_program && site.state == TagSiteState::Failing).count();
                 if done >= needed.min(following) || failed > 0 && done + failed == following || waited >= self.timeout.0
                 {
-                    if !unmanaged.is_empty() {
-                        let names = site::some(unmanaged.iter().map(|it| it.site.as_str()));
-                        session
-                            .terminal
-                            .warn(&line(&format!("not counted, as they do not upgrade themselves: {names}")));
+                    for reason in BTreeSet::from_iter(unmanaged.iter().flat_map(|it| &it.reason)) {
+                        let sites = unmanaged.iter().filter(|it| it.reason.as_ref() == Some(reason));
+                        let names = site::some(sites.map(|it| it.site.as_str()));
+                        session.terminal.warn(&line(&format!("not counted ({reason}): {names}")));
                     }
                     for site in all.sites.iter().filter(|site| !is_done(site)) {
                         let why = site.reason.as_deref().unwrap_or("it serves another version");

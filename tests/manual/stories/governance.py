@@ -24,7 +24,9 @@ def from_a_laptop(world: World) -> None:
 
     nodes.add_user(node, "ann")
     secret = node.run("portolan robot refresh 'robot$team+hr' 2>/dev/null").strip()
-    members = f"curl -su 'robot$team+hr:{secret}' -w '%{{http_code}}' https://{node.name}/api/v2.0/projects/team/members"
+    members = (
+        f"curl -su 'robot$team+hr:{secret}' -w '%{{http_code}}' https://{node.name}/api/v2.0/projects/team/members"
+    )
     for role, answer in [(4, "permissions that the account lacks"), (2, "201")]:
         body = json.dumps({"role_id": role, "member_user": {"username": "ann"}})
         laptop.run(f"{members} -H 'Content-Type: application/json' -d '{body}'").has(answer)

@@ -24,7 +24,11 @@ def directory(world: World) -> Machine:
     for name in ("ada", "bob"):
         names = f"cn: {name}\nsn: {name}\nuserPassword: {name}-password"
         entries.append(f"dn: uid={name},ou=people,{TOP}\nobjectClass: inetOrgPerson\n{names}")
-    for group, member in (("web", "uid=ada,ou=people"), ("developers", "cn=web,ou=groups"), ("registry-admins", "cn=x")):
+    for group, member in (
+        ("web", "uid=ada,ou=people"),
+        ("developers", "cn=web,ou=groups"),
+        ("registry-admins", "cn=x"),
+    ):
         entries.append(f"dn: cn={group},ou=groups,{TOP}\nobjectClass: groupOfNames\nmember: {member},{TOP}")
     server.write("entries.ldif", "\n\n".join(entries) + "\n")
     server.run("/usr/sbin/slapadd -f slapd.conf -l entries.ldif")

@@ -27,7 +27,9 @@ def resets(world: World) -> None:
     laptop.type("passwd bob", password="Fourth-4711")
     changed("bob", PASSWORD, "Fourth-4711")
     laptop.type("key list")
-    laptop.run(f"curl -sfu bob:Fourth-4711 --json '{{\"project_name\": \"hoard\"}}' https://{node.name}/api/v2.0/projects")
+    laptop.run(
+        f'curl -sfu bob:Fourth-4711 --json \'{{"project_name": "hoard"}}\' https://{node.name}/api/v2.0/projects'
+    )
     laptop.eventually("portolan audit list | grep hoard")
     laptop.type("audit list").has("hoard")
     laptop.type("robot list").has("robot$shop+ci")

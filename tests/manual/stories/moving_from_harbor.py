@@ -13,7 +13,9 @@ def harbor(world: World) -> None:
     image = images.push(old, "team/app:v1", old.name)
     nodes.add_user(old, "eve")
     old.run("portolan member add eve --project team --role guest && portolan robot create ci --project team")
-    old.run("portolan upstream create far --url far.example && portolan replication rule create out --to far --tag 'v*'")
+    old.run(
+        "portolan upstream create far --url far.example && portolan replication rule create out --to far --tag 'v*'"
+    )
     box = nodes.serve(world.machine("box"))
     box.write("harbor.password", PASSWORD)
     box.type("harbor.password --dry-run").has("team")

@@ -58,7 +58,9 @@ def waves_and_rollback(world: World) -> None:
     serve("111111")
     shops[0].run(f"portolan keep tills --image {nodes.LOCAL}/shop/till:v1")
     hq.type("robot create pipeline", fill={"secret=": "export secret="})
-    robot = {"portolan": f"PORTOLAN_SERVER=https://{REGISTRY} PORTOLAN_PASSWORD=$secret portolan --user 'robot$shop+pipeline'"}
+    robot = {
+        "portolan": f"PORTOLAN_SERVER=https://{REGISTRY} PORTOLAN_PASSWORD=$secret portolan --user 'robot$shop+pipeline'"
+    }
     hq.type_block("docker push").has("from v1 to v2 at 2 sites").pick(r"shop-1 +serving +v2 +v2 \(override\) +v1")
     serve("221111")
     hq.type("--at region=north", fill=robot).has("3 of 3 sites")

@@ -20,7 +20,9 @@ def push(machine: Machine, host: str, what: str, name: str) -> str:
 def gate_at_a_cut_off_site(world: World) -> None:
     push(nodes.public_node(world, "ghcr.io"), "ghcr.io", "database", "aquasecurity/trivy-db:2")
     first = nodes.public_node(world, HOST)
-    first.run(f"curl -sf -u {ADMIN} -X PUT --json '{{\"metadata\":{{\"public\":\"true\"}}}}' https://ghcr.io/api/v2.0/projects/aquasecurity")
+    first.run(
+        f'curl -sf -u {ADMIN} -X PUT --json \'{{"metadata":{{"public":"true"}}}}\' https://ghcr.io/api/v2.0/projects/aquasecurity'
+    )
     shop = nodes.join(first, world.machine("shop"), config='[scan]\ntrivy = "off"\n')
     push(first, HOST, "clean", "release/till:1.3")
     signed = [push(first, HOST, "clean", "release/till:1.4"), push(first, HOST, "vulnerable", "release/web:2.0")]
@@ -73,7 +75,9 @@ def gate_at_a_cut_off_site(world: World) -> None:
 def no_way_around_a_mirror(world: World) -> None:
     box, nginx = nodes.serve(world.machine("box")), "docker.io/library/nginx:1.27"
     image = images.push(daemons.docker_hub(world), "library/nginx:1.27", daemons.HUB, None)
-    box.run("portolan upstream create --preset dockerhub --public && portolan project create hub --public --upstream dockerhub")
+    box.run(
+        "portolan upstream create --preset dockerhub --public && portolan project create hub --public --upstream dockerhub"
+    )
     box.run("portolan mirror setup containerd && portolan mirror setup podman")
     box.run("portolan gate create clean --project hub --mode enforce --severity high --wait 0")
     box.run("portolan doctor || true").has("containerd asks the public registry", "podman asks the public registry")

@@ -17,7 +17,7 @@ def publish(first: Machine, version: str, commands: str = ":") -> None:
     first.run(f"crane mutate {draft} --set-platform linux/amd64 --label org.opencontainers.image.version={version}")
     first.run(f"skopeo copy docker://{draft} oci-archive:portolan-{version}.oci.tar")
     first.type("skopeo copy", fill={"NEW": version})
-    first.type("cosign sign", fill={"NEW": version})
+    first.type("cosign sign")
 
 
 @story("docs/how-to/upgrade-a-fleet.md")

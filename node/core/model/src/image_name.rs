@@ -17,7 +17,10 @@ impl<'a> TypedImage<'a> {
     /// Takes a name apart.
     #[must_use]
     pub fn parse(text: &'a str) -> Self {
-        let text = text.trim().split_once("://").map_or(text.trim(), |(_, rest)| rest);
+        Self::without_scheme(text.trim().split_once("://").map_or(text.trim(), |(_, rest)| rest))
+    }
+
+    fn without_scheme(text: &'a str) -> Self {
         let (tagged, digest) = text.split_once('@').map_or((text, None), |(tagged, digest)| (tagged, Some(digest)));
         match tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
             Some((name, tag)) => Self { name, tag: Some(tag), digest },
@@ -63,7 +66,7 @@ impl<'a> ImageName<'a> {
     /// Splits a name as a pod or a container has it.
     #[must_use]
     pub fn split(name: &'a str) -> Self {
-        let typed = TypedImage::parse(name);
+        let typed = TypedImage::without_scheme(name);
         let (registry, typed) = typed.split_host().map_or(("docker.io", typed), |(host, it)| (namespace_of(host), it));
         let owner = if registry == "docker.io" && !typed.name.contains('/') { "library/" } else { "" };
         Self {
@@ -79,11 +82,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_pasted_name_loses_only_its_scheme_and_spaces() {
+        for name in ["a/b", "r.test:5000/a/b", "a/b:1", "[::1]:5000/a/b:1@sha256:ab"] {
+            assert_eq!(TypedImage::parse(&format!(" docker://{name}\n")).to_string(), name);
+        }
+    }
+
+    #[test]
     fn names_get_the_defaults_of_runtimes() {
         for (name, registry, repository, reference) in [
             ("nginx", "docker.io", "library/nginx", "latest"),
             ("team/app:1.2", "docker.io", "team/app", "1.2"),
-            (" docker://r.test:5000/team/app\n", "r.test:5000", "team/app", "latest"),
+            ("r.test:5000/team/app", "r.test:5000", "team/app", "latest"),
             ("localhost/app", "localhost", "app", "latest"),
             ("[::1]:5000/app:1@sha256:ab", "[::1]:5000", "app", "sha256:ab"),
         ] {

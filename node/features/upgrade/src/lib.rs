@@ -212,6 +212,10 @@ impl Upgrade {
         }
         loop {
             let wanted = self.wanted();
+            self.report(
+                wanted.as_ref().map(|(_, image)| *image),
+                Err(Obstacle::waiting("the tag's image is being fetched and verified")),
+            );
             let tag_moves = async {
                 while self.wanted() == wanted {
                     self.clock.sleep(POLL).await;
@@ -235,7 +239,9 @@ impl Upgrade {
             });
             let outcome = match (settled.await, wanted.zip(self.config.upgrade.keys.as_ref())) {
                 (Err(error), _) => Err(Obstacle::failed(format!("the state of upgrades can't be stored: {error}"))),
-                (Ok(()), None) => Err(Obstacle::waiting("this site has no tag system/portolan:stable")),
+                (Ok(()), None) => {
+                    Err(Obstacle::waiting("this site has no tag system/portolan:stable, or does not carry its project"))
+                }
                 (Ok(()), Some(((name, image), keys))) => self.attempt((name, *image), keys, &mut unpacked).await,
             };
             // A hopeless image must not keep a small machine busy.

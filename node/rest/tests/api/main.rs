@@ -257,7 +257,7 @@ impl Edge {
         let mut registrations = Registrations::new(scope.clone(), Arc::clone(&handles.metrics));
         let authenticator = Arc::new(authenticator);
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
-        let programs = upgrade::Programs::at(Arc::new(base::os::RealDisk), &config.storage.data);
+        let programs = upgrade::Programs::at(Arc::new(RealDisk), &config.storage.data);
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration: None, secret, programs };
         let services = Services::new(&handles, parts, &mut registrations);
         let mut unscheduled = config.clone();

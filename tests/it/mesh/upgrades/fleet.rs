@@ -68,7 +68,7 @@ fn the_fleet_takes_a_canary_then_all_sites_then_a_broken_version() {
     let order = |rest: &str| under_load(&fleet, &[SHOP, METERED], &format!("tag move {STABLE} --wait --to {rest}"));
     assert!(order("9.1.0 --at shop,shop-metered").0.expect_success().everything().contains("at 2 of 2 sites"));
     let waited = order("9.1.0").0.expect_success().everything();
-    assert!(waited.contains("at 6 of 6 sites") && waited.contains("themselves: standby"), "{waited}");
+    assert!(waited.contains("at 6 of 6 sites") && waited.contains("itself): standby"), "{waited}");
     let waited = order("9.2.0").0.expect_failure();
     assert_eq!(waited.matches("9.2.0 exited with 3").count(), 6, "{waited}");
     ALL.for_each(|at| until_listed(hq, &fleet.sites[at].name, if at == STANDBY { INSTALLED } else { "9.1.0" }));

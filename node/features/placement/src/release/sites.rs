@@ -190,8 +190,9 @@ impl Placement {
         }
         let asked = sites.iter().filter(|site| {
             let expected = override_at(&overrides, site).map_or(digest, |it| it.digest);
-            let is_known = reported.get(&site.key).is_some_and(|(served, _)| served.expected == expected);
-            overviews.get(&site.key).is_some_and(|it| !it.here && reach.asks(it, is_known))
+            let known = reported.get(&site.key).map(|(served, _)| served).filter(|it| it.expected == expected);
+            let is_changing = known.is_some_and(|it| !it.fails && (it.served != expected || !it.stored));
+            overviews.get(&site.key).is_some_and(|it| !it.here && reach.asks(it, known.is_some(), is_changing))
         });
         let (asked, request) = (asked.map(|site| site.key).collect(), (project.scope, name.clone(), tag.clone()));
         let mut answers =

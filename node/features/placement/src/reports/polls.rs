@@ -2,7 +2,7 @@
 //!
 //! State: one local value with their last known versions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::live::ChangeTopic;
@@ -45,13 +45,16 @@ fn current_version(site: &SiteOverview) -> Option<String> {
     stated_version(site).filter(|_| site.fresh && !site.here)
 }
 
-/// The last known version of each site, by node.
+/// The last known version of each site, by node, and the nodes whose report may be ahead of their status.
 #[derive(Debug)]
-pub(crate) struct SiteVersions(BTreeMap<String, String>);
+pub(crate) struct SiteVersions(BTreeMap<String, String>, BTreeSet<String>);
 
 impl SiteVersions {
     pub(crate) fn of(&self, site: &SiteOverview) -> Option<String> {
-        current_version(site).or_else(|| self.0.get(&site.node).cloned()).or_else(|| stated_version(site))
+        current_version(site)
+            .filter(|_| !self.1.contains(&site.node))
+            .or_else(|| self.0.get(&site.node).cloned())
+            .or_else(|| stated_version(site))
     }
 }
 
@@ -99,14 +102,17 @@ impl Placement {
 
     pub(crate) fn site_versions(&self) -> SiteVersions {
         let mut versions = VERSIONS.get(self.store.meta(), "").ok().flatten().unwrap_or_default();
+        let (mut recent, now) = (BTreeSet::new(), self.clock.monotonic());
         for (site, report) in self.received_reports() {
+            let is_recent = report.arrived.as_ref().is_some_and(|(at, _)| now < *at + super::STATUS_DELAY);
+            recent.extend((is_recent && !report.is_overdue).then(|| site.to_string()));
             // A site whose reports have stopped may have gone back to an older version.
             if !report.is_overdue || !versions.contains_key(&site.to_string()) {
                 versions.insert(site.to_string(), report.node.version.clone());
             }
         }
         versions.insert(self.store.meta().author().to_string(), self.confirmed_version());
-        SiteVersions(versions)
+        SiteVersions(versions, recent)
     }
 
     /// Stores the versions of the polled sites. Those without a recent status are asked; `asked` has the times.

@@ -8,7 +8,7 @@ use api_types::replication_status::ReplicationState;
 use api_types::sites::{SiteOverview, SiteState};
 use gates::{Refusal, RefusalKind};
 
-use crate::sync::last_known::ImageReport;
+use crate::sync::last_known::{ImageReport, is_moving};
 
 /// A site's answer to the question for the parts of an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +49,10 @@ impl Evidence {
     /// Whether the site's report tells that it stores the image, or why it does not.
     pub(super) fn has_reported(&self) -> bool {
         self.is_reporting && self.report.as_ref().is_some_and(|it| it.is_stored == Some(true) || it.activity.is_some())
+    }
+
+    pub(super) fn is_changing(&self) -> bool {
+        self.report.as_ref().and_then(|it| it.activity).is_some_and(is_moving)
     }
 
     /// Whether the site's last report is known to lack the image.

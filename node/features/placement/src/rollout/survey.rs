@@ -37,19 +37,19 @@ pub enum Reach {
     /// The unmetered ones whose report lacks the answer.
     #[default]
     Unmetered,
-    /// All whose report lacks the answer.
+    /// All whose report lacks the answer, or has one that is about to change.
     Unreported,
     /// All.
     All,
 }
 
 impl Reach {
-    pub(crate) fn asks(self, site: &SiteOverview, has_reported: bool) -> bool {
+    pub(crate) fn asks(self, site: &SiteOverview, has_reported: bool, is_changing: bool) -> bool {
         site.may_answer()
             && match self {
                 Self::Here => false,
                 Self::Unmetered => !has_reported && !site.metered,
-                Self::Unreported => !has_reported,
+                Self::Unreported => !has_reported || is_changing,
                 Self::All => true,
             }
     }
@@ -376,7 +376,9 @@ impl<'a> Survey<'a> {
     ) -> Result<(), ArtifactError> {
         let asks = |(target, evidence): &&mut (&Target<'_>, Evidence)| {
             let site = &target.site;
-            target.is_allowed && (site.here || self.reach.asks(site, site.is_online() && evidence.has_reported()))
+            target.is_allowed
+                && (site.here
+                    || self.reach.asks(site, site.is_online() && evidence.has_reported(), evidence.is_changing()))
         };
         let (stored, mut asked): (Vec<_>, Vec<_>) = all.iter_mut().filter(asks).partition(|(_, it)| it.is_stored());
         asked.extend(stored.into_iter().take(RECHECKED));

@@ -33,6 +33,11 @@ pub(super) const MAX_NAMED: usize = 128;
 /// The time limit for a walk over the images. After it, the figures are shown as they were reported.
 const WALK: Duration = Duration::from_secs(3);
 
+/// Whether a state passes by itself, and soon.
+pub(crate) const fn is_moving(state: State) -> bool {
+    matches!(state, State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp)
+}
+
 /// The newest images that a site stores for a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredImages {
@@ -128,8 +133,7 @@ impl LastReport {
     /// Whether a poll would probably return nothing new. A waiting site is polled after `again`.
     pub(super) fn is_recent(&self, now: Timestamp, again: Duration) -> bool {
         let state = self.figures.state;
-        let is_moving = matches!(state, State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp);
-        matches!(state, State::Complete | State::Disabled) || !is_moving && now < self.at.plus(again)
+        matches!(state, State::Complete | State::Disabled) || !is_moving(state) && now < self.at.plus(again)
     }
 
     pub(super) fn names_all_stored(&self) -> bool {

@@ -22,7 +22,7 @@ use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 
-use super::last_known::{LastReport, StoredImages};
+use super::last_known::{LastReport, StoredImages, is_moving};
 use super::status::MAX_LAGGING;
 use super::work_queue::{PolicyWork, WorkQueue};
 use super::{NO_POLICY, PolicyKey};
@@ -236,7 +236,8 @@ impl Placement {
                 let report = last.get(site, key).filter(|it| Some(&it.basis) == bases.get(&(*site, *key)));
                 report.is_some_and(|report| match asked {
                     Asked::Outdated(again) => report.is_recent(began, again),
-                    Asked::Within(reach) => is_reported && reach != Reach::All,
+                    Asked::Within(Reach::All) => false,
+                    Asked::Within(_) => is_reported && !is_moving(report.figures.state),
                 })
             };
             !question.policies.iter().all(is_known) || answers.insert(*site, Err(State::NotAsked)).is_some()
