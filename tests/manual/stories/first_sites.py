@@ -102,4 +102,5 @@ def two_meshes_at_one_client(world: World) -> None:
         ca = till.read(f"/etc/containerd/certs.d/{host}/hosts.toml").pick(r"portolan-ca-\w+\.crt")
         till.run(f"curl -fsS --cacert /etc/containerd/{ca} https://{host}/readyz")
     till.run("ls /etc/containerd/portolan-ca-*.crt | wc -l").has("2")
-    till.run("portolan mirror remove containerd; find /etc/containerd -type f").lacks("portolan-ca-")
+    till.run("portolan mirror remove containerd")
+    till.run("find /etc/containerd -type f").lacks("portolan-ca-", "hosts.toml")
