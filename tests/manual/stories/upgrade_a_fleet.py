@@ -1,4 +1,4 @@
-"""A fleet takes a version that cosign has signed, and goes back from a broken one. A version is a script around this build."""
+"""A fleet takes a signed version, and goes back from a broken one. A version is a script around this build."""
 
 from kit import nodes
 from kit.machine import Machine
