@@ -1,4 +1,4 @@
-# Checksums, the tarball and the SBOM; wrapping gives the same bytes anywhere; what deploy/build refuses.
+# Checksums and their signature, the tarball and the SBOM; wrapping gives the same bytes anywhere; what deploy/build refuses.
 source "$REPO/tests/install/lib.sh"
 
 (cd "$DIST" && sha256sum --check --quiet SHA256SUMS)
@@ -18,7 +18,9 @@ grep -q '^=== .*rustls ' "${PORTOLAN%/*}/THIRD-PARTY-LICENSES"
 # A small program does for this; `twice` compiles.
 export SOURCE_DATE_EPOCH=1700000000
 build=$REPO/deploy/build
-"$build" --binary /bin/true --out first
+export COSIGN_PASSWORD=password
+cosign generate-key-pair --output-key-prefix release
+"$build" --binary /bin/true --out first --key release.key
 (
     umask 077
     mkdir 'other checkout'
@@ -28,7 +30,17 @@ build=$REPO/deploy/build
     echo outdated >>second/SHA256SUMS
     TZ=Asia/Tokyo 'other checkout/deploy/build' --binary /bin/true --out second
 )
-diff -r first second
+diff -r --exclude SHA256SUMS.sig first second
+[[ ! -e second/SHA256SUMS.sig ]] || fail "an outdated signature stays"
+
+cp release.pub first
+verify=(env -C first bash -c "$(block deploy/README.md 'openssl dgst')")
+"${verify[@]}"
+echo changed >>"first/portolan-$VERSION.tgz"
+refused 'did NOT match' "${verify[@]}"
+(cd first && sha256sum portolan* >SHA256SUMS)
+refused 'Verification failure' "${verify[@]}"
+COSIGN_PASSWORD=wrong refused 'decrypt' "$build" --binary /bin/true --out third --key release.key
 
 refused 'not a Linux program' "$build" --binary "$REPO/LICENSE" --out third
 refused 'same platform' "$build" --binary /bin/true --binary /bin/false --out third
