@@ -250,7 +250,7 @@ fn a_version_that_cannot_start_causes_no_restart() {
 }
 
 #[test]
-fn a_trial_ends_with_two_power_cuts_a_moved_tag_or_a_dead_line() {
+fn a_trial_ends_with_two_power_cuts_a_moved_tag_a_failed_pull_or_a_dead_line() {
     let (mut hub, mut shop) = hub_and_shop(None);
     let (web, folder) = (hub.admin(), tempfile::tempdir().unwrap());
     let long_trial = script("export PORTOLAN__UPGRADE__TRIAL=1h");
@@ -276,13 +276,20 @@ fn a_trial_ends_with_two_power_cuts_a_moved_tag_or_a_dead_line() {
     move_to(&hub, INSTALLED);
     until_status(&shop, &["current", INSTALLED]);
 
-    let (began, goes_on) = (folder.path().join("began"), folder.path().join("goes-on"));
-    let waits = format!("touch '{}'; until [ -e '{}' ]; do sleep 0.1; done", began.display(), goes_on.display());
-    release(&web, "9.3.0", &script(&waits));
-    move_to(&hub, "9.3.0");
-    wait::until("the restart", SOON, || began.exists().then_some(()));
-    hub.stop();
-    fs::write(goes_on, "").unwrap();
-    wait::until("the deadline", SOON + Duration::from_secs(60), || shop.log().contains("9.3.0 was not").then_some(()));
-    until_status(&shop, &["failed", "it has not reached another site"]);
+    // Each fault begins while the new version waits in its script.
+    for (version, cause) in [("9.3.0", "it answers /v2/system/portolan"), ("9.4.0", "it has not reached another site")]
+    {
+        let [began, goes_on] = ["began", "goes-on"].map(|name| folder.path().join(format!("{name}-{version}")));
+        let waits = format!("touch '{}'; until [ -e '{}' ]; do sleep 0.1; done", began.display(), goes_on.display());
+        release(&web, version, &script(&waits));
+        move_to(&hub, version);
+        wait::until("the restart", SOON, || began.exists().then_some(()));
+        if version == "9.3.0" {
+            said(&hub, &["artifact", "block", &format!("{REPOSITORY}:{version}"), "--reason", "flawed", "--yes"]);
+        } else {
+            hub.stop();
+        }
+        fs::write(goes_on, "").unwrap();
+        until_status(&shop, &["failed", version, cause]);
+    }
 }
