@@ -10,7 +10,7 @@ use storage::meta::MetaError;
 use tokio::runtime::Handle;
 
 use super::bases::Base;
-use super::choice::{MIN_SHARED, NoDelta, is_worth_making, search_budget, work};
+use super::choice::{METERED, MIN_SHARED, NoDelta, TOKEN_PERCENTS, is_worth_making, search_budget, work};
 use super::codec::Cursor;
 use super::recipes::Target;
 use crate::Transfers;
@@ -26,6 +26,10 @@ const MAX_FACTOR: u64 = 200;
 
 /// The share of a layer from which no further candidate is read.
 const COVERED: f64 = 0.99;
+
+/// The content by which a predecessor is recognised, and the share of it that has to be the same.
+const BEGINNING: u64 = 4 << 20;
+const ALIKE: f64 = 0.8;
 
 /// The content of a blob that is sampled, since a pull waits meanwhile.
 const SAMPLED_GZIP: u64 = 768 << 20;
@@ -52,8 +56,13 @@ impl Transfers {
         let affordable = Vec::from_iter(
             candidates.iter().filter(|base| base.size / MAX_FACTOR <= size && is_in_time(base.size, 1.0, 0)),
         );
-        let (bases, share) =
-            self.cover(target, affordable, if format == Format::V1 { 1 } else { MAX_BASES }, rate).await;
+        let is_hasty =
+            is_gzip && matches!(format, Format::V3(percent) if percent > TOKEN_PERCENTS[0] && rate != METERED);
+        let predecessor = if is_hasty { self.predecessor(target, &affordable).await } else { None };
+        let (bases, share) = match predecessor {
+            Some(found) => found,
+            None => self.cover(target, affordable, if format == Format::V1 { 1 } else { MAX_BASES }, rate).await,
+        };
         let options = [
             (share >= MIN_SHARED).then_some((bases, share)),
             (is_compressible && format > Format::V1).then(Default::default),
@@ -66,6 +75,25 @@ impl Transfers {
             cause = NoDelta::TooSlow;
         }
         Err(cause)
+    }
+
+    /// The earlier version of a large layer: one of its repository and size that begins alike. Finding it reads only the
+    /// beginnings, where sketches would read all of both before the first byte is sent.
+    async fn predecessor(&self, target: &Target, candidates: &[&Base]) -> Option<(Vec<Base>, f64)> {
+        let is_likely =
+            |it: &&&Base| it.repository == target.repository && it.size.abs_diff(target.size) <= target.size / 20;
+        let (base, layer) =
+            ((*candidates.iter().find(is_likely).filter(|_| target.size > BEGINNING)?).clone(), target.digest);
+        let compare = move |this: &Self, runtime: &Handle| {
+            let beginning = |digest| {
+                let (blob, limits) =
+                    (this.open_stored(digest, runtime)?, Limits { unpacked_bytes: BEGINNING, ..this.limits(0) });
+                Sketch::of(&mut Cursor::new(&*blob.file, this.deadline(0)), limits).map_err(io::Error::other)
+            };
+            let share = beginning(&layer)?.cover(&[(beginning(&base.digest)?, 1.0)], 1).share;
+            Ok((share >= ALIKE).then(|| (vec![base], share)))
+        };
+        self.0.deltas.sketcher.run(self, compare).await.ok()?
     }
 
     /// Compares the candidates that have a sketch, and reads the others until too many bytes were read in vain.
