@@ -292,3 +292,57 @@ fn the_first_site_gets_a_region_by_the_root_key() {
     push::image(&hq.admin(), APP, "1", "after");
     wait::until("the tag", SOON, || (tags(&shop, APP) == ["1"]).then_some(()));
 }
+
+#[test]
+fn a_large_repository_is_compared_by_its_changes_with_the_same_result() {
+    let mut hub = setup(None);
+    hub.set("PORTOLAN__LOG__FILTER", "info,node_placement=debug");
+    let hub = TestNode::with(hub);
+    let web = hub.admin();
+    let first: Value = serde_json::from_slice(&push_image(&web, Some("v0"), "0", |_| {}).0).unwrap();
+    let push = |tag: &str, number: usize| {
+        let mut manifest = first.clone();
+        manifest["annotations"] = json!({ "number": number.to_string() });
+        let manifest = manifest.to_string().into_bytes();
+        push::manifest(&web, APP, if tag.is_empty() { digest_of(&manifest) } else { tag.into() }.as_str(), &manifest)
+            .expect(201);
+        manifest
+    };
+    (1..140).for_each(|number| drop(push(&format!("v{number}"), number)));
+    let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    ask(&hub, "replication|policy|create|releases|--tag|v*|--newest|2|--to|shop");
+    let delete = |tag: &str| drop(ask(&hub, &format!("artifact|delete|{APP}:{tag}|--yes")));
+    let index = || {
+        let index = push::index(&[&push("", 150), &push("", 151)]).to_string();
+        push::manifest(&web, APP, "v150", index.as_bytes()).expect(201);
+    };
+    // Each change, the tags that are wanted then, and whether the hub has to read the whole repository.
+    let changes: [(&dyn Fn(), &str, bool); 8] = [
+        (&|| {}, "v138 v139", false),
+        (&|| drop([push("v140", 140), push("latest", 140)]), "v139 v140", false),
+        (&|| drop([push("v141", 141), push("latest", 141), push("test", 142)]), "v140 v141", false),
+        (&index, "v141 v150", false),
+        (&|| drop(push("prod", 3)), "v150 v3", true),
+        (&|| drop(push("prod", 4)), "v150 v4", true),
+        (&|| ["v4", "v150", "v141"].into_iter().for_each(delete), "v139 v140", true),
+        (&|| delete("v20"), "v139 v140", true),
+    ];
+    for (change, wanted, reads_all) in changes {
+        let before = hub.log().matches("the whole repository").count();
+        change();
+        // The shop compares all after its start, and the hub takes its answer only if their fingerprints agree.
+        shop.stop();
+        shop.restart();
+        let status = ask(&hub, "replication|policy|status|releases|--wait|--timeout|90s");
+        assert_eq!(status["policies"][0]["sites"][0]["wanted"], 2, "{status}");
+        let rollouts = web.get("/api/v2.0/mesh/rollouts").json();
+        let sent = column(&rollouts["rollouts"], "digest").to_string();
+        for tag in wanted.split(' ') {
+            assert!(
+                sent.contains(web.get(&format!("/v2/{APP}/manifests/{tag}")).header("docker-content-digest")),
+                "{tag}: {rollouts}"
+            );
+        }
+        assert_eq!(hub.log().matches("the whole repository").count() > before, reads_all, "{wanted}");
+    }
+}

@@ -58,6 +58,11 @@ pub struct RepositoryInventory {
     pub details: Vec<ImageDetails>,
     /// The images that count as refused only because their gates can't be checked now.
     pub unchecked: BTreeSet<Digest>,
+    /// The listed manifests that were read, attachments included, each with the number of its tags.
+    pub(crate) listed: Vec<(Digest, u64)>,
+    /// The number of tags that were read.
+    pub(crate) tags: u64,
+    pub(crate) indexes: BTreeMap<Digest, IndexContent>,
 }
 
 /// The facts about an image that rules don't evaluate.
@@ -129,6 +134,23 @@ impl Placement {
         name: &RepositoryName,
         only: Option<&[Digest]>,
     ) -> Result<RepositoryInventory, ArtifactError> {
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
+        let compares = |rule: &&PlacementRule| rule.covers_repository(name.path()) && rule.policy().newest > 0;
+        self.inventory_of(
+            rules,
+            name,
+            only.filter(|_| project.is_none_or(|it| !rules.of_project(&it).iter().any(compares))),
+        )
+        .await
+    }
+
+    /// The same, as if the repository had `only` these manifests.
+    pub(crate) async fn inventory_of(
+        &self,
+        rules: &PlacementRules,
+        name: &RepositoryName,
+        only: Option<&[Digest]>,
+    ) -> Result<RepositoryInventory, ArtifactError> {
         let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
         };
@@ -138,7 +160,6 @@ impl Placement {
             let images = self.cached_images(&proxied, &covering)?;
             return Ok(RepositoryInventory { images, ..RepositoryInventory::default() });
         }
-        let only = only.filter(|_| covering.iter().all(|rule| rule.policy().newest == 0));
         let mut found = self.read_inventory(project.scope, name, only).await?;
         let asks_for_type = |rule: &&PlacementRule| rule.is_active() && !rule.policy().media_types.is_empty();
         let mut untyped = BTreeSet::new();
@@ -253,7 +274,10 @@ fn read_images(
     }
     all_tags.sort_unstable_by(|one, other| (&one.digest, one.name.as_str()).cmp(&(&other.digest, other.name.as_str())));
     let ((mut images, mut details), mut attachments) = (listed, BTreeSet::new());
-    let mut indexes = BTreeMap::new();
+    let count =
+        |digest| all_tags.partition_point(|it| it.digest <= digest) - all_tags.partition_point(|it| it.digest < digest);
+    let (listed, mut indexes) =
+        (images.iter().map(|it| (it.digest, count(it.digest) as u64)).collect(), BTreeMap::new());
     for page in images.chunks_mut(PAGE) {
         let digests: Vec<_> = page.iter().map(|image| image.digest).collect();
         for (image, (heads, is_child)) in page.iter_mut().zip(meta.manifest_heads((scope, name), &digests)?) {
@@ -280,7 +304,14 @@ fn read_images(
     details.retain(|_| stays.next() == Some(true));
     images.retain(|image| !attachments.contains(&image.digest));
     release::group(&mut images, &indexes);
-    Ok(RepositoryInventory { images, details, unchecked: BTreeSet::new() })
+    Ok(RepositoryInventory {
+        images,
+        details,
+        unchecked: BTreeSet::new(),
+        listed,
+        tags: all_tags.len() as u64,
+        indexes,
+    })
 }
 
 /// Consumes the row, so that a large repository is not in memory twice.

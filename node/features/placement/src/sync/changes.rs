@@ -59,6 +59,8 @@ pub(super) struct Changes {
     pub(super) everywhere: bool,
     /// Records whose value has not arrived. The store does not report them again.
     pub(super) late: Vec<RecordId>,
+    /// The changed tags whose manifests are not looked up yet; `None` for a changed label.
+    tags: BTreeSet<(RepositoryName, Option<Tag>)>,
 }
 
 /// The manifest to which a tag such as `sha256-<hex>.sig` attaches something.
@@ -88,6 +90,10 @@ impl Changes {
         if held.value.is_none() && held.record.value().is_some() && self.late.len() < MAX_TRACKED {
             self.late.push(held.record.id());
         }
+        let tag = body.key.as_tag().map(|(_, tag)| tag).filter(|_| self.tags.len() < MAX_TRACKED);
+        if [RecordKind::TAG, RecordKind::LABELLED].contains(&body.kind) {
+            self.tags.insert((repository.clone(), tag.filter(|_| body.kind == RecordKind::TAG)));
+        }
         self.repositories.entry(repository).or_default().add(manifest);
     }
 }
@@ -104,6 +110,12 @@ impl Placement {
             }
         }
         changes.place = meta.feed(changes.place).drain(&mut |_, held| changes.record(held, &self.gates)).await?;
+        for (name, tag) in std::mem::take(&mut changes.tags) {
+            match tag.map(|tag| meta.artifact(&name, &Reference::Tag(tag))) {
+                Some(Ok(found)) => changes.repositories.entry(name).or_default().add(found.map(|it| it.digest)),
+                Some(Err(_)) | None => drop(self.sync.working_sets.lock().remove(&name)),
+            }
+        }
         let listed = meta.take_listing_changes();
         changes.everywhere |= listed.everything;
         for (repository, digest) in listed.images {

@@ -68,6 +68,9 @@ impl Placement {
                 shares.iter_mut().for_each(|(_, _, share)| share.error = Some(format!("{name}: {error}")));
             }
         }
+        if shares.is_empty() {
+            self.sync.working_sets.lock().remove(name);
+        }
         self.work_queue().replace(name, shares.into_iter().map(|(key, _, share)| (key, share)).collect());
     }
 
@@ -82,21 +85,18 @@ impl Placement {
         let row = self.store.meta().repository(name)?;
         let (manifests, tags, last_pull) = row.map_or((0, 0, None), |row| (row.manifests, row.tags, row.last_pull));
         let is_cache = project.proxied.is_some();
-        let (inventory, now) = (self.inventory(view.rules(), name).await?, self.clock.now());
-        let images = &inventory.images;
+        let rules: Vec<&PlacementRule> = shares.iter().map(|(_, rule, _)| *rule).collect();
+        let changed = if let Recheck::Parts(parts) = &recheck { Some(parts) } else { None };
+        let (inventory, all) = self.changed_inventory((view.rules(), &rules), name, changed).await?;
+        let (images, now) = (&inventory.images, self.clock.now());
         if images.is_empty() && !is_cache {
             return Ok(());
         }
         let versions: Vec<_> = shares.iter().map(|(_, rule, _)| rule.policy().updated).collect();
-        let mut hash = fingerprint(&json!([name, manifests, tags, versions]));
-        for image in images {
-            hash ^= fingerprint(&json!([name, image.digest, image.tags, BTreeSet::from_iter(&image.labels)]));
-            tokio::task::coop::consume_budget().await;
-        }
+        let hash = fingerprint(&json!([name, manifests, tags, versions])) ^ all.hash;
         // Ranks are by region, so the other regions do not matter here.
         let region = view.site(view.me()).map(PlacedSite::region);
         let near = view.sites_for(project).filter(|site| Some(site.region()) == region);
-        let rules: Vec<&PlacementRule> = shares.iter().map(|(_, rule, _)| *rule).collect();
         let placement = ProjectPlacement::new(project.name.as_str(), rules, near);
         let assigned = placement.at_site(view.me(), name.path(), images, now);
         let recheck = self.with_owners(name, recheck).await?;
@@ -105,7 +105,8 @@ impl Placement {
             let selected = images.iter().zip(rule.mismatches(images, now)).filter(|(_, mismatch)| mismatch.is_none());
             let mut selected: Vec<_> = selected.map(|(image, _)| image).collect();
             selected.sort_unstable_by_key(|image| (Reverse(image.pushed), &image.digest));
-            share.newest = (images.len() > NEWEST).then(|| selected.iter().take(NEWEST).map(|it| it.digest).collect());
+            share.newest = (images.len().max(all.listed as usize) > NEWEST)
+                .then(|| selected.iter().take(NEWEST).map(|it| it.digest).collect());
             if sends(rule) && view.sites_for(project).any(|site| rule.selects_site(site)) {
                 share.last_release = selected.first().map(|image| image.pushed);
             }

@@ -119,6 +119,7 @@ impl Placement {
             if follower.inputs.is_some() {
                 *follower = Follower { published: std::mem::take(&mut follower.published), ..Follower::default() };
                 self.work_queue().policies.clear();
+                self.sync.working_sets.lock().clear();
             }
             return Ok(true);
         }
@@ -168,6 +169,7 @@ impl Placement {
         follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough, began, ..Pass::default() });
         (follower.inputs, follower.last_scrub) = (Some((view.clone(), roster)), scrub);
         follower.changes.everywhere = false;
+        self.sync.working_sets.lock().clear();
         follower.extra_pause = PAUSE_PER_SITE * u32::try_from(sites.len()).unwrap_or(0);
         Ok(view)
     }

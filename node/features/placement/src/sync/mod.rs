@@ -25,6 +25,7 @@ mod status;
 mod totals;
 pub(crate) mod windows;
 mod work_queue;
+mod working_set;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
@@ -63,6 +64,7 @@ pub(super) struct SyncState {
     partial: Mutex<BTreeMap<Digest, u64>>,
     /// Repositories that were pulled, or checked at their upstream, since the last comparison.
     touched: Mutex<BTreeSet<RepositoryName>>,
+    working_sets: Mutex<BTreeMap<RepositoryName, working_set::WorkingSet>>,
     tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
     totals: tokio::sync::Mutex<totals::CachedTotals>,
     wake: Notify,
