@@ -309,18 +309,25 @@ fn a_large_repository_is_compared_by_its_changes_with_the_same_result() {
         manifest
     };
     (1..140).for_each(|number| drop(push(&format!("v{number}"), number)));
-    let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    let mut shop = setup(Some(invite(&hub, "shop", &[])));
+    shop.set("PORTOLAN__LOG__FILTER", "info,node_placement=debug");
+    let mut shop = TestNode::with(shop);
     ask(&hub, "replication|policy|create|releases|--tag|v*|--newest|2|--to|shop");
     let delete = |tag: &str| drop(ask(&hub, &format!("artifact|delete|{APP}:{tag}|--yes")));
     let index = || {
         let index = push::index(&[&push("", 150), &push("", 151)]).to_string();
         push::manifest(&web, APP, "v150", index.as_bytes()).expect(201);
     };
+    let sign = || {
+        let signature = format!("{}.sig", digest_of(&push("v141", 141)).replace(':', "-"));
+        push(&signature, 143);
+    };
     // Each change, the tags that are wanted then, and whether the hub has to read the whole repository.
-    let changes: [(&dyn Fn(), &str, bool); 8] = [
+    let changes: [(&dyn Fn(), &str, bool); 9] = [
         (&|| {}, "v138 v139", false),
         (&|| drop([push("v140", 140), push("latest", 140)]), "v139 v140", false),
         (&|| drop([push("v141", 141), push("latest", 141), push("test", 142)]), "v140 v141", false),
+        (&sign, "v140 v141", false),
         (&index, "v141 v150", false),
         (&|| drop(push("prod", 3)), "v150 v3", true),
         (&|| drop(push("prod", 4)), "v150 v4", true),
@@ -345,4 +352,10 @@ fn a_large_repository_is_compared_by_its_changes_with_the_same_result() {
         }
         assert_eq!(hub.log().matches("the whole repository").count() > before, reads_all, "{wanted}");
     }
+    // The shop knows most manifests only by their records.
+    for number in 160..163 {
+        push(&format!("v{number}"), number);
+        ask(&hub, "replication|policy|status|releases|--wait|--timeout|90s");
+    }
+    assert!(!shop.log().contains("the whole repository"), "{}", shop.log());
 }

@@ -63,6 +63,8 @@ pub struct RepositoryInventory {
     /// The number of tags that were read.
     pub(crate) tags: u64,
     pub(crate) indexes: BTreeMap<Digest, IndexContent>,
+    /// Whether a manifest could not be fetched whose type a rule depends on.
+    pub(crate) lacks_types: bool,
 }
 
 /// The facts about an image that rules don't evaluate.
@@ -136,20 +138,17 @@ impl Placement {
     ) -> Result<RepositoryInventory, ArtifactError> {
         let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let compares = |rule: &&PlacementRule| rule.covers_repository(name.path()) && rule.policy().newest > 0;
-        self.inventory_of(
-            rules,
-            name,
-            only.filter(|_| project.is_none_or(|it| !rules.of_project(&it).iter().any(compares))),
-        )
-        .await
+        let only = only.filter(|_| project.is_none_or(|it| !rules.of_project(&it).iter().any(compares)));
+        self.inventory_of(rules, name, only, &[]).await
     }
 
-    /// The same, as if the repository had `only` these manifests.
+    /// The same, as if the repository had `only` these manifests. Those that are `too_old` are not fetched for their kind.
     pub(crate) async fn inventory_of(
         &self,
         rules: &PlacementRules,
         name: &RepositoryName,
         only: Option<&[Digest]>,
+        too_old: &[Digest],
     ) -> Result<RepositoryInventory, ArtifactError> {
         let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
@@ -172,10 +171,10 @@ impl Placement {
             }
         }
         if !untyped.is_empty() {
-            self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
+            self.content.fetch_for_page(name, &Vec::from_iter(untyped.iter().copied())).await?;
             found = self.read_inventory(project.scope, name, only).await?;
         }
-        let mut asked = BTreeSet::new();
+        let mut asked = BTreeSet::from_iter(too_old.iter().copied());
         for _ in 0..KIND_ROUNDS {
             let mut unread = self.unread_for_counts(&covering, &found.images).await;
             unread.retain(|digest| asked.insert(*digest));
@@ -185,6 +184,13 @@ impl Placement {
             self.content.fetch_for_page(name, &unread).await?;
             found = self.read_inventory(project.scope, name, only).await?;
         }
+        found.lacks_types =
+            self.unread_for_counts(&covering, &found.images).await.iter().any(|it| !too_old.contains(it))
+                || found
+                    .images
+                    .iter()
+                    .zip(&found.details)
+                    .any(|(it, details)| !details.is_typed && untyped.contains(&it.digest));
         let counted = |images: &[PlacedImage]| {
             let counting = covering.iter().filter(|rule| rule.policy().newest > 0);
             let mismatches =
@@ -264,7 +270,7 @@ fn read_images(
     let (mut listed, mut all_tags) = ((Vec::<PlacedImage>::new(), Vec::<ImageDetails>::new()), Vec::<TagView>::new());
     if let Some(only) = only {
         for digest in only {
-            listed.extend(meta.listed_artifact(name, &Reference::Digest(digest))?.map(untagged_image));
+            listed.extend(meta.top_level_artifact(name, digest)?.map(untagged_image));
             all_tags.extend(meta.tags_of(name, &digest, all.limit)?);
         }
     } else {
@@ -311,6 +317,7 @@ fn read_images(
         listed,
         tags: all_tags.len() as u64,
         indexes,
+        lacks_types: false,
     })
 }
 

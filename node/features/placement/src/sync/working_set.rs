@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use content::ArtifactError;
 use model::PlacementRules;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
-use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, RepositoryName, Timestamp};
 use serde_json::json;
 use storage::meta::{ArtifactOrder, ListingRange};
 
@@ -58,7 +58,7 @@ impl WorkingSet {
         found: &RepositoryInventory,
         all: Totals,
         now: Timestamp,
-    ) -> Self {
+    ) -> Option<Self> {
         let (images, mut fences) = (&found.images, Vec::new());
         let mut kept = BTreeSet::from_iter(found.listed.iter().take(RECENT).map(|(digest, _)| *digest));
         for (number, rule) in rules.iter().enumerate() {
@@ -77,20 +77,26 @@ impl WorkingSet {
                 }
             }
         }
-        let wholes =
-            Vec::from_iter(images.iter().filter(|it| kept.contains(&it.digest)).flat_map(|it| &it.release.part_of));
-        kept.extend(wholes);
-        let is_member =
-            |it: &&PlacedImage| kept.contains(&it.digest) || it.release.part_of.iter().any(|it| kept.contains(it));
-        let images = BTreeMap::from_iter(images.iter().filter(is_member).map(|it| (it.digest, it)));
+        // An index and its parts count together, however they are chained.
+        let mut known = 0;
+        while std::mem::replace(&mut known, kept.len()) < kept.len() && kept.len() <= MAX_IMAGES {
+            for image in images.iter().filter(|it| !it.release.part_of.is_empty()) {
+                let family = || image.release.part_of.iter().chain([&image.digest]);
+                if family().any(|it| kept.contains(it)) {
+                    kept.extend(family());
+                }
+            }
+        }
+        let images =
+            BTreeMap::from_iter(images.iter().filter(|it| kept.contains(&it.digest)).map(|it| (it.digest, it)));
         let (mut members, mut rest) =
             (BTreeMap::new(), Totals { hash: all.hash ^ hash(name, images.values().copied()), ..all });
-        for (digest, tags) in found.listed.iter().filter(|(it, _)| kept.contains(it) || images.contains_key(it)) {
+        for (digest, tags) in found.listed.iter().filter(|(it, _)| kept.contains(it)) {
             members.insert(*digest, images.get(digest).copied().cloned());
             (rest.listed, rest.tags) = (rest.listed - 1, rest.tags.saturating_sub(*tags));
         }
         let order = found.listed.iter().map(|(digest, _)| *digest).filter(|it| members.contains_key(it)).collect();
-        Self { members, order, fences, rest }
+        (kept.len() <= MAX_IMAGES).then_some(Self { members, order, fences, rest })
     }
 
     /// Whether the verdicts on the rest stand, now that the members are `images`.
@@ -135,9 +141,9 @@ impl Placement {
             all.hash ^= hash(name, images);
             tokio::task::yield_now().await;
         }
-        if all.listed >= MIN_IMAGES && rules.iter().all(|rule| rule.policy().newest > 0) {
+        if all.listed >= MIN_IMAGES && !found.lacks_types && rules.iter().all(|rule| rule.policy().newest > 0) {
             let set = WorkingSet::of(name, rules, &found, all, self.clock.now());
-            self.sync.working_sets.lock().extend((set.members.len() <= MAX_IMAGES).then(|| (name.clone(), set)));
+            self.sync.working_sets.lock().extend(set.map(|set| (name.clone(), set)));
         }
         Ok((found, all))
     }
@@ -160,11 +166,13 @@ impl Placement {
         let mut only = Vec::from_iter(recent.items.iter().map(|it| it.digest));
         let mut read = BTreeSet::from_iter(only.iter().copied());
         only.extend(last.order.iter().chain(changed).filter(|it| read.insert(**it)));
-        let found = self.inventory_of(all_rules, name, Some(&only)).await?;
+        let fences = Vec::from_iter(last.fences.iter().map(|(_, digest)| *digest));
+        let found = self.inventory_of(all_rules, name, Some(&only), &fences).await?;
         // A changed manifest of the rest counts twice here, and so does a tag that has left the rest.
         let counted = (last.rest.listed + found.listed.len() as u64, last.rest.tags + found.tags);
         if counted != (row.artifacts, row.tags) || !last.holds(rules, &found.images, self.clock.now()) {
-            tracing::debug!(repository = %name, "a change needs a comparison of the whole repository");
+            let all = (row.artifacts, row.tags);
+            tracing::debug!(repository = %name, ?counted, ?all, "a change needs a comparison of the whole repository");
             return Ok(None);
         }
         // A manifest that has come or gone can change the role of its relatives.
@@ -175,7 +183,7 @@ impl Placement {
             let mut relatives = self.content.attached_digests(name, digest)?;
             for child in found.indexes.get(digest).into_iter().flat_map(|it| &it.children).chain([digest]) {
                 relatives.extend(meta.parents_of(name, child, MAX_IMAGES)?);
-                relatives.extend(meta.listed_artifact(name, &Reference::Digest(*child))?.map(|it| it.digest));
+                relatives.extend(meta.top_level_artifact(name, *child)?.map(|it| it.digest));
             }
             if relatives.iter().any(|it| !read.contains(it)) {
                 return Ok(None);

@@ -155,12 +155,13 @@ impl View {
         &self,
         repository: &RepositoryName,
         reference: &Reference,
+        with_accessories: bool,
     ) -> Result<Option<ArtifactView>, Failure> {
         let Some((at, view)) = self.named(repository)?.zip(self.artifact(repository, reference)?) else {
             return Ok(None);
         };
         let row = self.shelf()?.raw(&tables::shelved(&at, view.pushed, view.id))?;
-        Ok(row.is_some_and(|row| stands_alone(&row)).then_some(view))
+        Ok(row.is_some_and(|row| with_accessories || stands_alone(&row)).then_some(view))
     }
 
     /// Visits the repositories by last update, until one is older than all that the page needs.

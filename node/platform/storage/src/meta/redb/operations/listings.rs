@@ -97,7 +97,16 @@ impl MetaStore {
         repository: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<ArtifactView>, MetaError> {
-        self.read(|view| view.listed_artifact(repository, reference))
+        self.read(|view| view.listed_artifact(repository, reference, false))
+    }
+
+    /// The same for [`ArtifactOrder::Newest`].
+    pub fn top_level_artifact(
+        &self,
+        repository: &RepositoryName,
+        digest: Digest,
+    ) -> Result<Option<ArtifactView>, MetaError> {
+        self.read(|view| view.listed_artifact(repository, &Reference::Digest(digest), true))
     }
 
     /// Lists the artifacts of [`ArtifactOrder::Listed`] across a project, newest first. Memory is proportional to offset
