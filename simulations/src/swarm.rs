@@ -10,7 +10,9 @@ use std::time::Duration;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
-use protocol::transfer::{ARRIVAL_WAIT, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB, SlotRequest, UploadSlots};
+use protocol::transfer::{
+    ARRIVAL_WAIT, Admission, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB, SlotRequest, UploadSlots,
+};
 use protocol::tree::GROUP;
 
 use crate::rng::Rng;
@@ -83,6 +85,8 @@ pub struct SwarmReport {
     pub last: f64,
     /// Copies that the origin sent.
     pub origin_copies: f64,
+    /// Bytes that the receivers sent, over those that were needed.
+    pub shared: f64,
     /// Bytes that arrived after their request was given up, over those that were needed.
     pub waste: f64,
     /// The number of times that a receiver gave up a sound source.
@@ -266,6 +270,7 @@ impl Swarm {
             median: times[times.len() / 2],
             last: times[times.len() - 1],
             origin_copies: run.sites[ORIGIN].sent as f64 / size,
+            shared: run.sites[1..].iter().map(|site| site.sent as f64).sum::<f64>() / (size * self.sites as f64),
             waste: run.wasted as f64 / (size * self.sites as f64),
             wrongly_avoided: run.wrongly_avoided,
         }
@@ -363,8 +368,17 @@ impl Run {
         };
         let (fault, id, Site { slots, sent, .. }) = (self.fault(pair.0), request.id, &mut self.sites[pair.0]);
         let flow = self.flows.entry(pair).or_default();
-        if let Some(referral) = slots.admit(&slot, self.now, || *sent).filter(|_| fault.is_none()) {
-            return self.send(pair, layer, Duration::ZERO, Message::End(id, RangeEnd::Referred(referral, available)));
+        match slots.admit(&slot, self.now, || *sent) {
+            Admission::Refer(referral) if fault.is_none() => {
+                return self.send(
+                    pair,
+                    layer,
+                    Duration::ZERO,
+                    Message::End(id, RangeEnd::Referred(referral, available)),
+                );
+            }
+            Admission::Hold(time) if fault.is_none() => return self.send(pair, layer, time, Message::Request(request)),
+            Admission::Serve | Admission::Hold(_) | Admission::Refer(_) => {}
         }
         let later = flow.ranges.iter().position(|(of, other, _)| *of == layer && other.id > id);
         flow.ranges.insert(later.unwrap_or(flow.ranges.len()), (layer, request, self.now));
@@ -487,6 +501,24 @@ mod tests {
         let swarm = Swarm { sites: 40, origin_mbit: 1000.0, links: vec![(1, 20.0, 1.0)], ..Swarm::equal_links() };
         let report = swarm.run(1);
         assert!(report.last <= 1.2, "{report}");
+    }
+
+    #[test]
+    fn shops_on_adsl_are_about_as_fast_as_with_plain_downloads() {
+        for (sites, origin_mbit, down, layers, most_shared) in [
+            (6, 500.0, 8.0, vec![12_000_000], 0.0),
+            (6, 500.0, 16.0, vec![6_000_000; 3], 0.01),
+            (8, 50.0, 16.0, vec![6_000_000; 3], 0.1),
+            (8, 50.0, 16.0, vec![60_000_000], 0.03),
+        ] {
+            let plain = layers.iter().sum::<u64>() as f64 / 125e3 / f64::min(down, origin_mbit / sites as f64);
+            let swarm = Swarm { sites, origin_mbit, links: vec![(1, down, 1.0)], layers, ..Swarm::equal_links() };
+            let report = swarm.run(1);
+            assert!(
+                report.last * report.bound <= 1.15 * plain && report.shared <= most_shared,
+                "{swarm:?}: {report:?}"
+            );
+        }
     }
 
     #[test]

@@ -368,11 +368,15 @@ async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to:
         let (peer, blob, length, is_last) =
             (link.peer(), (request.scope, request.digest), request.length, range.end >= size);
         let slot = SlotRequest { peer, blob, size, state, length, is_last, upload, available, round_trip };
-        giver
-            .uploads
-            .admit(link, &slot)
-            .map_or(Ok((copy, size, verdict)), |referral| Err(Verdict::Busy(offer, referral)))
+        Ok((copy, size, verdict, offer, slot))
     });
+    let found = match found {
+        Ok((copy, size, verdict, offer, slot)) => match giver.uploads.admit(link, &slot).await {
+            Some(referral) => Err(Verdict::Busy(offer, referral)),
+            None => Ok((copy, size, verdict)),
+        },
+        Err(verdict) => Err(verdict),
+    };
     let verdict = found.as_ref().map_or_else(|verdict| *verdict, |(.., verdict)| *verdict);
     send(link, &mut to, canonical::encode(&verdict).into()).await?;
     if let Some((copy, size, _)) = found.ok().filter(|_| !range.is_empty()) {

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use protocol::transfer::{Referral, SlotRequest, UploadSlots};
+use protocol::transfer::{Admission, Referral, SlotRequest, UploadSlots};
 
 use crate::link::{Link, WeakLink};
 
@@ -30,15 +30,25 @@ impl Uploads {
         self.state().slots.upload()
     }
 
-    /// See [`UploadSlots::admit`].
-    pub(super) fn admit(&self, link: &Link, request: &SlotRequest) -> Option<Referral> {
+    /// Waits while a request is held; `None`: it is served. See [`UploadSlots::admit`].
+    pub(super) async fn admit(&self, link: &Link, request: &SlotRequest) -> Option<Referral> {
+        loop {
+            match self.decide(link, request) {
+                Admission::Serve => return None,
+                Admission::Hold(time) => link.clock().sleep(time).await,
+                Admission::Refer(referral) => return Some(referral),
+            }
+        }
+    }
+
+    fn decide(&self, link: &Link, request: &SlotRequest) -> Admission {
         let State { slots, links, delivered } = &mut *self.state();
         if !links.iter().any(|(known, _)| known.is(link)) {
             links.retain(|(known, _)| known.is_open());
             links.push((link.loose(), link.delivered()));
         }
         let before = *delivered;
-        let referral = slots.admit(request, link.clock().monotonic(), || {
+        let admission = slots.admit(request, link.clock().monotonic(), || {
             for (link, before) in links.iter_mut().filter_map(|(link, before)| Some((link.open_link()?, before))) {
                 let now = link.delivered();
                 *delivered += now.saturating_sub(std::mem::replace(before, now));
@@ -49,7 +59,7 @@ impl Uploads {
             let (slots, capacity) = slots.estimate();
             tracing::debug!(bytes = *delivered - before, capacity, slots, "upload measured");
         }
-        referral
+        admission
     }
 }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::Digest;
 use crate::identity::NodeKey;
 pub use scheduler::{FIRST_RANGE, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB};
-pub use slots::{SlotRequest, UploadSlots};
+pub use slots::{Admission, SlotRequest, UploadSlots};
 
 /// The longest time that a source keeps a request open without data. It then ends the answer, and is asked again.
 pub const ARRIVAL_WAIT: Duration = Duration::from_secs(2);

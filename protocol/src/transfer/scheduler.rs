@@ -412,9 +412,17 @@ impl RangeScheduler {
         source.round_trip = Some(source.round_trip.map_or(round_trip, |known| known.min(round_trip)));
         (source.available, source.answered) =
             (if available < u64::MAX { available - available % PIECE } else { available }, Some(now));
+        let is_back = source.is_busy && *is_poll;
         source.is_busy &= !is_poll;
         if is_ahead && !source.is_busy {
-            (self.parent, self.adopted) = (Some(*site), now);
+            let (site, rate) = (*site, source.rate);
+            let is_slower = |other: &NodeKey| self.sources.get(other).is_some_and(|it| it.rate < rate / 2.0);
+            // A thin parent would go on uploading, and hold the prefix back.
+            if let Some(parent) = self.parent.filter(|parent| is_back && is_slower(parent)) {
+                self.cancel(parent);
+                self.sources.remove(&parent);
+            }
+            (self.parent, self.adopted) = (Some(site), now);
         }
     }
 

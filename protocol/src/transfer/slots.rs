@@ -5,10 +5,15 @@
 //! one chain and a fast upload forms many. A receiver that gets less than a slot's rate is given further sources, or
 //! takes the slot of one with a much slower upload. So fast uploads move to the front.
 //!
+//! Referrals begin with a trial. The sender first holds the surplus requests back for a moment: if the remaining receivers
+//! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and one has measured
+//! an upload below its share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
+//!
 //! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
 //! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use super::{ReceiverState, Referral, SMALL_BLOB};
@@ -26,7 +31,7 @@ const MAX_STEP: usize = 8;
 const MAX_BLOBS: usize = 256;
 const MAX_RECEIVERS: usize = 16 * 1024;
 
-/// The shortest period over which the upload is measured. It is at least four round trips.
+/// The shortest period over which the upload is measured. It is at least four round trips; at first, half of both.
 const PERIOD: Duration = Duration::from_millis(400);
 
 /// The share of the capacity from which the upload counts as full, and its upper bound while referred receivers are slow.
@@ -69,6 +74,24 @@ const IDLE_PERIODS: u32 = 3;
 /// Such periods after which added slots count as useless. Referred receivers take some seconds to come back.
 const FUTILE_PERIODS: u32 = 10;
 
+/// The factor by which referrals must speed receivers up.
+const MIN_GAIN: f64 = 1.25;
+
+/// Receivers below this part of the average rate are untypical, and tell nothing about the lines of the others.
+const TYPICAL: f64 = 0.6;
+
+/// The periods of a trial: those after which requests are no longer held if the upload stays full, and in any case; those
+/// in which the remaining receivers show their gain; and those in which all together do.
+const HOLD: Range<u32> = 3..5;
+const SLOT_TRIAL: Range<u32> = 2..7;
+const SWARM_TRIAL: Range<u32> = 10..40;
+
+/// The longest hold. It is shorter than the silence after which receivers doubt a link.
+const MAX_HOLD: Duration = Duration::from_millis(1500);
+
+/// The pause of referrals after a failed trial. It doubles up to the life of a measurement.
+const FIRST_PAUSE: Duration = Duration::from_secs(60);
+
 /// Sites that are drawn in the search for a further source.
 const DRAWS: usize = 8;
 
@@ -95,9 +118,22 @@ pub struct SlotRequest {
     pub round_trip: Duration,
 }
 
+/// The decision on a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// It is served.
+    Serve,
+    /// It is decided again after this time.
+    Hold(Duration),
+    /// The receiver is referred to another.
+    Refer(Referral),
+}
+
 #[derive(Debug, Default)]
 struct Receiver {
     progress: u64,
+    /// The highest `progress` so far: a held request reports an earlier one.
+    furthest: u64,
     /// The offset up to which this sender has served it, at least.
     granted: u64,
     seen: Duration,
@@ -204,6 +240,21 @@ struct Period {
     has_backlog: bool,
 }
 
+/// The effect of referrals since they began.
+#[derive(Debug, Default)]
+struct Trial {
+    start: Duration,
+    periods: u32,
+    /// Whether requests are referred, and no longer held.
+    refers: bool,
+    /// The receivers that were served before it.
+    receivers: usize,
+    /// The bytes by which all receivers have advanced.
+    progress: u64,
+    /// The slowest upload that a receiver has measured.
+    thinnest: u64,
+}
+
 /// The upload slots of a sender, for all blobs.
 #[derive(Debug)]
 pub struct UploadSlots {
@@ -233,6 +284,10 @@ pub struct UploadSlots {
     slow_referred: Option<Duration>,
     /// Consecutive periods with a backlog.
     backlog_periods: u32,
+    trial: Option<Trial>,
+    /// After a failed trial, all receivers are served until this time, or until they are this many.
+    paused_until: (Duration, usize),
+    pause: Duration,
     swept: Duration,
     random: SeededRandom,
 }
@@ -258,6 +313,9 @@ impl UploadSlots {
             idle_rate: 0.0,
             slow_referred: None,
             backlog_periods: 0,
+            trial: None,
+            paused_until: (Duration::ZERO, 0),
+            pause: FIRST_PAUSE,
             swept: Duration::ZERO,
             random: SeededRandom::new(seed),
         }
@@ -276,9 +334,9 @@ impl UploadSlots {
         (self.limit, self.capacity as u64)
     }
 
-    /// Decides on a request; `None`: it is served. `sent` gives the bytes that this site has delivered to all receivers
+    /// Decides on a request. `sent` gives the bytes that this site has delivered to all receivers
     /// so far, and is called at most once.
-    pub fn admit(&mut self, request: &SlotRequest, now: Duration, sent: impl FnOnce() -> u64) -> Option<Referral> {
+    pub fn admit(&mut self, request: &SlotRequest, now: Duration, sent: impl FnOnce() -> u64) -> Admission {
         self.sweep(now);
         let SlotRequest { peer, blob, upload, state: ReceiverState { progress, parent, lost_parent, insists }, .. } =
             *request;
@@ -287,21 +345,26 @@ impl UploadSlots {
         let has_room =
             self.receivers < MAX_RECEIVERS && (self.swarms.len() < MAX_BLOBS || self.swarms.contains_key(&blob));
         if request.size <= GROUP as u64 || !(is_tracked || has_room) {
-            return None;
+            return Admission::Serve;
         }
         self.forwards |= request.available < u64::MAX;
         self.measure(now, sent);
-        let is_thin = self.is_thin_origin();
+        let (is_thin, is_holding) = (self.is_thin_origin(), self.is_holding(now));
         // Only a backlog shows the capacity: without one, a receiver is as fast as the blob arrives here.
         let has_backlog = request.available > progress + LAG;
-        let limit = self.limit.unwrap_or(if has_backlog { MAX_SLOTS } else { 1 });
+        let limit = self.limit.unwrap_or(if has_backlog || now < self.paused_until.0 { MAX_SLOTS } else { 1 });
         let swarm = self.swarms.entry(blob).or_default();
         let mut receiver = swarm.receivers.remove(&peer).unwrap_or_else(|| {
             swarm.keys.push(peer);
             self.receivers += 1;
-            Receiver { progress, seen: now, served: now, ..Receiver::default() }
+            Receiver { progress, furthest: progress, seen: now, served: now, ..Receiver::default() }
         });
         let elapsed = now.saturating_sub(receiver.seen);
+        if let Some(trial) = &mut self.trial {
+            trial.thinnest = if upload > 0 { trial.thinnest.min(upload) } else { trial.thinnest };
+            trial.progress = trial.progress.saturating_add(progress.saturating_sub(receiver.furthest));
+        }
+        receiver.furthest = receiver.furthest.max(progress);
         if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
             let expected = self.capacity / limit as f64 * elapsed.as_secs_f64();
             let missed = FULL - progress.saturating_sub(receiver.progress) as f64 / expected.max(1.0);
@@ -327,6 +390,10 @@ impl UploadSlots {
         let is_short = request.is_last || request.size <= SMALL_BLOB;
         let is_full = (taken >= limit && !is_short || is_repeat) && !insists;
         let is_full = is_full && (has_slot || !swarm.displace(&receiver, request.length > 0));
+        if is_full && is_holding && receiver.granted > 0 && receiver.parent.is_none() {
+            swarm.receivers.insert(peer, receiver);
+            return Admission::Hold(PERIOD / 8);
+        }
         let referral = is_full.then(|| swarm.refer(peer, &mut receiver, now, &mut self.random)).flatten();
         if referral.is_none() && request.length > 0 {
             (receiver.parent, receiver.depth, receiver.served, receiver.slow_polls) = (None, 1, now, 0);
@@ -334,7 +401,9 @@ impl UploadSlots {
                 if request.is_last { request.size } else { receiver.granted.max(progress + request.length) };
             swarm.slots.extend((!request.is_last).then_some((peer, (now, insists && taken >= limit))));
             self.period.longest_round_trip = self.period.longest_round_trip.max(request.round_trip);
-            self.period.has_backlog |= has_backlog;
+            // Two seconds of a thin upload are a backlog too.
+            let backlog = ((2.0 * self.capacity) as u64).clamp(LAG / 4, LAG);
+            self.period.has_backlog |= request.available > progress + backlog;
         }
         self.period.has_referred |= referral.is_some();
         if referral.is_some() && receiver.slow_polls >= SLOW_POLLS {
@@ -342,7 +411,11 @@ impl UploadSlots {
         }
         self.period.most_slots = self.period.most_slots.max(swarm.slots.len());
         swarm.receivers.insert(peer, receiver);
-        referral
+        referral.map_or(Admission::Serve, Admission::Refer)
+    }
+
+    fn is_holding(&self, now: Duration) -> bool {
+        self.trial.as_ref().is_some_and(|trial| !trial.refers && now < trial.start + MAX_HOLD)
     }
 
     /// Whether this site saves its upload for new bytes. One that forwards does not: a large swarm needs all of its upload.
@@ -363,16 +436,35 @@ impl UploadSlots {
         self.receivers = self.swarms.values().map(|swarm| swarm.receivers.len()).sum();
         if self.swarms.is_empty() || now > self.measured + CAPACITY_LASTS {
             (self.limit, self.capacity, self.measured, self.backlog_periods) = (None, 0.0, now, 0);
-            self.forwards = false;
+            (self.forwards, self.trial) = (false, None);
+        }
+    }
+
+    /// Ends the referrals if they prove no faster. In the last period, `served` receivers got `rate` together.
+    fn judge_trial(&mut self, rate: f64, served: usize, now: Duration) {
+        let Some(trial) = &mut self.trial else { return };
+        trial.periods += 1;
+        trial.refers |= trial.periods >= if rate >= FULL * self.capacity { HOLD.start } else { HOLD.end };
+        let share = self.capacity / trial.receivers as f64;
+        let is_idle = rate < FULL * self.capacity && (TYPICAL..MIN_GAIN).contains(&(rate / share / served as f64));
+        let elapsed = now.saturating_sub(trial.start).as_secs_f64();
+        let has_gained = trial.progress as f64 > MIN_GAIN * self.capacity * elapsed;
+        let (is_due, is_thin) = (trial.periods >= SWARM_TRIAL.start, (trial.thinnest as f64) < share);
+        if is_idle && SLOT_TRIAL.contains(&trial.periods) || is_due && is_thin && !has_gained {
+            self.paused_until = (now + self.pause, 2 * trial.receivers);
+            (self.limit, self.trial, self.pause) = (None, None, CAPACITY_LASTS.min(2 * self.pause));
+        } else if is_due && has_gained || trial.periods >= SWARM_TRIAL.end {
+            (self.trial, self.pause) = (None, FIRST_PAUSE);
         }
     }
 
     /// Ends the period if it is over, and adapts the number of slots to its rate.
     fn measure(&mut self, now: Duration, sent: impl FnOnce() -> u64) {
         // Most bytes are sent in vain until the capacity is known, so those periods are shorter.
-        let shortest = if self.limit.is_some() { PERIOD } else { PERIOD / 2 };
+        let round_trips = if self.limit.is_some() { 4 } else { 2 };
+        let shortest = if self.limit.is_some() && !self.is_holding(now) { PERIOD } else { PERIOD / 2 };
         let (length, elapsed) =
-            (shortest.max(4 * self.period.longest_round_trip), now.saturating_sub(self.period.start));
+            (shortest.max(round_trips * self.period.longest_round_trip), now.saturating_sub(self.period.start));
         if elapsed < length {
             return;
         }
@@ -392,8 +484,12 @@ impl UploadSlots {
         // While referred receivers are slow, a fifth of a slot is worth another.
         let slots = self.limit.filter(|_| self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY)).unwrap_or(1);
         let full = if self.is_thin_origin() { FULL_ALONE } else { (1.0 - (1.0 - FULL) / slots as f64).min(BRIMFUL) };
+        let served = BTreeSet::from_iter(self.swarms.values().flat_map(|swarm| swarm.slots.keys())).len();
+        self.judge_trial(rate, served, now);
+        let is_paused = now < self.paused_until.0 && served < self.paused_until.1;
         match self.limit {
-            None if has_levelled && ended.most_slots > 1 => {
+            None if has_levelled && ended.most_slots > 1 && !is_paused => {
+                self.trial = Some(Trial { start: now, receivers: served, thinnest: u64::MAX, ..Trial::default() });
                 (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);
                 (self.full_periods, self.idle_periods, self.shrink_after) = (0, 0, SHRINK_AFTER / 2);
             }
@@ -455,11 +551,12 @@ mod tests {
                     round_trip,
                 };
                 match slots.admit(&request, Duration::from_millis(100 * step), || sent) {
-                    None => {
+                    Admission::Hold(_) => {}
+                    Admission::Serve => {
                         served += 1;
                         parents.insert(peer, None);
                     }
-                    Some(referral) => parents.extend([(peer, Some(referral.parent))]),
+                    Admission::Refer(referral) => parents.extend([(peer, Some(referral.parent))]),
                 }
             }
             sent += rate(served) / 10;
@@ -476,9 +573,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_upload_keeps_serving_nearly_all() {
+    fn a_wide_upload_serves_all() {
         let parents = parents(|served| served * 1_000_000, u64::MAX);
-        assert!(parents.values().flatten().count() <= 1, "{parents:?}");
+        assert_eq!(parents.values().flatten().count(), 0, "{parents:?}");
     }
 
     #[test]
@@ -502,7 +599,11 @@ mod tests {
                 available: 0,
                 round_trip: Duration::ZERO,
             };
-            slots.admit(&request, Duration::ZERO, || 0).map(|referral| referral.parent)
+            if let Admission::Refer(referral) = slots.admit(&request, Duration::ZERO, || 0) {
+                Some(referral.parent)
+            } else {
+                None
+            }
         };
         assert_eq!([ask(1, 1, 0), ask(2, 2, 0), ask(3, 3, u64::MAX)], [None; 3]);
         assert_eq!([ask(4, 1, 0), ask(5, 2, 0)], [Some(NodeKey([1; 32])), Some(NodeKey([2; 32]))]);
