@@ -167,6 +167,16 @@ fn any_encoder_is_rebuilt_with_several_members_and_bytes_after_the_end() {
 }
 
 #[test]
+fn padding_after_a_layer_or_its_base_keeps_the_token_recipe() {
+    let [base, layer] = [1, 2].map(|time| compress("gzip", &archive(&[(2, 90_000)], time)));
+    for (after_base, after_layer) in [(0, 1), (0, 3000), (3000, 0), (512, 512)] {
+        let pad = |blob: &[u8], len| [blob, &vec![0; len]].concat();
+        let recipe = token_round_trip(&pad(&base, after_base), &pad(&layer, after_layer)).unwrap();
+        assert!(recipe.len() < layer.len() / 4, "{after_base} {after_layer}: {}", recipe.len());
+    }
+}
+
+#[test]
 fn a_damaged_layer_is_rebuilt_or_refused_and_a_cut_recipe_is_refused() {
     let [base, layer] = [3, 4].map(|seed| compress("gzip", &archive(&[(2, 3000), (seed, 500)], seed.into())));
     proptest!(|(at: Index, flip in 1..=u8::MAX)| {

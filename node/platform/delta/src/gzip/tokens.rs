@@ -117,7 +117,13 @@ impl<'a> TokenReader<'a> {
                     self.state = State::Header;
                 }
                 State::Member if self.input.peek_bytes(1)?.is_empty() => self.state = State::End,
-                State::Member => return Err(DeltaError::Unsupported("not gzip")),
+                State::Member if self.input.offset() == 0 => return Err(DeltaError::Unsupported("not gzip")),
+                // Some tools pad the file.
+                State::Member => {
+                    let len = self.input.peek_bytes(1)?.len().min(MAX_HEADER_BYTES as usize);
+                    self.input.record_bytes(len)?;
+                    self.push_verbatim(framing)?;
+                }
                 State::Header => self.read_header(framing)?,
                 State::Compressed(codes) => {
                     let has_ended = read_compressed(codes, &mut self.input, tokens, end)?;
@@ -211,7 +217,12 @@ impl TokenWriter {
                 Frame::Verbatim { bytes, bits } => self.output.put_all(bytes, bits),
                 Frame::BlockHeader { bytes, bits } => {
                     self.output.put_all(bytes, bits);
-                    (_, self.codes) = BlockCodes::read_header(&mut BitReader::over(bytes.to_vec()))?;
+                    let mut header = BitReader::over(bytes.to_vec());
+                    (_, self.codes) = BlockCodes::read_header(&mut header)?;
+                    // Building codes is work, which has to show in the layer.
+                    if header.offset() != bits as u64 {
+                        return Err(INVALID_FRAMING);
+                    }
                 }
                 Frame::Compressed(count) => {
                     let codes = self.codes.as_ref().ok_or(INVALID_FRAMING)?;

@@ -12,7 +12,6 @@ use std::io::{Read, Seek, Write};
 
 use crate::gzip::{Checkpoint, Token, TokenReader, TokenWriter};
 use crate::recipe::{compress, decompress, read_section, write_section};
-use crate::segment::FRAMING_BYTES;
 use crate::{DeltaError, Output, Result};
 use matcher::{Index, Matcher, Run};
 use pages::{MAX_PAGES, PAGE_TOKENS, Page, PageCache};
@@ -21,6 +20,9 @@ use pages::{MAX_PAGES, PAGE_TOKENS, Page, PageCache};
 pub const MAGIC: [u8; 4] = *b"PLT1";
 
 const SEGMENT_TOKENS: usize = 1 << 19;
+
+/// The longest column: a shift takes up to three bytes.
+const MAX_COLUMN: usize = 3 * SEGMENT_TOKENS;
 
 /// The fewest bytes of a segment but the last, which bounds the work for a byte of the layer.
 const MIN_SEGMENT_BYTES: usize = 16 << 10;
@@ -181,8 +183,7 @@ pub fn decode(base: &mut dyn Blob, recipe: &mut dyn Read, layer: &mut dyn Write,
     loop {
         for column in columns.all() {
             let frame = read_section(recipe)?;
-            *column =
-                if frame.is_empty() { frame } else { decompress(&frame, &[], 2 * SEGMENT_TOKENS + FRAMING_BYTES)? };
+            *column = if frame.is_empty() { frame } else { decompress(&frame, &[], MAX_COLUMN)? };
         }
         let (mut pages, mut token) = (&columns.pages[..], 0_u64);
         let has_more = take(&mut pages).ok_or(INVALID)? > 0;
