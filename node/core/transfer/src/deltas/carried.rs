@@ -14,7 +14,7 @@ use storage::uploads::StagedBlob;
 
 use super::choice::{METERED, is_worth_asking, patience};
 use super::codec::Cursor;
-use super::recipes::{Recipe, Stage, Target};
+use super::recipes::{AWAITED, Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
 use crate::Transfers;
 
@@ -50,7 +50,11 @@ impl Transfers {
             self.choose_bases(&target, format, candidates, METERED).await.ok().filter(|bases| !bases.is_empty())?;
         let recipe = self.open_recipe(&target, format, &bases, row.root, Stage::Making).await.ok()?;
         let bases = recipe.bases.clone();
-        let bytes = OpenBlob { file: Arc::clone(&recipe.file), size: recipe.beyond(u64::MAX).await };
+        // Each look shows the encoder that the recipe is still awaited.
+        while self.0.parts.clock.within(AWAITED / 3, recipe.beyond(u64::MAX)).await.is_none() {
+            self.recipes(&target, format);
+        }
+        let bytes = OpenBlob { file: Arc::clone(&recipe.file), size: recipe.len() };
         let mut pieces =
             (recipe.stage() == Stage::Complete).then(|| self.decode(Arc::clone(&recipe), TransferClass::Pull))?;
         while pieces.recv().await.transpose().ok()?.is_some() {}

@@ -34,6 +34,8 @@ pub(crate) enum NoDelta {
     Unreadable,
     #[error("an attempt at a delta failed")]
     Failed,
+    #[error("this site would rebuild it more slowly than the link carries it")]
+    SlowProcessor,
 }
 
 /// The size up to which a layer is not worth the round trips of a delta.
@@ -51,6 +53,11 @@ pub(super) const METERED: u64 = 0;
 /// The rate at which one core makes the recipe of unchanged content, and that at which it unpacks, in bytes of gzip.
 const ENCODER: u64 = 10_000_000;
 const UNPACKER: u64 = 30_000_000;
+
+/// The rates at which the same core makes a token recipe, and rebuilds a layer from each kind.
+pub(super) const TOKEN_ENCODER: u64 = 25_000_000;
+pub(super) const TOKEN_DECODER: u64 = 50_000_000;
+pub(super) const CONTENT_DECODER: u64 = 8_000_000;
 
 /// The factors by which changed content is slower, and a blob without gzip is faster.
 const CHANGED: f64 = 5.0;
@@ -71,6 +78,32 @@ const JITTER: Duration = Duration::from_millis(60);
 
 fn time(bytes: u64, rate: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(1000).checked_div(rate).unwrap_or(u64::MAX))
+}
+
+/// The codec's speed at this site, as a multiple of that core's. The best of the last jobs counts: a busy minute is no slow
+/// processor. A site that takes no delta measures nothing, so the figure expires.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CodecSpeed {
+    samples: [f64; 3],
+    measured: Duration,
+}
+
+impl CodecSpeed {
+    const SMALLEST_JOB: u64 = 8 << 20;
+    const LASTS: Duration = Duration::from_secs(7 * 24 * 3600);
+
+    /// Records the time of a job on `size` bytes, which the reference core does at `rate`.
+    pub(super) fn add(&mut self, (size, rate): (u64, u64), busy: Duration, now: Duration) {
+        if size >= Self::SMALLEST_JOB && !busy.is_zero() {
+            let [_, older, last] = if now < self.measured + Self::LASTS { self.samples } else { [0.0; 3] };
+            *self = Self { samples: [older, last, time(size, rate).div_duration_f64(busy)], measured: now };
+        }
+    }
+
+    pub(super) fn at(self, now: Duration) -> f64 {
+        let best = self.samples.into_iter().fold(0.0, f64::max);
+        if best > 0.0 && now < self.measured + Self::LASTS { best } else { 1.0 }
+    }
 }
 
 /// The waits for the pieces of a download. The longest does not count: one stall, as of a cold disk, is no slow link.
@@ -119,9 +152,9 @@ pub(super) fn work(size: u64, is_gzip: bool, bases: u64, share: f64) -> u64 {
     layer as u64 + bases / (UNPACKER / ENCODER)
 }
 
-/// Whether this much [`work`] is done before the link would have carried the layer.
-pub(super) fn is_worth_making(size: u64, rate: u64, work: u64) -> bool {
-    time(work, ENCODER) <= time(size, rate) + GRACE
+/// Whether this much [`work`] is done at a [`CodecSpeed`] before the link would have carried the layer.
+pub(super) fn is_worth_making(size: u64, rate: u64, work: u64, speed: f64) -> bool {
+    time(work, (ENCODER as f64 * speed) as u64) <= time(size, rate) + GRACE
 }
 
 /// The bytes of candidates that may be read in vain: for a thirtieth of the layer's time on the link.
@@ -135,19 +168,18 @@ pub(super) const TOKEN_PERCENTS: [u8; 3] = [6, 25, 90];
 /// The scratch file of a content recipe, as a multiple of its gzip layer.
 const SCRATCH_FACTOR: u64 = 8;
 
-/// The rate from which a quarter of a layer arrives sooner than both ends would work through its content.
-const TOKENS_PAY: u64 = 1_000_000;
-
-/// The longest token recipe that a receiver prefers to a content recipe, which is about half as long. Where bytes count,
-/// that costs three points of the layer.
-pub(super) const fn token_percent(size: u64, rate: u64, scratch_bytes: u64) -> u8 {
+/// Chooses for the receiver: the whole layer, or the longest token recipe that it prefers to a content recipe, which is about
+/// half as long. `speed` is its [`CodecSpeed`]. Where bytes count, the choice costs at most three points of the layer.
+pub(super) fn choose(size: u64, rate: u64, speed: f64, scratch_bytes: u64) -> Result<u8, NoDelta> {
     let [frugal, quick, any] = TOKEN_PERCENTS;
-    if scratch_bytes / SCRATCH_FACTOR < size {
-        any
-    } else if rate >= TOKENS_PAY {
-        quick
+    // So much of the layer arrives while a content recipe is applied.
+    let percent = 100.0 * rate as f64 / (CONTENT_DECODER as f64 * speed);
+    if rate as f64 >= TOKEN_DECODER as f64 * speed {
+        Err(NoDelta::SlowProcessor)
+    } else if scratch_bytes / SCRATCH_FACTOR < size || percent >= f64::from(any) {
+        Ok(any)
     } else {
-        frugal
+        Ok(if percent >= f64::from(quick) / 2.0 { quick } else { frugal })
     }
 }
 
@@ -198,13 +230,32 @@ mod tests {
     }
 
     #[test]
-    fn long_token_recipes_are_for_small_disks_and_quicker_links() {
+    fn the_choice_follows_link_processor_and_disk() {
         let (size, roomy) = (10 << 20, 1 << 30);
-        for (rate, scratch, percent) in
-            [(METERED, roomy, 6), (200_000, roomy, 6), (3_000_000, roomy, 25), (METERED, size, 90)]
-        {
-            assert_eq!(token_percent(size, rate, scratch), percent, "{rate} {scratch}");
+        for (rate, speed, scratch, expected) in [
+            (METERED, 1.0, roomy, Ok(6)),
+            (METERED, 0.01, roomy, Ok(6)),
+            (METERED, 1.0, size, Ok(90)),
+            (200_000, 1.0, roomy, Ok(6)),
+            (200_000, 0.1, roomy, Ok(25)),
+            (3_750_000, 1.0, roomy, Ok(25)),
+            (3_750_000, 0.25, roomy, Ok(90)),
+            (3_750_000, 0.05, roomy, Err(NoDelta::SlowProcessor)),
+        ] {
+            assert_eq!(choose(size, rate, speed, scratch), expected, "{rate} {speed} {scratch}");
         }
+    }
+
+    #[test]
+    fn the_speed_is_the_best_of_the_last_large_jobs_until_it_expires() {
+        let (mut speed, now) = (CodecSpeed::default(), Duration::from_secs(1));
+        for (size, seconds, expected) in
+            [(1, 9, 1.0), (10, 2, 0.5), (10, 4, 0.5), (10, 10, 0.5), (10, 10, 0.25), (20, 1, 2.0)]
+        {
+            speed.add((size * 1_000_000, 10_000_000), Duration::from_secs(seconds), now);
+            assert_eq!(speed.at(now), expected, "{size} MB in {seconds} s");
+        }
+        assert_eq!(speed.at(now + CodecSpeed::LASTS), 1.0);
     }
 
     #[test]
@@ -221,15 +272,16 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_sender_sends_the_layer_unless_bytes_count() {
-        for (rate, backlog, expected) in
-            [(1_250_000, 0, true), (1_250_000, 1 << 30, false), (125_000_000, 0, false), (METERED, 1 << 40, true)]
-        {
-            assert_eq!(
-                is_worth_making(50 << 20, rate, work(50 << 20, true, 50 << 20, 0.5) + backlog),
-                expected,
-                "{rate} {backlog}"
-            );
+    fn a_busy_or_slow_sender_sends_the_layer_unless_bytes_count() {
+        for (rate, backlog, speed, expected) in [
+            (1_250_000, 0, 1.0, true),
+            (1_250_000, 0, 0.1, false),
+            (1_250_000, 1 << 30, 1.0, false),
+            (125_000_000, 0, 1.0, false),
+            (METERED, 1 << 40, 0.1, true),
+        ] {
+            let work = work(50 << 20, true, 50 << 20, 0.5) + backlog;
+            assert_eq!(is_worth_making(50 << 20, rate, work, speed), expected, "{rate} {backlog} {speed}");
         }
     }
 }

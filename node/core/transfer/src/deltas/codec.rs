@@ -16,8 +16,11 @@ use storage::blobs::OpenBlob;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::choice::{HEADER, TOKEN_PERCENTS, longest_recipe, releases_tokens};
+use super::choice::{
+    CONTENT_DECODER, HEADER, TOKEN_DECODER, TOKEN_ENCODER, TOKEN_PERCENTS, longest_recipe, releases_tokens,
+};
 use super::recipes::{Recipe, Stage};
+use super::sketches::GZIP;
 use crate::Transfers;
 
 /// The most bytes to which a layer may unpack.
@@ -89,7 +92,7 @@ struct Verifying<'a> {
     verifier: SliceVerifier,
     /// The nodes before the current group, and its bytes so far.
     piece: Vec<u8>,
-    out: &'a mpsc::Sender<io::Result<RebuiltPiece>>,
+    out: &'a dyn Fn(RebuiltPiece) -> io::Result<()>,
 }
 
 impl Write for Verifying<'_> {
@@ -111,7 +114,7 @@ impl Write for Verifying<'_> {
         if self.piece.len() == nodes + group {
             self.verifier.take(&self.piece).map_err(io::Error::other)?;
             let piece = (Bytes::from(std::mem::take(&mut self.piece)).slice(nodes..), self.verifier.path().to_vec());
-            self.out.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+            (self.out)(piece)?;
         }
         Ok(taken)
     }
@@ -181,6 +184,16 @@ impl Transfers {
         Limits { scratch_bytes: self.0.parts.store.uploads().spare() / 4, unpacked_bytes: MAX_UNPACKED, output_bytes }
     }
 
+    pub(super) fn codec_speed(&self) -> f64 {
+        self.0.deltas.speed.lock().at(self.0.parts.clock.monotonic())
+    }
+
+    /// Records a job of the codec that has been busy since `began`.
+    fn measure_codec(&self, job: (u64, u64), began: Duration) {
+        let now = self.0.parts.clock.monotonic();
+        self.0.deltas.speed.lock().add(job, now.saturating_sub(began), now);
+    }
+
     fn check_running(&self, is_wanted: bool) -> io::Result<()> {
         if self.0.parts.scope.is_stopping() {
             return Err(io::Error::other("this node is stopping"));
@@ -212,7 +225,7 @@ impl Transfers {
         io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
         let limits = self.limits(longest_recipe(size) - outboard_len(size));
         if let (Format::V3(percent), Some(base)) = (recipe.format, old.first()) {
-            let is_too_long = Cell::new(false);
+            let (is_too_long, began) = (Cell::new(false), self.0.parts.clock.monotonic());
             let mut layer = Cursor::new(&*new.file, |read| {
                 let (length, is_released) = (written.get().saturating_sub(outboard_len(size)), recipe.len() > 0);
                 if (is_released || releases_tokens(size, percent, (read, length)))
@@ -228,6 +241,7 @@ impl Transfers {
             let most = if percent == TOKEN_PERCENTS[0] { size / 100 * u64::from(percent) } else { limits.output_bytes };
             match tokens::encode(&mut Cursor::new(&*base.file, running), &mut layer, &mut out, most) {
                 Ok(()) if recipe.len() > 0 || written.get() - outboard_len(size) <= size / 100 * u64::from(percent) => {
+                    self.measure_codec((size.midpoint(base.size), TOKEN_ENCODER), began);
                     recipe.grow_to(written.get());
                     return Ok(Stage::Complete);
                 }
@@ -274,13 +288,22 @@ impl Transfers {
     ) -> io::Result<()> {
         let old = self.open_bases(recipe, runtime)?;
         let (size, running) = (recipe.size, |_| self.check_running(!out.is_closed()));
+        // Waits for the link and for the disk move the start of the measurement.
+        let (clock, began) = (&self.0.parts.clock, Cell::new(self.0.parts.clock.monotonic()));
+        let waited = |since: Duration| began.set(began.get() + clock.monotonic().saturating_sub(since));
+        let send = |piece| {
+            let since = clock.monotonic();
+            out.blocking_send(Ok(piece)).map(|()| waited(since)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        };
         let arrived = |at: u64| {
+            let since = clock.monotonic();
             runtime.block_on(async {
                 tokio::select! {
                     _ = recipe.beyond(at) => {}
                     () = out.closed() => {}
                 }
             });
+            waited(since);
             if recipe.stage() == Stage::Failed && at >= recipe.len() {
                 return Err(io::Error::other("the source has given the recipe up"));
             }
@@ -290,7 +313,7 @@ impl Transfers {
         input.seek(SeekFrom::Start(outboard_len(size)))?;
         let verifier = SliceVerifier::new(recipe.root, size, &(0..size)).ok_or(io::ErrorKind::InvalidData)?;
         let steps = SliceSteps::new(size, &(0..size));
-        let mut layer = Verifying { tree: &*recipe.file, steps, verifier, piece: Vec::new(), out };
+        let mut layer = Verifying { tree: &*recipe.file, steps, verifier, piece: Vec::new(), out: &send };
         let mut magic = [0; 4];
         if matches!(recipe.format, Format::V3(_)) {
             input.read_exact(&mut magic)?;
@@ -304,6 +327,17 @@ impl Transfers {
             delta::decode(recipe.format, bases, &mut input, &mut scratch, &mut layer, self.limits(size))
         };
         rebuilt.map_err(io::Error::other)?;
+        // Without gzip, or with much more to unpack than the layer, the time tells little.
+        let mut head = [0; 2];
+        if let [base] = &old[..]
+            && base.size.abs_diff(size) < size / 4
+            && base.file.read_full_at(&mut head, 0).is_ok_and(|_| head == GZIP)
+        {
+            self.measure_codec(
+                (size, if magic == tokens::MAGIC { TOKEN_DECODER } else { CONTENT_DECODER }),
+                began.get(),
+            );
+        }
         layer.verifier.due().map_or(Ok(()), |_| Err(io::Error::other("the rebuilt layer is too short")))
     }
 }

@@ -97,6 +97,8 @@ struct Measured {
     peers: Peers,
     /// `None` once a delta has been considered.
     wanted: Option<WantedContent>,
+    /// Whether only compression could shorten it.
+    has_no_base: bool,
     trail: TransferTrail,
     link: Link,
     began: Duration,
@@ -124,7 +126,20 @@ impl Peers {
         let Some(link) = link else { return pieces };
         let (peers, wanted, waits) = (self.clone(), Some(wanted.clone()), Waits::default());
         let (round_trip, received, trail, began) = (link.round_trip(), link.received(), trail.handle(), self.now());
-        Box::new(Measured { pieces, peers, wanted, trail, link, began, waits, round_trip, received, from, bytes: 0 })
+        Box::new(Measured {
+            pieces,
+            peers,
+            wanted,
+            has_no_base: false,
+            trail,
+            link,
+            began,
+            waits,
+            round_trip,
+            received,
+            from,
+            bytes: 0,
+        })
     }
 }
 
@@ -142,9 +157,14 @@ impl Measured {
             if piece.is_none() || node.deltas.links.slow(site).is_none() {
                 node.set_link_rate(site, Some(rate));
             }
-            if let Some(wanted) = self.wanted.take() {
+            // Breaking off loses the bytes in flight, and the place among the source's receivers.
+            let looks_compressed = || !piece.as_deref().is_some_and(delta::is_compressible);
+            if let Some(wanted) = self.wanted.take_if(|_| !(self.has_no_base && looks_compressed())) {
                 let bases = self.peers.bases(&wanted, self.from + self.bytes).await;
-                if self.peers.delta_terms(&wanted, Some(&self.link), bases, &self.trail).is_some() {
+                if bases.as_ref().is_ok_and(|bases| self.peers.is_first_image(&wanted, bases, looks_compressed())) {
+                    self.trail.no_delta(Some(&choice::NoDelta::NoBase.to_string()));
+                    (self.wanted, self.has_no_base) = (Some(wanted), true);
+                } else if self.peers.delta_terms(&wanted, Some(&self.link), bases, &self.trail).is_some() {
                     self.peers.history().has_another = true;
                     return Err(SourceError::Broken("the link is slow, so a delta is tried".into()));
                 }

@@ -35,6 +35,7 @@ use threads::CodecThread;
 #[derive(Debug, Default)]
 pub(crate) struct Deltas {
     links: links::LinkRates,
+    speed: Mutex<choice::CodecSpeed>,
     recipes: recipes::Recipes,
     /// The last layers for which this site got no delta. Sites that fetch through it need not wait for one.
     given_up: Mutex<VecDeque<Digest>>,

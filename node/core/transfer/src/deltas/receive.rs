@@ -16,7 +16,7 @@ use protocol::{ContentRoot, canonical};
 use tokio::sync::mpsc;
 
 use super::bases::{Base, tagged, tags};
-use super::choice::{is_fast, longest_recipe, patience};
+use super::choice::{NoDelta, is_fast, longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
@@ -47,6 +47,8 @@ enum Stop {
     Interrupted(SourceError),
     /// The download goes on with the layer itself.
     GivenUp(String),
+    /// The same, but a delta may pay on a slower link.
+    TooSlow,
 }
 
 fn given_up(why: impl Display) -> Stop {
@@ -117,19 +119,21 @@ impl Delta {
     }
 
     fn error(&self, stop: Stop) -> SourceError {
-        match stop {
-            Stop::Interrupted(error) => error,
+        let why = match stop {
+            Stop::Interrupted(error) => return error,
+            Stop::TooSlow => NoDelta::TooSlow.to_string(),
             Stop::GivenUp(why) => {
-                tracing::info!(site = self.source.name, digest = %self.terms.target.digest, why, "a layer comes without a delta");
-                self.trail.no_delta(Some(&why));
                 let mut layers = self.peers.fetch.0.deltas.given_up.lock();
                 layers.push_front(self.terms.target.digest);
                 layers.truncate(MAX_GIVEN_UP);
-                let mut history = self.peers.history();
-                (history.wants_whole, history.has_another) = (true, true);
-                SourceError::Broken(format!("no delta: {why}"))
+                why
             }
-        }
+        };
+        tracing::info!(site = self.source.name, digest = %self.terms.target.digest, why, "a layer comes without a delta");
+        self.trail.no_delta(Some(&why));
+        let mut history = self.peers.history();
+        (history.wants_whole, history.has_another) = (true, true);
+        SourceError::Broken(format!("no delta: {why}"))
     }
 
     fn patience(&self) -> Duration {
@@ -145,7 +149,7 @@ impl Delta {
         };
         match done {
             Ok(()) => recipe.end(Stage::Complete),
-            Err(Stop::GivenUp(_)) => recipe.end(Stage::Failed),
+            Err(Stop::GivenUp(_) | Stop::TooSlow) => recipe.end(Stage::Failed),
             Err(Stop::Interrupted(_)) => {}
         }
         done
@@ -176,6 +180,7 @@ impl Delta {
                         .await;
                     return Ok((bases, recipe.map_err(given_up)?));
                 }
+                Some(Reply::Declined(NoDelta::TooSlow)) => return Err(Stop::TooSlow),
                 Some(Reply::Declined(cause)) => return Err(given_up(cause)),
                 Some(_) => return Err(given_up("the source has no recipe")),
             }

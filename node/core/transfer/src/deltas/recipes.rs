@@ -26,7 +26,7 @@ const IN_USE: Duration = Duration::from_secs(60);
 const KEPT: Duration = Duration::from_secs(48 * 3600);
 
 /// The time after its last use at which a recipe leaves the encoder's queue.
-const AWAITED: Duration = Duration::from_secs(15);
+pub(super) const AWAITED: Duration = Duration::from_secs(15);
 
 /// A layer in a repository. A recipe holds parts of it, and so serves no other repository.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

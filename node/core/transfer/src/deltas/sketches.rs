@@ -34,7 +34,7 @@ const ALIKE: f64 = 0.8;
 /// The content of a blob that is sampled, since a pull waits meanwhile.
 const SAMPLED_GZIP: u64 = 768 << 20;
 const SAMPLED_PLAIN: u64 = 4 << 30;
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// The places at which a blob is tried for compression.
 const PROBES: u64 = 16;
@@ -48,14 +48,18 @@ impl Transfers {
         candidates: Vec<Base>,
         rate: u64,
     ) -> Result<Vec<Base>, NoDelta> {
-        let (size, backlog) = (target.size, self.0.deltas.recipes.backlog(target));
+        let (size, backlog, speed) = (target.size, self.0.deltas.recipes.backlog(target), self.codec_speed());
         let (is_gzip, is_compressible) = self.probe(&target.digest).await.ok_or(NoDelta::Unreadable)?;
         let mut cause = if candidates.is_empty() { NoDelta::NoBase } else { NoDelta::Unrelated };
-        let is_in_time =
-            |bases: u64, share: f64, backlog| is_worth_making(size, rate, work(size, is_gzip, bases, share) + backlog);
+        let is_in_time = |bases: u64, share: f64, backlog| {
+            is_worth_making(size, rate, work(size, is_gzip, bases, share) + backlog, speed)
+        };
         let affordable = Vec::from_iter(
             candidates.iter().filter(|base| base.size / MAX_FACTOR <= size && is_in_time(base.size, 1.0, 0)),
         );
+        if affordable.is_empty() && candidates.iter().any(|base| base.size / MAX_FACTOR <= size) {
+            cause = NoDelta::TooSlow;
+        }
         let is_hasty =
             is_gzip && matches!(format, Format::V3(percent) if percent > TOKEN_PERCENTS[0] && rate != METERED);
         let predecessor = if is_hasty { self.predecessor(target, &affordable).await } else { None };

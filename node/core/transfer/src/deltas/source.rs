@@ -11,7 +11,7 @@ use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference};
 
 use super::bases::Base;
-use super::choice::{FAST, METERED, NoDelta, SMALL_LAYER, TOKEN_PERCENTS, is_worth_asking, token_percent};
+use super::choice::{FAST, METERED, NoDelta, SMALL_LAYER, TOKEN_PERCENTS, choose, is_worth_asking};
 use super::receive::{Delta, DeltaTerms};
 use super::recipes::{Stage, Target};
 use super::wire::MAX_NAMED_V1;
@@ -61,7 +61,7 @@ impl Peers {
         let bases = self.fetch.candidates(&target, |_| true).await.unwrap_or_default();
         let mut formats = [Format::V1, Format::V2].into_iter().chain(TOKEN_PERCENTS.map(Format::V3));
         let is_begun = formats.any(|it| !self.fetch.recipes(&target, it).is_empty());
-        if !is_begun && self.is_first_image(wanted, &bases) {
+        if !is_begun && self.is_first_image(wanted, &bases, false) {
             return Err(NoDelta::NoBase);
         }
         if is_begun || is_worth_asking(target.size, present) { Ok(bases) } else { Err(NoDelta::MostlyHere) }
@@ -75,11 +75,13 @@ impl Peers {
     }
 
     /// Whether the layer is compressed, and its only bases are other layers of its image. They seldom help, and the link
-    /// would be idle while the source compares them, so only a site that pays for its bytes asks.
-    fn is_first_image(&self, wanted: &WantedContent, bases: &[Base]) -> bool {
+    /// would be idle while the source compares them, so only a site that pays for its bytes asks. `looks_compressed` is
+    /// by its bytes.
+    pub(super) fn is_first_image(&self, wanted: &WantedContent, bases: &[Base], looks_compressed: bool) -> bool {
         let Some(manifest) = self.image_of(wanted) else { return false };
         let kind = |digest: Digest| manifest.blobs().find(|it| it.digest == digest).map(|it| it.media_type.to_string());
-        kind(wanted.digest).is_some_and(|kind| ["gzip", "zstd", "encrypted"].iter().any(|it| kind.ends_with(it)))
+        let is_compressed = |kind: String| ["gzip", "zstd", "encrypted"].iter().any(|it| kind.ends_with(it));
+        (looks_compressed || kind(wanted.digest).is_some_and(is_compressed))
             && bases.iter().all(|base| kind(base.digest).is_some() && self.rate_limit() != METERED)
     }
 
@@ -126,8 +128,9 @@ impl Peers {
             } else if link.version() >= TOKENS_VERSION {
                 // A recipe that has begun is resumed, although the rate or the free space has changed.
                 let is_begun = |format: &Format| !self.fetch.recipes(&target, *format).is_empty();
-                let chosen = Format::V3(token_percent(target.size, rate, self.fetch.limits(0).scratch_bytes));
-                format = TOKEN_PERCENTS.map(Format::V3).into_iter().find(is_begun).unwrap_or(chosen);
+                let chosen = choose(target.size, rate, self.fetch.codec_speed(), self.fetch.limits(0).scratch_bytes);
+                format =
+                    TOKEN_PERCENTS.map(Format::V3).into_iter().find(is_begun).map_or(chosen.map(Format::V3), Ok)?;
             }
             let mut known = self.fetch.recipes(&target, format).into_iter();
             let begun =
