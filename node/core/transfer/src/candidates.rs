@@ -38,7 +38,7 @@ fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKe
 }
 
 impl Transfers {
-    /// The sites to ask, best first and suspects last. `trail` gets the reason for each, and the sites that are passed over.
+    /// The sites to ask, best first, and metered sites and suspects last. `trail` gets the reason for each, and the sites that are passed over.
     pub(super) async fn sites_to_ask(
         &self,
         member: &MeshMember,
@@ -96,7 +96,7 @@ impl Transfers {
             candidates.remove(last);
         }
         candidates.truncate(ASKED);
-        candidates.sort_by_key(is_suspect);
+        candidates.sort_by_cached_key(|peer| (is_suspect(peer), self.is_metered(peer) && !pushers.contains(peer)));
         for peer in &candidates {
             consider(peer, if is_suspect(peer) { SourceReply::Suspected } else { SourceReply::NotAsked });
         }

@@ -97,6 +97,7 @@ impl Peers {
         // A leader behind the same uplink is already ordered by rank.
         let leader = self.throttle.pace().and_then(|pace| pace.region_leader());
         let leader = leader.filter(|site| self.fetch.link_to(site) != TrafficLink::Lan && self.may_ask(site, wanted));
+        let leader = leader.filter(|site| !self.fetch.is_metered(site));
         let helpers = above.map(|site| (site, SourceGround::FetchesForUplink));
         let helpers: Vec<_> = helpers.chain(leader.map(|site| (site, SourceGround::FetchesForRegion))).collect();
         for (site, basis) in helpers.into_iter().filter(|_| may_order && is_large) {

@@ -41,8 +41,8 @@ pub(super) struct Unseen {
     offline: Vec<NodeKey>,
     /// Those that others report as online, or may yet.
     pub(super) distant: Vec<NodeKey>,
-    /// Whether a site counts as offline without a report of its loss. Its status may be on its way.
-    is_uncertain: bool,
+    /// The offline ones without a report of their loss. Their statuses may be on their way.
+    uncertain: Vec<NodeKey>,
 }
 
 impl Transfers {
@@ -60,7 +60,7 @@ impl Transfers {
         for seen in picture.sites.iter().filter(|it| it.liveness != Liveness::Online && roster.may_hold(&it.key, scope))
         {
             let is_offline = seen.liveness == Liveness::Offline;
-            unseen.is_uncertain |= is_offline && !seen.is_lost;
+            unseen.uncertain.extend((is_offline && !seen.is_lost).then_some(seen.key));
             if is_offline { &mut unseen.offline } else { &mut unseen.distant }.push(seen.key);
         }
         unseen
@@ -193,12 +193,15 @@ impl Peers {
             }
         }
         // Sites that are known to be offline are not asked, and may have it.
-        let Unseen { offline: away, distant, is_uncertain } = self.fetch.unseen(project).await;
+        let Unseen { offline: away, distant, uncertain } = self.fetch.unseen(project).await;
         // Another site may know a holder among the distant ones.
         let may_be_distant = (share.is_some() || is_leaf) && distant.iter().any(|site| !candidates.contains(site));
+        // On an order, only the site that pushed the image is worth further orders.
+        let pushers = wanted.image.and_then(|image| self.fetch.pushers_of(&wanted.repository, &image).ok());
+        let may_have_it = |site| self.passed.is_empty() || pushers.iter().flatten().any(|pusher| pusher == site);
         if may_order
             && (may_be_distant
-                || is_uncertain && self.passed.is_empty()
+                || uncertain.iter().any(may_have_it)
                 || unreached.iter().any(|site| !away.contains(site)))
             && let Some(found) = self.through_site_between(search, &lacking[ordered..]).await
         {

@@ -231,6 +231,26 @@ fn the_sites_of_a_region_get_the_delta_from_the_one_that_fetches() {
 }
 
 #[test]
+fn a_metered_site_sends_its_region_nothing_that_the_hub_has() {
+    let network = Network::new(79);
+    let hub = Site::first(network.backbone_host());
+    let [ship, shop] =
+        ["ship", "shop"].map(|name| Site::joined(&hub, name, network.host(line()), &["--label", "region=north"]));
+    connect(&[&hub, &ship, &shop]);
+    set_metered(&hub, &ship);
+    // Each repository has its own first site in the region.
+    let layers = ["library/a", "library/b", "library/c", "library/d"].map(Layer::new);
+    layers.iter().for_each(|layer| layer.publish(&hub, &[&ship, &shop]));
+    run(&hub.node, "policy create first --to ship");
+    layers.iter().for_each(|layer| layer.await_at(&ship));
+    let sent = carried(ship.host.link(), Way::Up, || {
+        run(&hub.node, "policy create all");
+        layers.iter().for_each(|layer| layer.await_at(&shop));
+    });
+    assert!(sent < SIZE / 10, "{sent} bytes");
+}
+
+#[test]
 fn base_must_be_in_the_project_and_allowed_at_both_ends() {
     let network = Network::new(74);
     let hub = &Site::first(network.backbone_host());

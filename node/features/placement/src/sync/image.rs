@@ -178,6 +178,12 @@ impl Placement {
             (Some(_), Some(refusal)) => refusal.clone(),
             (Some(FetchObstacle::DiskFull), None) => Outcome::DiskFull,
             (Some(FetchObstacle::Paused(_)), None) => Outcome::Paused,
+            // After a start, policies run before the mesh does.
+            (Some(FetchObstacle::Sites(FetchError::Absent)), None)
+                if self.site.member().is_none() && self.site.records().present().keys().len() > 1 =>
+            {
+                Outcome::Failed(State::NoSource, "this node is not connected to its mesh".into())
+            }
             (Some(FetchObstacle::Sites(error)), None) => failed(&error),
             (Some(FetchObstacle::Upstream(error)), None) => Outcome::Failed(State::Failing, error.to_string()),
         }
