@@ -260,6 +260,7 @@ impl Body {
     pub fn file(file: Arc<dyn File>, pieces: Vec<Chunk>, blocks: &Blocks, scope: &TaskScope) -> Self {
         let left = pieces.iter().map(Chunk::len).sum();
         let body = FileBody {
+            cached: 0..0,
             file,
             left,
             pieces: pieces.into(),
@@ -436,6 +437,8 @@ struct FileBody {
     /// Its offset.
     read_at: u64,
     queue: Option<PartQueue>,
+    /// The bytes that were found in the page cache.
+    cached: std::ops::Range<u64>,
 }
 
 impl std::fmt::Debug for FileBody {
@@ -491,7 +494,8 @@ impl FileBody {
         };
         let want = usize::try_from(part.len()).unwrap_or(usize::MAX).min(BLOCK);
         if let Some(queue) = &self.queue
-            && let Some(cached) = CachedPart::probe(&self.file, part.start, want)
+            && let Some(cached) =
+                CachedPart::in_run(&self.file, part.start..part.start + part.len(), want, &mut self.cached)
         {
             let placeholder = queue.push(cached.followed(self.left > want as u64));
             self.advance(want);

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, MutexGuard};
 use std::task::{Context, Poll, ready};
@@ -52,6 +53,9 @@ mod system {
 /// A shorter part is cheaper to copy: that takes two system calls, and this way three.
 const SHORTEST: usize = 16 * 1024;
 
+/// The bytes of a long body for which the page cache is probed once.
+const RUN: u64 = 4 << 20;
+
 /// Never read or written, so it takes no memory.
 static PLACEHOLDER: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BLOCK]);
 
@@ -73,10 +77,22 @@ impl CachedPart {
     /// The part, if it is worth sending this way and its last byte is in memory; of a long one, its first too. The kernel reads and evicts
     /// runs of pages, so a hole between them is rare; it would hold up one thread for one read.
     pub(super) fn probe(file: &Arc<dyn File>, offset: u64, len: usize) -> Option<Self> {
+        Self::in_run(file, offset..offset + len as u64, len, &mut (0..0))
+    }
+
+    /// The same for the first `len` bytes of `rest`, with one probe for up to a [`RUN`]. `cached` has the last run that was found.
+    pub(super) fn in_run(file: &Arc<dyn File>, rest: Range<u64>, len: usize, cached: &mut Range<u64>) -> Option<Self> {
+        let (offset, end) = (rest.start, rest.start + len as u64);
         let is_cached = |at| matches!(file.read_cached_at(&mut [0], at), Ok(1));
-        let is_possible = (SHORTEST..=BLOCK).contains(&len) && file.descriptor().is_some();
-        (is_possible && (len <= crate::buffer_pool::SMALL || is_cached(offset)) && is_cached(offset + len as u64 - 1))
-            .then(|| Self { file: Arc::clone(file), offset, len, has_more: false })
+        if !(SHORTEST..=BLOCK).contains(&len) || file.descriptor().is_none() {
+            return None;
+        } else if offset < cached.start || end > cached.end {
+            let has_start = len <= crate::buffer_pool::SMALL || offset > 0 && offset == cached.end || is_cached(offset);
+            let far = rest.end.min(offset + RUN);
+            let mut ends = (far > end).then_some(far).into_iter().chain([end]);
+            *cached = offset..ends.find(|end| has_start && is_cached(end - 1))?;
+        }
+        Some(Self { file: Arc::clone(file), offset, len, has_more: false })
     }
 
     pub(super) fn followed(self, has_more: bool) -> Self {
