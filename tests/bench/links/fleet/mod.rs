@@ -13,7 +13,7 @@ use self::chart::{Panel, Value};
 use self::servers::{Servers, Setup};
 use super::Rig;
 use super::deltas::layers;
-use super::meter::Meter;
+use super::meter::{Meter, one_copy};
 use super::sheet::Case;
 use crate::contest::Spread;
 use crate::data::{Blob, Image};
@@ -63,7 +63,7 @@ const FIRST: Event = Event {
     bytes: None,
 };
 const PATCH: Event =
-    Event { name: "patch release", tag: "v2", speed: Some(Bar::AtLeast(5.0)), bytes: Some(Bar::AtMost(0.15)), ..FIRST };
+    Event { name: "patch release", tag: "v2", speed: Some(Bar::AtLeast(2.5)), bytes: Some(Bar::AtMost(0.15)), ..FIRST };
 const OUTAGE: Event = Event {
     name: "pull during an outage",
     tag: PATCH.tag,
@@ -140,7 +140,13 @@ pub(super) fn run(rig: &Rig<'_>) {
         let times = (0..rounds).map(|round| {
             measure(rig, Setup::Portolan, (ROUNDS + round, 1), &releases, CPUS.blocking_lock())[1].seconds
         });
-        case.rounds("seconds until it has the image", None, Vec::from_iter(times).into_iter());
+        let (times, whole) = (Vec::from_iter(times), one_copy(shop_line(), (changed * 1e6) as usize).as_secs_f64());
+        case.rounds("seconds until it has the image", None, times.iter().copied());
+        case.rounds(
+            "speed / whole layers at its link's rate",
+            Some(Bar::AtLeast(5.0)),
+            times.iter().map(|it| whole / it),
+        );
     }
     // A peer that failed may have been the best.
     if count > 0 && all.iter().all(|series| series.rounds.len() == rounds) {
@@ -148,6 +154,10 @@ pub(super) fn run(rig: &Rig<'_>) {
         let title = format!("An image of {sizes}, to {} shops at 10 Mbit/s", shop_count(rig));
         rig.sheet.chart(draw(&title, &all));
     }
+}
+
+fn shop_line() -> Shape {
+    Shape { loss: 5, ..Shape::line(10, 80) }
 }
 
 fn shop_count(rig: &Rig<'_>) -> usize {
@@ -172,8 +182,7 @@ fn measure(
 ) -> [Outcome; EVENTS.len()] {
     let network = Network::new(round as u64 + 1);
     let office = network.host(Shape::line(50, 0).with_queue(80));
-    let line = Shape { loss: 5, ..Shape::line(10, 80) };
-    let shops: Vec<Host> = (0..shops).map(|_| network.host_behind_nat(line)).collect();
+    let shops: Vec<Host> = (0..shops).map(|_| network.host_behind_nat(shop_line())).collect();
     let servers = Servers::start(rig, setup, round, &office, &shops);
     let fleet = Fleet { rig, setup, office: &office, shops: &shops, servers: &servers };
     let new_machines = || Vec::from_iter(shops.iter().map(|_| Containerd::start()));
