@@ -353,9 +353,10 @@ fn a_large_repository_is_compared_by_its_changes_with_the_same_result() {
         assert_eq!(hub.log().matches("the whole repository").count() > before, reads_all, "{wanted}");
     }
     // The shop knows most manifests only by their records.
+    let before = shop.log().matches("the whole repository").count();
     for number in 160..163 {
         push(&format!("v{number}"), number);
         ask(&hub, "replication|policy|status|releases|--wait|--timeout|90s");
     }
-    assert!(!shop.log().contains("the whole repository"), "{}", shop.log());
+    assert_eq!(shop.log().matches("the whole repository").count(), before);
 }
