@@ -111,6 +111,8 @@ struct Site {
     schedulers: Vec<RangeScheduler>,
     slots: UploadSlots,
     sent: u64,
+    /// The same by receiver, since the last measurement.
+    sent_to: BTreeMap<usize, u64>,
     finished: Option<Duration>,
 }
 
@@ -232,6 +234,7 @@ impl Swarm {
                         .collect(),
                     slots: UploadSlots::new(seed),
                     sent: 0,
+                    sent_to: BTreeMap::new(),
                     finished: (site == ORIGIN).then_some(Duration::ZERO),
                 }
             })
@@ -366,9 +369,9 @@ impl Run {
             available,
             round_trip: 2 * self.delay(pair),
         };
-        let (fault, id, Site { slots, sent, .. }) = (self.fault(pair.0), request.id, &mut self.sites[pair.0]);
+        let (fault, id, Site { slots, sent, sent_to, .. }) = (self.fault(pair.0), request.id, &mut self.sites[pair.0]);
         let flow = self.flows.entry(pair).or_default();
-        match slots.admit(&slot, self.now, || *sent) {
+        match slots.admit(&slot, self.now, || (*sent, std::mem::take(sent_to).into_values().max().unwrap_or(0))) {
             Admission::Refer(referral) if fault.is_none() => {
                 return self.send(
                     pair,
@@ -454,6 +457,7 @@ impl Run {
             let unused = (flow.credit - PIECE as f64).max(0.0);
             flow.credit -= unused;
             self.sites[pair.0].sent += (share - unused) as u64;
+            *self.sites[pair.0].sent_to.entry(pair.1).or_default() += (share - unused) as u64;
         }
         self.flows = flows;
     }
@@ -518,6 +522,16 @@ mod tests {
                 report.last * report.bound <= 1.15 * plain && report.shared <= most_shared,
                 "{swarm:?}: {report:?}"
             );
+        }
+    }
+
+    #[test]
+    fn shops_that_are_little_faster_than_their_share_of_the_origin_still_share() {
+        let (layers, max_delay) = (vec![23_500_000, 16_000_000, 10_500_000, 5_000_000], Duration::from_millis(80));
+        let swarm = Swarm { origin_mbit: 50.0, links: vec![(1, 9.5, 9.5)], layers, max_delay, ..Swarm::equal_links() };
+        for seed in 0..4 {
+            let report = swarm.run(seed);
+            assert!(report.last <= 1.3 && report.origin_copies <= 6.0, "seed {seed}: {report}");
         }
     }
 

@@ -49,11 +49,13 @@ impl Uploads {
         }
         let before = *delivered;
         let admission = slots.admit(request, link.clock().monotonic(), || {
+            let mut most = 0;
             for (link, before) in links.iter_mut().filter_map(|(link, before)| Some((link.open_link()?, before))) {
                 let now = link.delivered();
-                *delivered += now.saturating_sub(std::mem::replace(before, now));
+                let bytes = now.saturating_sub(std::mem::replace(before, now));
+                (*delivered, most) = (*delivered + bytes, most.max(bytes));
             }
-            *delivered
+            (*delivered, most)
         });
         if *delivered > before {
             let (slots, capacity) = slots.estimate();

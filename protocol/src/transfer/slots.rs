@@ -6,8 +6,8 @@
 //! takes the slot of one with a much slower upload. So fast uploads move to the front.
 //!
 //! Referrals begin with a trial. The sender first holds the surplus requests back for a moment: if the remaining receivers
-//! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and one has measured
-//! an upload below its share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
+//! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and their measured
+//! uploads are below half of their share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
 //!
 //! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
 //! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
@@ -80,11 +80,13 @@ const MIN_GAIN: f64 = 1.25;
 /// Receivers below this part of the average rate are untypical, and tell nothing about the lines of the others.
 const TYPICAL: f64 = 0.6;
 
-/// The periods of a trial: those after which requests are no longer held if the upload stays full, and in any case; those
-/// in which the remaining receivers show their gain; and those in which all together do.
-const HOLD: Range<u32> = 3..5;
-const SLOT_TRIAL: Range<u32> = 2..7;
+/// The periods of a trial: those after which requests are no longer held if the upload stays full, and in any case; and
+/// those in which all receivers together show their gain.
+const HOLD: Range<u32> = 3..6;
 const SWARM_TRIAL: Range<u32> = 10..40;
+
+/// The periods with spare capacity in which the remaining receivers show theirs.
+const SLOT_TRIAL: u32 = 2;
 
 /// The longest hold. It is shorter than the silence after which receivers doubt a link.
 const MAX_HOLD: Duration = Duration::from_millis(1500);
@@ -251,8 +253,9 @@ struct Trial {
     receivers: usize,
     /// The bytes by which all receivers have advanced.
     progress: u64,
-    /// The slowest upload that a receiver has measured.
-    thinnest: u64,
+    /// The periods in which a few receivers did not fill the upload, and the highest rate of one receiver in those.
+    idle_periods: u32,
+    fastest: f64,
 }
 
 /// The upload slots of a sender, for all blobs.
@@ -335,8 +338,8 @@ impl UploadSlots {
     }
 
     /// Decides on a request. `sent` gives the bytes that this site has delivered to all receivers
-    /// so far, and is called at most once.
-    pub fn admit(&mut self, request: &SlotRequest, now: Duration, sent: impl FnOnce() -> u64) -> Admission {
+    /// so far, and the most to one of them since its last call. It is called at most once.
+    pub fn admit(&mut self, request: &SlotRequest, now: Duration, sent: impl FnOnce() -> (u64, u64)) -> Admission {
         self.sweep(now);
         let SlotRequest { peer, blob, upload, state: ReceiverState { progress, parent, lost_parent, insists }, .. } =
             *request;
@@ -361,7 +364,6 @@ impl UploadSlots {
         });
         let elapsed = now.saturating_sub(receiver.seen);
         if let Some(trial) = &mut self.trial {
-            trial.thinnest = if upload > 0 { trial.thinnest.min(upload) } else { trial.thinnest };
             trial.progress = trial.progress.saturating_add(progress.saturating_sub(receiver.furthest));
         }
         receiver.furthest = receiver.furthest.max(progress);
@@ -440,17 +442,24 @@ impl UploadSlots {
         }
     }
 
-    /// Ends the referrals if they prove no faster. In the last period, `served` receivers got `rate` together.
-    fn judge_trial(&mut self, rate: f64, served: usize, now: Duration) {
+    /// Ends the referrals if they prove no faster. The rates are those of the last period: of all receivers, and of the
+    /// fastest.
+    fn judge_trial(&mut self, rate: f64, fastest: f64, now: Duration) {
         let Some(trial) = &mut self.trial else { return };
+        let (is_full, share) = (rate >= FULL * self.capacity, self.capacity / trial.receivers as f64);
         trial.periods += 1;
-        trial.refers |= trial.periods >= if rate >= FULL * self.capacity { HOLD.start } else { HOLD.end };
-        let share = self.capacity / trial.receivers as f64;
-        let is_idle = rate < FULL * self.capacity && (TYPICAL..MIN_GAIN).contains(&(rate / share / served as f64));
+        trial.refers |= trial.periods >= if is_full { HOLD.start } else { HOLD.end };
+        // A dip slows all receivers alike.
+        if !is_full && rate <= TYPICAL * trial.receivers as f64 * fastest {
+            (trial.idle_periods, trial.fastest) = (trial.idle_periods + 1, trial.fastest.max(fastest));
+        }
+        let is_idle = trial.idle_periods == SLOT_TRIAL && (TYPICAL..MIN_GAIN).contains(&(trial.fastest / share));
         let elapsed = now.saturating_sub(trial.start).as_secs_f64();
         let has_gained = trial.progress as f64 > MIN_GAIN * self.capacity * elapsed;
-        let (is_due, is_thin) = (trial.periods >= SWARM_TRIAL.start, (trial.thinnest as f64) < share);
-        if is_idle && SLOT_TRIAL.contains(&trial.periods) || is_due && is_thin && !has_gained {
+        let uploads = self.swarms.values().flat_map(|swarm| swarm.receivers.values()).map(|it| it.upload);
+        let is_thin = uploads.filter(|it| (1..u64::MAX).contains(it)).max().is_some_and(|it| (it as f64) < share / 2.0);
+        let is_due = trial.periods >= SWARM_TRIAL.start;
+        if is_idle && trial.periods <= HOLD.end || is_due && is_thin && !has_gained {
             self.paused_until = (now + self.pause, 2 * trial.receivers);
             (self.limit, self.trial, self.pause) = (None, None, CAPACITY_LASTS.min(2 * self.pause));
         } else if is_due && has_gained || trial.periods >= SWARM_TRIAL.end {
@@ -459,7 +468,7 @@ impl UploadSlots {
     }
 
     /// Ends the period if it is over, and adapts the number of slots to its rate.
-    fn measure(&mut self, now: Duration, sent: impl FnOnce() -> u64) {
+    fn measure(&mut self, now: Duration, sent: impl FnOnce() -> (u64, u64)) {
         // Most bytes are sent in vain until the capacity is known, so those periods are shorter.
         let round_trips = if self.limit.is_some() { 4 } else { 2 };
         let shortest = if self.limit.is_some() && !self.is_holding(now) { PERIOD } else { PERIOD / 2 };
@@ -468,7 +477,7 @@ impl UploadSlots {
         if elapsed < length {
             return;
         }
-        let sent = sent();
+        let (sent, most) = sent();
         let ended = std::mem::replace(&mut self.period, Period { start: now, sent_before: sent, ..Period::default() });
         let rate = sent.saturating_sub(ended.sent_before) as f64 / elapsed.as_secs_f64();
         if elapsed > length + SLOT_LASTS {
@@ -484,12 +493,12 @@ impl UploadSlots {
         // While referred receivers are slow, a fifth of a slot is worth another.
         let slots = self.limit.filter(|_| self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY)).unwrap_or(1);
         let full = if self.is_thin_origin() { FULL_ALONE } else { (1.0 - (1.0 - FULL) / slots as f64).min(BRIMFUL) };
+        self.judge_trial(rate, most as f64 / elapsed.as_secs_f64(), now);
         let served = BTreeSet::from_iter(self.swarms.values().flat_map(|swarm| swarm.slots.keys())).len();
-        self.judge_trial(rate, served, now);
         let is_paused = now < self.paused_until.0 && served < self.paused_until.1;
         match self.limit {
             None if has_levelled && ended.most_slots > 1 && !is_paused => {
-                self.trial = Some(Trial { start: now, receivers: served, thinnest: u64::MAX, ..Trial::default() });
+                self.trial = Some(Trial { start: now, receivers: served, ..Trial::default() });
                 (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);
                 (self.full_periods, self.idle_periods, self.shrink_after) = (0, 0, SHRINK_AFTER / 2);
             }
@@ -532,7 +541,7 @@ mod tests {
     /// of served receivers.
     fn parents(rate: impl Fn(u64) -> u64, upload: u64) -> BTreeMap<NodeKey, Option<NodeKey>> {
         let (mut slots, mut sent, blob) = (UploadSlots::new([0; 32]), 0, Digest::sha256(b"layer"));
-        let mut parents = BTreeMap::<NodeKey, Option<NodeKey>>::new();
+        let (mut parents, mut each) = (BTreeMap::<NodeKey, Option<NodeKey>>::new(), 0);
         for step in 0..100 {
             let mut served = 0;
             for peer in (0..8).map(|number| NodeKey([number; 32])) {
@@ -550,7 +559,7 @@ mod tests {
                     available: u64::MAX,
                     round_trip,
                 };
-                match slots.admit(&request, Duration::from_millis(100 * step), || sent) {
+                match slots.admit(&request, Duration::from_millis(100 * step), || (sent, std::mem::take(&mut each))) {
                     Admission::Hold(_) => {}
                     Admission::Serve => {
                         served += 1;
@@ -559,7 +568,7 @@ mod tests {
                     Admission::Refer(referral) => parents.extend([(peer, Some(referral.parent))]),
                 }
             }
-            sent += rate(served) / 10;
+            (sent, each) = (sent + rate(served) / 10, each + rate(served) / 10 / served.max(1));
         }
         parents
     }
@@ -599,7 +608,7 @@ mod tests {
                 available: 0,
                 round_trip: Duration::ZERO,
             };
-            if let Admission::Refer(referral) = slots.admit(&request, Duration::ZERO, || 0) {
+            if let Admission::Refer(referral) = slots.admit(&request, Duration::ZERO, || (0, 0)) {
                 Some(referral.parent)
             } else {
                 None
