@@ -199,8 +199,11 @@ impl Peers {
         // On an order, only the site that pushed the image is worth further orders.
         let pushers = wanted.image.and_then(|image| self.fetch.pushers_of(&wanted.repository, &image).ok());
         let may_have_it = |site| self.passed.is_empty() || pushers.iter().flatten().any(|pusher| pusher == site);
+        // Its first status may have come during the search.
+        let is_new = |site: &NodeKey| !candidates.contains(site) && !away.contains(site);
         if may_order
             && (may_be_distant
+                || pushers.iter().flatten().any(|site| is_new(site) && self.may_ask(site, wanted))
                 || uncertain.iter().any(may_have_it)
                 || unreached.iter().any(|site| !away.contains(site)))
             && let Some(found) = self.through_site_between(search, &lacking[ordered..]).await
