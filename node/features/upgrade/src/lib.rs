@@ -277,12 +277,12 @@ impl Upgrade {
             if self.is_in_window() {
                 return self.begin_trial(program).await;
             }
-            self.report(
-                Some(image),
-                Err(Obstacle::waiting(format!("{} waits for the upgrade-window", release.version))),
-            );
             while !self.is_in_window() {
+                let waits = format!("{} waits for the upgrade-window", release.version);
+                self.report(Some(image), Err(Obstacle::waiting(waits)));
                 self.clock.sleep(POLL).await;
+                // A block or a scan's verdict can arrive hours before the window.
+                self.fetch(name, &release).await?;
             }
         }
     }

@@ -185,6 +185,7 @@ fn an_authority_runs_nothing_that_the_key_of_the_shop_has_not_signed() {
     };
     let blocked = |image: &str| {
         signed(image);
+        until_status(&shop, &["9.0.6 waits for the upgrade-window"]);
         said(&hub, &["artifact", "block", &format!("{REPOSITORY}@{image}"), "--reason", "flawed", "--yes"]);
     };
     type Case<'a> = (&'a str, &'a str, &'a dyn Fn(&str), &'a str);
