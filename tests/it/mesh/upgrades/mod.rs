@@ -183,13 +183,8 @@ fn an_authority_runs_nothing_that_the_key_of_the_shop_has_not_signed() {
     let attested = |image: &str| {
         attach(&web, image, &own.attest(&image.parse().unwrap(), "https://slsa.dev/provenance/v1", &json!({})))
     };
-    let blocked = |image: &str| {
-        signed(image);
-        until_status(&shop, &["9.0.6 waits for the upgrade-window"]);
-        said(&hub, &["artifact", "block", &format!("{REPOSITORY}@{image}"), "--reason", "flawed", "--yes"]);
-    };
     type Case<'a> = (&'a str, &'a str, &'a dyn Fn(&str), &'a str);
-    let cases: [Case<'_>; 8] = [
+    let cases: [Case<'_>; 7] = [
         ("9.0.1", architecture(), &|_| {}, "not signed"),
         ("9.0.2", architecture(), &|image| sign(&web, image, THIEF), "not signed"),
         (
@@ -202,7 +197,6 @@ fn an_authority_runs_nothing_that_the_key_of_the_shop_has_not_signed() {
         ("9.0.5", "s390x", &signed, "the image is not for"),
         ("0.1.0", architecture(), &signed, "is older"),
         ("newest", architecture(), &signed, "is no version"),
-        ("9.0.6", architecture(), &blocked, "blocked"),
     ];
     said(&hub, &["mesh", "label", "shop", "upgrade-window=02:00-02:01", "time-zone=UTC"]);
     for (version, architecture, prepare, reason) in cases {
@@ -214,6 +208,11 @@ fn an_authority_runs_nothing_that_the_key_of_the_shop_has_not_signed() {
     assert!(!trace.exists());
     // A signature without the tag orders nothing.
     assert_eq!(until_status(&shop, &[])["version"], INSTALLED);
+    let flawed = release(&web, "9.0.6", &script("# flawed"));
+    move_to(&hub, "9.0.6");
+    until_status(&shop, &["9.0.6 waits for the upgrade-window"]);
+    said(&hub, &["artifact", "block", &format!("{REPOSITORY}@{flawed}"), "--reason", "flawed", "--yes"]);
+    until_status(&shop, &[&flawed, "blocked"]);
     move_to(&hub, "8.0.0");
     until_status(&shop, &["8.0.0 waits for the upgrade-window"]);
     said(&hub, &["mesh", "label", "shop", "upgrade-window="]);
