@@ -221,6 +221,8 @@ impl TestNode {
     /// Stops the node in the middle of whatever it does, as a machine that swaps or a frozen virtual one.
     pub fn pause(&mut self) {
         self.daemon.as_mut().expect("the node runs").signal(Signal::Stop);
+        // Its threads run on until one of them takes the signal.
+        wait::until("the pause", DRAIN, || self.is_paused().then_some(()));
     }
 
     /// Whether the node is paused.
