@@ -22,7 +22,7 @@ use crate::peers::{Found, Peers, Search};
 use crate::{FetchBasis, SourceError, SourceGround, SourceReply, TrafficLink, Transfers};
 
 /// The longest wait for the sites behind the same uplink.
-const LAN_ANSWERS: Duration = Duration::from_secs(2);
+pub(super) const LAN_ANSWERS: Duration = Duration::from_secs(2);
 
 /// The longest time that a helper may look for a source, and the interval at which it is polled.
 const SEARCHING: Duration = Duration::from_secs(12);
@@ -62,6 +62,8 @@ impl Peers {
         let mut group: Vec<NodeKey> = online
             .filter(|site| self.fetch.link_to(site) == TrafficLink::Lan && self.may_ask(site, search.wanted))
             .collect();
+        // Its status outlives a site that has just died. The search asks it again.
+        group.retain(|site| !self.history().cut_off.contains(site));
         group.sort_by_cached_key(|site| Reverse(uplink_rank(site, &search.wanted.digest)));
         group.truncate(ASKED);
         group

@@ -11,7 +11,8 @@ use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use site::damage;
 
-use crate::{SourceError, Transfers};
+use crate::helpers::LAN_ANSWERS;
+use crate::{SourceError, TrafficLink, Transfers};
 
 /// The timeout for connecting to a site, including an introduction or a relay.
 const REACH: Duration = Duration::from_secs(6);
@@ -74,7 +75,7 @@ impl PeerSource {
         self.link().is_some_and(|link| link.path() == LinkTransport::Relay)
     }
 
-    async fn dial(&self) -> Result<Link, RequestError> {
+    async fn dial(&self, timeout: Duration) -> Result<Link, RequestError> {
         // The dial outlasts this wait: over slow links a circuit takes longer, and the next attempt finds it.
         let (member, site, scope) = (Arc::clone(&self.member), self.site, self.fetch.0.parts.scope.clone());
         let dial = self.fetch.0.parts.scope.run("dial of a source", async move {
@@ -83,7 +84,7 @@ impl PeerSource {
                 () = scope.stopping() => Err("this node is stopping".into()),
             }
         });
-        let reached = self.fetch.0.parts.clock.within(REACH, dial).await.ok_or("it does not answer".to_owned());
+        let reached = self.fetch.0.parts.clock.within(timeout, dial).await.ok_or("it does not answer".to_owned());
         let reached = reached.and_then(|reached| reached.map_err(|lost| lost.to_string())?);
         reached.map_err(|why| RequestError::Unreachable(format!("{} can't be reached: {why}", self.name)))
     }
@@ -93,7 +94,7 @@ impl PeerSource {
         if let Some(link) = self.link().filter(|link| link.end().is_none()) {
             return Ok(link);
         }
-        let link = self.dial().await?;
+        let link = self.dial(REACH).await?;
         Ok(self.link.lock().insert(link).clone())
     }
 
@@ -112,7 +113,8 @@ impl PeerSource {
                 return RequestError::Relinked;
             } else if now > heard.0 + patience {
                 self.member.doubt(link);
-                match self.dial().await {
+                let is_near = self.fetch.link_to(&self.site) == TrafficLink::Lan && !self.is_relayed();
+                match self.dial(if is_near { LAN_ANSWERS } else { REACH }).await {
                     _ if Some(link.received()) != received => {}
                     // A leaf is not dialled, and gets the time that the dial would have taken.
                     Ok(same) if same.is(link) && clock.monotonic() < heard.0 + patience + SILENCE => {}
