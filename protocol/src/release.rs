@@ -81,5 +81,6 @@ pub fn group(images: &mut [PlacedImage], indexes: &BTreeMap<Digest, IndexContent
         let merged = others.filter(|it| belongs_to(&image.digest, children, &indexes[*it].children));
         let part_of = image.indexes.iter().chain(merged).copied().collect();
         image.release = ReleaseRole { kind, part_of, unread: unread.copied().collect() };
+        image.release.unread.shrink_to_fit();
     }
 }

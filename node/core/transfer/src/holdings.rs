@@ -11,8 +11,8 @@ use base::workers::yield_now;
 use mesh::member::MeshMember;
 use protocol::holdings::{HoldingState, MAX_ITEMS};
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName};
-use storage::meta::{ManifestLocation, MetaError};
+use protocol::{Digest, RepositoryName};
+use storage::meta::{LinkOf, ManifestLocation, MetaError};
 
 use crate::Transfers;
 
@@ -117,7 +117,7 @@ impl Transfers {
     ) -> Result<(), MetaError> {
         for (repository, image) in images {
             let scope = self.0.parts.store.meta().scope(&repository.project())?;
-            let now = scope.zip(self.holding(&repository, image)?);
+            let now = scope.zip(scope.map_or(Ok(None), |scope| self.holding(scope, &repository, image))?);
             let before = announced.remove(&repository, &image);
             let after =
                 now.and_then(|(scope, state)| announced.insert(repository, image, scope, state).then_some(scope));
@@ -130,9 +130,15 @@ impl Transfers {
     }
 
     /// Returns how much of an image is stored. A manifest alone counts as nothing.
-    fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<HoldingState>, MetaError> {
+    fn holding(
+        &self,
+        project: ScopeId,
+        repository: &RepositoryName,
+        image: Digest,
+    ) -> Result<Option<HoldingState>, MetaError> {
         let meta = self.0.parts.store.meta();
-        if meta.manifest(repository, &Reference::Digest(image))?.is_none() {
+        // Reading each manifest would fill the cache of pulls.
+        if !meta.holds_manifest(&LinkOf { repository: repository.clone(), project }, &image)? {
             return Ok(None);
         }
         let (mut here, mut absent) = (0, 0);
