@@ -112,9 +112,19 @@ fn a_site_prunes_what_another_keeps_and_that_one_keeps_its_promise_through_a_cra
 
 #[test]
 fn an_old_release_stays_until_the_new_one_has_arrived() {
+    [0, 130].into_iter().for_each(release_after);
+}
+
+/// Releases an image after so many builds. With many, the shop reads only the newest images and the stored ones.
+fn release_after(builds: usize) {
     let (hub, shop) = two_sites();
     let old = push_layers(&hub, "library/app:1", &["old"], 100_000);
     pull(&shop, APP, &old);
+    let (web, mut build) = (hub.admin(), push::image_manifest(&old.config, &[]));
+    for number in 0..builds {
+        build["annotations"] = json!({ "number": number.to_string() });
+        push::manifest(&web, APP, &format!("build-{number}"), build.to_string().as_bytes()).expect(201);
+    }
     let new = push_layers(&hub, "library/app:2", &["new"], 100_000);
     let create = ["policy", "create", "last", "--to", "shop", "--newest", "1", "--prune", "--schedule", "0 0 1 1 *"];
     wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));

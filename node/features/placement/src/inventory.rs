@@ -126,10 +126,10 @@ impl Placement {
         rules: &PlacementRules,
         name: &RepositoryName,
     ) -> Result<RepositoryInventory, ArtifactError> {
-        self.inventory_for(rules, name, None).await
+        self.inventory_of(rules, name, None, &[]).await
     }
 
-    /// The same for a verdict on `only` some manifests. The others are left out, unless a rule compares images.
+    /// The same for a verdict of the saved policies on `only` some manifests. Others may be left out.
     pub(crate) async fn inventory_for(
         &self,
         rules: &PlacementRules,
@@ -138,8 +138,12 @@ impl Placement {
     ) -> Result<RepositoryInventory, ArtifactError> {
         let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let compares = |rule: &&PlacementRule| rule.covers_repository(name.path()) && rule.policy().newest > 0;
-        let only = only.filter(|_| project.is_none_or(|it| !rules.of_project(&it).iter().any(compares)));
-        self.inventory_of(rules, name, only, &[]).await
+        match only {
+            Some(only) if project.is_some_and(|it| rules.of_project(&it).iter().any(compares)) => {
+                self.wanted_inventory(rules, name, only).await
+            }
+            only => self.inventory_of(rules, name, only, &[]).await,
+        }
     }
 
     /// The same, as if the repository had `only` these manifests. Those that are `too_old` are not fetched for their kind.
@@ -296,6 +300,7 @@ fn read_images(
             image.pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(image.pushed);
             image.first_pushed = pushes.first_pushed(image.pushed);
             image.tags = tags.iter().map(|tag| tag.name.to_string()).collect();
+            image.tags.shrink_to_fit();
             if let children @ [first, ..] = pushes.children() {
                 let first = meta.artifact(name, &Reference::Digest(*first))?;
                 let types = first.map(|view| untagged_image(view).0.types).unwrap_or_default();
@@ -349,7 +354,7 @@ fn own_tags<'a>(
 }
 
 /// The indexes that name a manifest, directly or through others, by digest.
-fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
+pub(crate) fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
     let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
     while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
         let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len())?;

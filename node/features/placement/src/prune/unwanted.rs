@@ -15,7 +15,7 @@ use storage::error::InternalError;
 use storage::meta::{ManifestLocation, MetaError};
 
 use crate::Placement;
-use crate::inventory::RepositoryInventory;
+use crate::inventory::{RepositoryInventory, indexes_of};
 
 /// Most images of a repository that are searched for the predecessors of missing ones.
 const MAX_FORERUNNERS: usize = 256;
@@ -111,7 +111,7 @@ impl Placement {
         let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
         let mut manifests = self.stored_blobs(name, larger_than).await?;
         if !is_forbidden && !manifests.is_empty() {
-            let mut reasons = self.keep_reasons(view, &placement, name, (remover, unused_for)).await?;
+            let mut reasons = self.keep_reasons((view, &placement), name, &manifests, (remover, unused_for)).await?;
             let in_sets = self.kept_versions(project.scope).await?.into_iter().filter(|it| it.repository == *name);
             reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
@@ -188,13 +188,24 @@ impl Placement {
     /// The images of a repository that stay with all platforms, apart from those of sets.
     pub(super) async fn keep_reasons(
         &self,
-        view: &PlacementView,
-        placement: &ProjectPlacement<'_>,
+        (view, placement): (&PlacementView, &ProjectPlacement<'_>),
         name: &RepositoryName,
+        stored: &BTreeMap<Digest, Vec<Digest>>,
         (remover, unused_for): (Remover, Duration),
     ) -> Result<Vec<(Digest, KeepReason)>, ArtifactError> {
         self.record_pulls().await?;
-        let inventory = self.inventory(view.rules(), name).await?;
+        // Any tag may fall back to a stored image. Otherwise only wanted images matter, and those with stored parts.
+        let inventory = if remover.respects(KeepReason::Fallback) || stored.len() > MAX_FORERUNNERS {
+            self.inventory(view.rules(), name).await?
+        } else {
+            let mut owners = Vec::new();
+            for manifest in stored.keys() {
+                for owner in self.lineage(name, &Reference::Digest(*manifest))? {
+                    owners.extend(indexes_of(self.store.meta(), name, owner)?.into_iter().chain([owner]));
+                }
+            }
+            self.wanted_inventory(view.rules(), name, &owners).await?
+        };
         let wanted = self.rules_wanting_here(view, placement, name, &inventory)?;
         let forerunners = self.forerunners(name, &inventory, &wanted, remover).await?;
         let mut reasons = Vec::new();

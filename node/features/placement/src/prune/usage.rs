@@ -63,12 +63,13 @@ impl Placement {
             for manifest in stored.keys() {
                 add(*manifest, self.store.meta().held(manifest)?.map_or(0, |row| row.size), None);
             }
-            for blob in stored.into_values().flatten() {
+            for blob in stored.values().flatten().copied() {
                 add(blob, self.content.blob_size(&name, &blob)?.unwrap_or(0), None);
                 tokio::task::coop::consume_budget().await;
             }
-            let reasons =
-                self.keep_reasons(&view, &view.for_project(&project), &name, (Remover::Pressure, IN_FLIGHT)).await?;
+            let reasons = self
+                .keep_reasons((&view, &view.for_project(&project)), &name, &stored, (Remover::Pressure, IN_FLIGHT))
+                .await?;
             kept.push((name, reasons));
         }
         let in_sets = self.all_kept_versions().await?;

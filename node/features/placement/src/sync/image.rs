@@ -182,7 +182,7 @@ impl Placement {
             (Some(FetchObstacle::Sites(FetchError::Absent)), None)
                 if self.site.member().is_none() && self.site.records().present().keys().len() > 1 =>
             {
-                Outcome::Failed(State::NoSource, "this node is not connected to its mesh".into())
+                Outcome::Failed(State::NoSource, "this node is not connected to its mesh (`portolan status`)".into())
             }
             (Some(FetchObstacle::Sites(error)), None) => failed(&error),
             (Some(FetchObstacle::Upstream(error)), None) => Outcome::Failed(State::Failing, error.to_string()),

@@ -371,7 +371,7 @@ impl Placement {
         loop {
             let page = self.covered_repositories(view, after.as_ref()).await?;
             for (project, name) in &page.items {
-                let inventory = self.inventory(view.rules(), name).await?;
+                let inventory = self.wanted_inventory(view.rules(), name, &[]).await?;
                 let placement = view.for_project(project);
                 for (site, lost) in silent {
                     let mut counted = BTreeSet::new();

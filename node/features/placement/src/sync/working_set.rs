@@ -117,6 +117,24 @@ impl WorkingSet {
 }
 
 impl Placement {
+    /// The images of a repository that the saved policies want, and `also` these manifests. Others may be left out.
+    pub(crate) async fn wanted_inventory(
+        &self,
+        rules: &PlacementRules,
+        name: &RepositoryName,
+        also: &[Digest],
+    ) -> Result<RepositoryInventory, ArtifactError> {
+        let is_large = self.store.meta().repository(name)?.is_some_and(|it| it.artifacts >= MIN_IMAGES);
+        let is_current = is_large && self.catch_up().await;
+        let near = self.sync.working_sets.lock().get(name).filter(|_| is_current).map(|set| {
+            let rest = BTreeSet::from_iter(also.iter().filter(|it| !set.members.contains_key(it)));
+            let too_old = set.fences.iter().map(|(_, digest)| digest).chain(rest.iter().copied());
+            (Vec::from_iter(set.order.iter().chain(rest.iter().copied()).copied()), Vec::from_iter(too_old.copied()))
+        });
+        let (only, too_old) = near.unzip();
+        self.inventory_of(rules, name, only.as_deref(), &too_old.unwrap_or_default()).await
+    }
+
     /// The images of a repository that can matter to these rules, and the totals of all. `changed` has the manifests with new
     /// records or tags since the last call; `None`: any.
     pub(super) async fn changed_inventory(
