@@ -1,28 +1,19 @@
 //! Queries each site for whether it holds a complete image.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api_types::images::{ImageHolder, ImageHolders};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use base::workers::slots::WorkSlot;
 use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, Purpose, proven};
-use mesh::exchange::{MAX_ASKED, have};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
-use site::rpc::{CallError, CallFuture, FanOut, Route};
 use site::some;
 
 use crate::Placement;
-
-/// The timeout for one site, including the time to reach it.
-pub const TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The limits of a survey of the parts at other sites.
-pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -184,31 +175,22 @@ impl Placement {
         let evaluated =
             |site: &NodeKey, had: &[bool]| Parts::of(&parts, had, &digest, &self.policy_platforms(&view, site, &name));
         let mut sites = vec![holder(self.site.name(), Some(evaluated(view.me(), &here)), None)];
-        let roster = self.site.records().present();
-        let peers = self.site.neighbours(|node| roster.may_hold(node, &scope)).await;
-        let picture = match self.site.member() {
-            Some(member) => member.picture().await,
-            None => None,
-        };
-        let seen: BTreeMap<NodeKey, u64> = picture
-            .into_iter()
-            .flat_map(|picture| picture.sites)
-            .filter_map(|site| Some((site.key, site.seen?.latest()?.0.as_secs())))
-            .collect();
-        let (this, asked) = (self.clone(), Arc::clone(&parts));
+        let (roster, mut peers) = (self.site.records().present(), self.site_overviews().await);
+        peers.retain(|node, site| !site.here && roster.may_hold(node, &scope));
+        let (this, queries) =
+            (self.clone(), peers.keys().map(|peer| (*peer, [(scope, parts.all.clone())].into())).collect());
         let survey = self.scope.run("holders of an image", async move {
             let _turn = turn;
-            SURVEY.call_many(&*this.clock, peers, |peer| this.parts_at(peer, scope, &asked.all)).await
+            this.survey_parts(queries).await
         });
         // A site that does not answer may have any part.
-        let mut anywhere = here.to_vec();
-        for (peer, has) in survey.await? {
-            let has = has.ok();
+        let (responses, mut anywhere) = (survey.await??, here.to_vec());
+        for (peer, site) in peers {
+            let has = responses.get(&peer);
             for (at, is_held) in anywhere.iter_mut().enumerate() {
-                *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
+                *is_held |= has.is_none_or(|had| had.get(at) == Some(&true));
             }
-            let has = has.map(|had| evaluated(&peer, &had));
-            sites.push(holder(self.site.name_of(&peer), has, seen.get(&peer).copied()));
+            sites.push(holder(site.site, has.map(|had| evaluated(&peer, had)), site.last_seen));
         }
         if let Some(refusal) = forbidden {
             for site in sites.iter_mut().filter(|site| site.state == "lacks") {
@@ -228,18 +210,6 @@ impl Placement {
         let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
         let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
         Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
-    }
-
-    /// Returns for each part whether a site has it.
-    pub fn parts_at<'a>(&'a self, peer: NodeKey, scope: ScopeId, parts: &'a [Digest]) -> CallFuture<'a, Vec<bool>> {
-        let call = Box::pin(async move {
-            let (link, mut had) = (self.site.link_to(peer.into(), Route::Routine).await?, Vec::new());
-            for few in parts.chunks(MAX_ASKED) {
-                had.extend(have(&link, &scope, few).await.map_err(|_| CallError::Dropped)?);
-            }
-            Ok(had)
-        });
-        Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
     }
 
     /// The platforms to which a site's policies limit a repository; none means all.

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::placement::HeldState;
-use base::workers::slot_pools::without_slot;
 use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
-use site::rpc::CallError;
 use storage::error::InternalError;
 
 use crate::Placement;
-use crate::holders::{SURVEY, TIMEOUT};
 
 /// Most peers queried for one request, and most digests in all queries together.
 pub(super) const MAX_SITES_ASKED: usize = 256;
@@ -132,19 +129,6 @@ impl PartLedger {
         }
     }
 
-    fn by_scope(&self, ids: &[PartId]) -> BTreeMap<ScopeId, (Vec<PartId>, Vec<Digest>)> {
-        let mut by_scope = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
-        let mut parts: Vec<_> = ids.iter().filter_map(|id| Some((*id, self.parts.get(*id as usize)?))).collect();
-        // In this order a site reads each page of its tables once.
-        parts.sort_unstable_by_key(|(_, (_, part))| part.digest);
-        for (id, (scope, part)) in parts {
-            let (ids, digests) = by_scope.entry(*scope).or_default();
-            ids.push(id);
-            digests.push(part.digest);
-        }
-        by_scope
-    }
-
     /// Queries sites concurrently for the parts they hold. `question` gives the parts for a site, which must be of
     /// projects that it may hold. A site is missing from the result if it is unreachable, times out, or exceeds the
     /// limits.
@@ -154,45 +138,25 @@ impl PartLedger {
         sites: Vec<NodeKey>,
         question: impl Fn(&NodeKey) -> Vec<PartId>,
     ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalError> {
-        let (me, mut held) = (placement.store.meta().author(), BTreeMap::new());
-        let mut requests = BTreeMap::new();
-        if let Some(member) = placement.site.member() {
-            let seen = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
-            let lost: BTreeSet<_> =
-                seen.iter().filter(|site| site.is_lost && site.link.is_none()).map(|site| site.key).collect();
-            let mut room = MAX_DIGESTS_ASKED;
-            for site in sites.iter().copied().filter(|site| *site != me && !lost.contains(site)).take(MAX_SITES_ASKED) {
-                let ids = question(&site);
-                let Some(left) = room.checked_sub(ids.len()) else { break };
-                room = left;
-                requests.insert(site, self.by_scope(&ids));
+        let (me, mut room) = (placement.store.meta().author(), MAX_DIGESTS_ASKED);
+        let (mut queries, mut asked) = (BTreeMap::<_, BTreeMap<_, Vec<_>>>::new(), BTreeMap::new());
+        let (own, others): (Vec<_>, _) = sites.into_iter().partition(|site| *site == me);
+        for site in own.into_iter().chain(placement.reachable(others).await.into_iter().take(MAX_SITES_ASKED)) {
+            let mut ids = question(&site);
+            let Some(left) = room.checked_sub(if site == me { 0 } else { ids.len() }) else { break };
+            // In this order a site reads each page of its tables once.
+            ids.sort_unstable_by_key(|id| self.parts.get(*id as usize).map(|(scope, part)| (*scope, part.digest)));
+            let query = queries.entry(site).or_default();
+            for (scope, part) in ids.iter().filter_map(|id| self.parts.get(*id as usize)) {
+                query.entry(*scope).or_default().push(part.digest);
             }
+            room = left;
+            asked.insert(site, ids);
         }
-        if sites.contains(&me) {
-            let mut here = HeldParts::new();
-            for (scope, (ids, digests)) in self.by_scope(&question(&me)) {
-                here.extend(those_held(ids, placement.site.has(&scope, &digests).await?));
-            }
-            held.insert(me, here);
-        }
-        let survey = SURVEY.call_many(&*placement.clock, requests.keys().copied().collect(), |site| {
-            let request = requests.remove(&site).unwrap_or_default();
-            let call = async move {
-                let mut held = HeldParts::new();
-                for (scope, (ids, digests)) in request {
-                    held.extend(those_held(ids, placement.parts_at(site, scope, &digests).await?));
-                }
-                Ok(held)
-            };
-            Box::pin(async move { placement.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
-        });
-        // If too many lists are waiting already, the other sites count as away.
-        let responses = without_slot(survey).await.unwrap_or_default();
-        held.extend(responses.into_iter().filter_map(|(site, parts)| Some((site, parts.ok()?))));
-        Ok(held)
+        let held = |(site, flags): (NodeKey, Vec<bool>)| {
+            let ids = asked.remove(&site).unwrap_or_default().into_iter().zip(flags);
+            (site, ids.filter_map(|(id, is_held)| is_held.then_some(id)).collect())
+        };
+        Ok(placement.survey_parts(queries).await?.into_iter().map(held).collect())
     }
-}
-
-fn those_held(ids: Vec<PartId>, answer: Vec<bool>) -> impl Iterator<Item = PartId> {
-    ids.into_iter().zip(answer).filter_map(|(id, is_held)| is_held.then_some(id))
 }

@@ -18,6 +18,7 @@ mod inventory;
 mod ledger;
 mod matrix;
 mod metrics;
+mod part_survey;
 mod plan;
 mod policy_kind;
 mod prefetch;
@@ -56,7 +57,7 @@ use tokio::sync::watch;
 use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
-pub use holders::{Lack, Parts, TIMEOUT};
+pub use holders::{Lack, Parts};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::checks::check_policy;

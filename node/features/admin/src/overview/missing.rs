@@ -50,8 +50,13 @@ impl Admin {
         let site = mesh.sites.iter().find(|site| site.node == key).cloned();
         let site = SiteOverview { here: node == self.store.meta().author(), ..site.unwrap_or_default() };
         let is_for_site = |image: &&TaggedImage| site.here || roster.may_hold(&node, &image.scope);
-        let held = Box::pin(self.held_at(node, &site, newest.images.iter().filter(is_for_site)));
-        let held = self.clock.within(placement::TIMEOUT, held).await.transpose()?.flatten();
+        let mut query = BTreeMap::<_, Vec<_>>::new();
+        let images = newest.images.iter().filter(is_for_site);
+        let parts = Held::from_iter(images.flat_map(|it| it.parts.all.iter().map(|part| (it.scope, *part))));
+        parts.iter().for_each(|(scope, part)| query.entry(*scope).or_default().push(*part));
+        let flags = self.placement.survey_parts([(node, query)].into()).await?.remove(&node);
+        let held =
+            flags.map(|flags| Held::from_iter(parts.into_iter().zip(flags).filter_map(|(it, has)| has.then_some(it))));
         let claimed = match self.site.member().filter(|_| held.is_none()) {
             Some(member) => {
                 let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));
@@ -105,34 +110,6 @@ impl Admin {
         }
         let checked = newest.images.len() as u64;
         Ok(MissingImages { site: site.site, reachable: held.is_some(), images, checked, more: newest.more })
-    }
-
-    /// Returns the parts of these images that a site has; `None` if it does not respond in time.
-    async fn held_at<'a>(
-        &self,
-        node: NodeKey,
-        site: &SiteOverview,
-        images: impl Iterator<Item = &'a TaggedImage>,
-    ) -> Result<Option<Held>, MetaError> {
-        if !site.here && !site.may_answer() {
-            return Ok(None);
-        }
-        let mut by_scope = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
-        for image in images {
-            by_scope.entry(image.scope).or_default().extend(&image.parts.all);
-        }
-        let mut held = Held::new();
-        for (scope, parts) in by_scope {
-            let parts = Vec::from_iter(parts);
-            let had = if site.here {
-                Some(self.site.has(&scope, &parts).await?)
-            } else {
-                self.placement.parts_at(node, scope, &parts).await.ok()
-            };
-            let Some(had) = had else { return Ok(None) };
-            held.extend(parts.into_iter().zip(had).filter_map(|(part, had)| had.then_some((scope, part))));
-        }
-        Ok(Some(held))
     }
 
     fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {

@@ -14,7 +14,7 @@ use site::roster::SiteRoster;
 use site::rpc::CallError;
 
 use crate::Placement;
-use crate::holders::SURVEY;
+use crate::part_survey::SURVEY;
 use crate::walk::ImageBatch;
 
 /// Sites that are asked at the same time.
@@ -132,7 +132,7 @@ impl<'a> CopySurvey<'a> {
         if view.rules().of_project(&project).is_empty() {
             return None;
         }
-        let images = service.inventory(view.rules(), name).await.ok()?.images;
+        let images = service.wanted_inventory(view.rules(), name, &[]).await.ok()?.images;
         let mut open: BTreeSet<NodeKey> = self.peers.iter().copied().collect();
         open.retain(|site| !self.offline.contains(site) && self.roster.place(site).is_some_and(|it| !it.is_metered));
         let mut placed = BTreeMap::<Digest, BTreeSet<NodeKey>>::new();

@@ -15,8 +15,9 @@ use protocol::{RepositoryName, Timestamp};
 use super::PlanJob;
 use super::tally::{Batch, BitSet, Demand, ImageForm, SiteTally, Tally};
 use crate::ledger::{MAX_DIGESTS_ASKED, MAX_SITES_ASKED};
+use crate::part_survey::TIMEOUT;
 use crate::warnings::PlanWarnings;
-use crate::{Placement, SHOWN_TAGS, TIMEOUT};
+use crate::{Placement, SHOWN_TAGS};
 
 /// The parts, or images, after which a batch ends.
 const BATCH: usize = 2048;

@@ -1,0 +1,69 @@
+//! Asks sites which parts of images they store, for the images that their reports don't cover.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::workers::slot_pools::without_slot;
+use mesh::exchange::{MAX_ASKED, have};
+use protocol::Digest;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use site::rpc::{CallError, CallFuture, FanOut, Route};
+use storage::meta::MetaError;
+
+use crate::Placement;
+
+/// The timeout for one site, including the time to reach it.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
+
+pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
+
+impl Placement {
+    /// Returns a flag for each part of a site's query, in its order. A site that is offline or silent has none.
+    #[base::boxed]
+    pub async fn survey_parts(
+        &self,
+        mut queries: BTreeMap<NodeKey, BTreeMap<ScopeId, Vec<Digest>>>,
+    ) -> Result<BTreeMap<NodeKey, Vec<bool>>, MetaError> {
+        let (me, mut responses) = (self.store.meta().author(), BTreeMap::new());
+        if let Some(query) = queries.remove(&me) {
+            let flags: &mut Vec<_> = responses.entry(me).or_default();
+            for (scope, parts) in query {
+                flags.extend(self.site.has(&scope, &parts).await?);
+            }
+        }
+        let sites = self.reachable(queries.keys().copied().collect()).await;
+        let survey = SURVEY.call_many(&*self.clock, sites, |site| {
+            let query = queries.remove(&site).unwrap_or_default();
+            let call = async move {
+                let mut flags = Vec::new();
+                for (scope, parts) in query {
+                    flags.extend(self.parts_at(site, scope, &parts).await?);
+                }
+                Ok(flags)
+            };
+            Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+        });
+        // If too many lists are waiting already, the other sites count as silent.
+        let others = without_slot(survey).await.unwrap_or_default();
+        responses.extend(others.into_iter().filter_map(|(site, flags)| Some((site, flags.ok()?))));
+        Ok(responses)
+    }
+
+    /// Returns for each part whether a site has it.
+    pub(crate) fn parts_at<'a>(
+        &'a self,
+        peer: NodeKey,
+        scope: ScopeId,
+        parts: &'a [Digest],
+    ) -> CallFuture<'a, Vec<bool>> {
+        let call = Box::pin(async move {
+            let (link, mut had) = (self.site.link_to(peer.into(), Route::Routine).await?, Vec::new());
+            for few in parts.chunks(MAX_ASKED) {
+                had.extend(have(&link, &scope, few).await.map_err(|_| CallError::Dropped)?);
+            }
+            Ok(had)
+        });
+        Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+    }
+}
