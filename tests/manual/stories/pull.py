@@ -7,7 +7,7 @@ from kit.nodes import ADMIN, PASSWORD
 from kit.pages import read_pages
 from kit.world import World, story
 
-PAGE = "docs/how-to/own-images-in-containerd.md"
+PAGE = "docs/how-to/pull.md"
 HOST = "registry.example.org"
 SITE = "node.shop-7.example.org"
 
