@@ -3,14 +3,18 @@
 import itertools
 import json
 import os
+import shlex
 import subprocess
 import textwrap
 import time
 from pathlib import Path
 from typing import Any
 
+from kit import screen
 from kit.pages import Page
 from kit.process import Output, Process, until
+
+COLUMNS = 120
 
 
 class Machine:
@@ -39,11 +43,31 @@ class Machine:
         fill: dict[str, str] | None = None,
     ) -> Output:
         """Types the page's command that contains `words`. `fill` replaces its placeholders."""
-        command = self.page.command(words)
-        for placeholder, value in (fill or {}).items():
-            assert placeholder in command, f"{placeholder!r} is not in: {command}"
-            command = command.replace(placeholder, value)
-        return self.run(command, code=code, password=password, confirm=confirm)
+        return self.run(self._command(words, fill), code=code, password=password, confirm=confirm)
+
+    def shows(self, words: str, *, fill: dict[str, str] | None = None, repeat: bool = False) -> Output:
+        """Types the page's command at a terminal, where it has to print the output below it.
+
+        With `repeat`, a command that changes nothing is typed until it does.
+        """
+        command, expected = self._command(words, fill), self.page.output()
+        typed = f"NO_COLOR=1 SHELL=/bin/bash script -qec {shlex.quote(f'stty cols {COLUMNS}; {command}')} /dev/null"
+        print(f"{self.name}$ {command}")
+        last = ""
+
+        def attempt() -> Output | None:
+            nonlocal last
+            process = self._spawn(typed)
+            code, printed = process.wait(), screen.visible(process.output())
+            if printed != last:
+                print(textwrap.indent(printed, "    "))
+                last = printed
+            if code == 0 and screen.matches(expected, printed):
+                return Output(printed)
+            assert repeat, f"exit code {code}, and the page shows:\n{expected}"
+            return None
+
+        return until(f"the output that the page shows:\n{expected}", attempt)
 
     def type_block(self, words: str, *, password: str | None = None, confirm: bool = False) -> Output:
         """Types all commands of the block that contains `words`."""
@@ -102,6 +126,13 @@ class Machine:
         self.run(f"systemctl restart {name}")
         self.eventually(f"{ready} || ! systemctl is-active {name}")
         assert self.succeeds(f"systemctl is-active {name}"), f"{name} ended at its start"
+
+    def _command(self, words: str, fill: dict[str, str] | None) -> str:
+        command = self.page.command(words)
+        for placeholder, value in (fill or {}).items():
+            assert placeholder in command, f"{placeholder!r} is not in: {command}"
+            command = command.replace(placeholder, value)
+        return command
 
     def _spawn(self, command: str, suffix: str = "out") -> Process:
         script = f"{(self.folder / 'shell').read_text()}\nset -a -o pipefail\n{command}"

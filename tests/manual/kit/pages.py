@@ -65,6 +65,12 @@ class Page:
         """The text of the block that contains `words` and is not a shell block."""
         return self._use(self._find(words, is_command=False))
 
+    def output(self) -> str:
+        """The text block directly below the block of the last command that was used."""
+        below = next((step for step in self.steps if step.line > self._last), None)
+        assert below and not below.is_command, f"{self.name}:{self._last}: no output follows this command"
+        return self._use(below)
+
     def quoted(self, code: str) -> str:
         """`code`, which the prose has to show between backticks."""
         assert f"`{code}`" in " ".join(self.text.split()), f"{self.name} does not say `{code}`"

@@ -1,4 +1,4 @@
-"""The operator and a robot report images in use."""
+"""A robot reports images in use."""
 
 from kit import images, nodes
 from kit.world import World, story
@@ -9,8 +9,6 @@ def reports(world: World) -> None:
     box = nodes.serve(world.machine("box"))
     box.run("portolan project create shop")
     images.push(box, "shop/till:1.4")
-    box.type("keep tills --image")
-    box.type("portolan status").has("1 of 2 images in use can be pulled without the uplink")
     box.write("reporter.yaml", world.page.file("# reporter.yaml"))
     box.type_block("apply -f reporter.yaml")
     login = "--server http://localhost:5000 --user 'robot$hosts' --password-file secret"

@@ -20,7 +20,8 @@ def runtimes(world: World) -> None:
     box = nodes.serve(world.machine("box"))
     hub, image = cache(world, box)
     box.type("portolan prefetch")
-    box.type_block("why pull").has("served from the cache", "answers")
+    box.shows("why pull", repeat=True)
+    box.type_quoted("portolan upstream ping dockerhub").has("answers")
     # From here on, what a runtime gets came from the node.
     hub.run("systemctl stop registry")
 
@@ -30,9 +31,9 @@ def runtimes(world: World) -> None:
     box.type_quoted("portolan mirror remove containerd")
     daemons.pull_for_pod(box, NGINX).has("connection refused")
     daemons.podman(box)
-    box.type("podman --check", code=7).has("did not reach the node")
+    box.run("portolan mirror setup podman --check", code=7).has("did not reach the node")
     box.run("portolan mirror setup podman")
-    box.type("podman --check").has("docker.io").lacks("did not")
+    box.shows("podman --check", repeat=True)
     for runtime in ("podman", "crio"):
         box.type(f"setup {runtime}")
         box.run(f"podman pull -q {NGINX} && podman images -q --no-trunc").has(image.id)

@@ -1,4 +1,4 @@
-"""containerd pulls a private image from a node with the mesh's CA, and from one with plain HTTP."""
+"""containerd pulls a private image from a node with the mesh's CA, and with plain HTTP. The site keeps it."""
 
 import tomllib
 
@@ -31,7 +31,7 @@ def https_and_plain(world: World) -> None:
     node.type("mesh ca")
     worker.write(world.page.quoted("/etc/containerd/ca.crt"), node.read("ca.crt"))
     daemons.pull_for_pod(worker, name, ADMIN).has("x509: certificate signed by unknown authority")
-    worker.type("--ca")
+    worker.shows("--ca")
     daemons.pull_for_pod(worker, name, ADMIN).has(image.id)
     daemons.pull_for_pod(worker, f"{name}-typo", ADMIN).has("not found")
 
@@ -46,3 +46,6 @@ def https_and_plain(world: World) -> None:
     daemons.pull_for_pod(worker, name, ADMIN).has("not found")
     nodes.serve(node, config + world.page.quoted(f'http.aliases = "{HOST}"').removeprefix("http."))
     daemons.pull_for_pod(worker, name, ADMIN).has(image.id)
+
+    node.shows("keep tills", repeat=True)
+    node.shows("why pull", repeat=True)

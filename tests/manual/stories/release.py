@@ -61,7 +61,9 @@ def waves_and_rollback(world: World) -> None:
     robot = {
         "portolan": f"PORTOLAN_SERVER=https://{REGISTRY} PORTOLAN_PASSWORD=$secret portolan --user 'robot$shop+pipeline'"
     }
-    hq.type_block("docker push").has("from v1 to v2 at 2 sites").pick(r"shop-1 +serving +v2 +v2 \(override\) +v1")
+    hq.type("docker push")
+    hq.type("--at shop-1,shop-2").has("from v1 to v2 at 2 sites")
+    hq.shows("tag sites", repeat=True)
     serve("221111")
     hq.type("--at region=north", fill=robot).has("3 of 3 sites")
     serve("222111")

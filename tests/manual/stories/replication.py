@@ -39,15 +39,16 @@ def replication(world: World) -> None:
     # By default, a layer that was just fetched is not pruned for an hour.
     store = nodes.join(first, world.machine("store-1"), config='[gc]\nexists_lease = "1ms"\n')
     first.eventually("portolan mesh status -o json | grep '\"level\": *[2-9]'")
-    first.type("label FIRST", fill={"FIRST": first.json("portolan mesh status -o json")["site"]})
+    first.run("portolan mesh rename hq")
+    first.type("label hq")
     first.type("label store-1")
 
-    first.type("tier=store --dry-run").has("shop/till:v3").lacks("shop/till:v1").has("nothing was saved")
+    first.shows("tier=store --dry-run", repeat=True)
     assert held(first, "shop/till:v3", "store-1") == "lacks"
     first.type("replication policy create releases --project shop --to")
-    first.type("replication policy status releases").has("2/2")
+    first.shows("replication policy status releases", repeat=True)
     first.type("rollout shop/till:v3").has("1 of 1 site")
-    first.type("why stored shop/till:v1").has("not among the newest 2")
+    first.shows("why stored shop/till:v1", repeat=True)
     first.run("systemctl stop portolan")
     images.pull(store, "shop/till:v3", till[2], credentials=None)
     nodes.serve(first, f'[mesh]\nlisten = "{first.address}:7420"\n')
@@ -75,9 +76,9 @@ def replication(world: World) -> None:
 
     first.type("create eu-only")
     payroll = images.push(first, "shop/payroll/app:v1", size=SIZE)
-    first.type("--at depot-us").has("eu-only keeps the repository in eu")
     until_held(first, "shop/payroll/app:v1", "store-1", "whole")
     depot.eventually(f"curl -fsS {nodes.LOCAL}/v2/shop/payroll/app/tags/list | grep v1")
+    first.shows("--at depot-us", repeat=True)
     depot.run(f"curl -fsS {nodes.LOCAL}/v2/shop/payroll/app/blobs/{payroll.id}", code=nodes.REFUSED)
 
     first.write("policies.yaml", world.page.file("min_copies"))
