@@ -42,8 +42,16 @@ def two_sites(world: World) -> None:
     second.run("systemctl restart portolan")
     second.eventually("portolan status | grep 'shop-2, connected to hq'")
     second.eventually("portolan artifact show library/app:1.2")
-    for machine in (second, till):
+    for machine in (first, second, till):
         daemons.docker(machine)
+    images.load(first, "docker", f"{HQ}/shop/private:1")
+    first.run("portolan mirror setup docker")
+    # The hooks serve other programs, and take seconds.
+    first.run("rm -f /etc/ca-certificates/update.d/* && mkdir -p /usr/local/share/ca-certificates")
+    first.type_block("update-ca-certificates")
+    first.eventually("docker info")
+    first.run(f"docker login {HQ} -u admin && docker push {HQ}/shop/private:1", password=PASSWORD)
+    first.run(f"docker rmi {HQ}/shop/private:1 && docker pull {HQ}/shop/private:1")
     second.type_block("docker pull").has(image.digest)
     second.run(f"portolan artifact show {SHOP}/library/app:1.2").has(image.digest)
     second.run("portolan artifact show other.example.org/library/app:1.2", code=3)
