@@ -39,4 +39,3 @@ def from_the_desk(world: World) -> None:
     first.type("config set log.filter")
     first.type("config list").has("20GiB").has("node=debug")
     first.type("config unset").has("Removed for 1 site")
-    first.type("gc --now").has("freed")

@@ -45,14 +45,14 @@ def from_a_laptop(world: World) -> None:
     assert [label["name"] for label in node.json("portolan artifact show team/app:v1 -o json")["labels"]] == ["fragile"]
 
     laptop.run(f"cp -r {REPOSITORY}/config .")
-    laptop.type("team.yaml --dry-run").has("developers")
+    laptop.run("portolan apply -f config/examples/team.yaml --dry-run").has("developers")
     node.run("portolan group list").lacks("developers")
-    laptop.type("team.yaml", confirm=True)
+    laptop.run("portolan apply -f config/examples/team.yaml", confirm=True)
     node.run("portolan group show developers").has("alice", "bob")
 
     laptop.type("team --full", confirm=True)
     node.run("portolan project show team", code=3)
-    laptop.type("project restore")
+    laptop.run("portolan project restore team")
     images.pull(laptop, "team/app:v1", image, node.name)
     laptop.type("team --with-content", confirm=True)
     node.run("portolan project create team")

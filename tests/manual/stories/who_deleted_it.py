@@ -4,7 +4,7 @@ from kit import images, nodes
 from kit.nodes import PASSWORD
 from kit.world import World, story
 
-PAGE = "docs/how-to/who-deleted-it.md"
+PAGE = "docs/how-to/undo-a-delete.md"
 
 
 @story(PAGE)
