@@ -103,17 +103,30 @@ fn a_site_of_the_version_before_lists_the_images_of_others_after_its_upgrade() {
     assert!(said.contains("differs in 0 places"), "{said}");
 }
 
+fn versions() -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("released")).unwrap();
+    entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect()
+}
+
+fn opens_whole(version: &Path) {
+    let recorded: Value = serde_json::from_slice(&std::fs::read(version.join("answers.json")).unwrap()).unwrap();
+    let (folder, packed) = (tempfile::tempdir().unwrap(), version.join("data.tar.xz"));
+    process::output("tar", &["-xf", packed.to_str().unwrap(), "-C", folder.path().to_str().unwrap()]);
+    let (data, restored) = (folder.path().join("data"), folder.path().join("restored"));
+    let told = crate::backup::move_by_pipe(&data, &restored).expect_success().stdout();
+    let reader = recorded["oldest_reader"].as_str().unwrap();
+    assert!(told.contains(&format!("{reader} and later can serve")), "{told}");
+    answers_as_recorded(data, &recorded);
+    answers_as_recorded(restored, &recorded);
+}
+
 #[test]
-fn every_released_version_s_data_gives_the_answers_it_gave() {
-    let versions = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("released")).unwrap();
-    for version in versions.map(|entry| entry.unwrap().path()) {
-        let recorded: Value = serde_json::from_slice(&std::fs::read(version.join("answers.json")).unwrap()).unwrap();
-        let (folder, packed) = (tempfile::tempdir().unwrap(), version.join("data.tar.xz"));
-        process::output("tar", &["-xf", packed.to_str().unwrap(), "-C", folder.path().to_str().unwrap()]);
-        let (data, restored) = (folder.path().join("data"), folder.path().join("restored"));
-        let told = crate::backup::move_by_pipe(&data, &restored).expect_success().stdout();
-        assert!(told.contains(&format!("{} and later can serve", version.file_name().unwrap().display())), "{told}");
-        answers_as_recorded(data, &recorded);
-        answers_as_recorded(restored, &recorded);
-    }
+fn stored_data_of_the_oldest_version_opens_whole() {
+    opens_whole(versions().iter().min().unwrap());
+}
+
+#[test]
+#[ignore = "long: tests/long released"]
+fn stored_data_of_every_version_opens_whole() {
+    versions().iter().for_each(|version| opens_whole(version));
 }
