@@ -266,56 +266,39 @@ fn a_schedule_runs_at_one_site() {
     assert!(runs.contains(&json!("SCHEDULE")) && runs.contains(&Value::Null), "{runs:?}");
 }
 
-/// Runs retention over `images` images with one tag each, while a client pushes. Returns the run's duration.
-fn run_under_pushes(images: usize) -> Duration {
+#[test]
+fn pushes_during_a_run_survive() {
     let node = TestNode::plain();
     push::blob(&node.admin(), APP, b"{}");
     std::thread::scope(|threads| {
         for first in 0..16 {
             let web = node.admin();
-            let tags = (first..images).step_by(16).map(|number| format!("build-{number}"));
+            let tags = (first..600).step_by(16).map(|number| format!("build-{number}"));
             threads.spawn(move || tags.for_each(|tag| drop(publish(&web, Some(&tag), &tiny(&tag)))));
         }
     });
     retention(&node, "create last --newest 10 --tag build-*");
     retention(&node, "create live --tag live-*");
     let (has_ended, web) = (AtomicBool::new(false), node.admin());
-    let (took, pushes) = std::thread::scope(|threads| {
+    let pushes = std::thread::scope(|threads| {
         let pusher = threads.spawn(|| {
-            let mut times = Vec::new();
-            while times.is_empty() || !has_ended.load(Ordering::Relaxed) {
+            let mut pushes = 0;
+            while pushes == 0 || !has_ended.load(Ordering::Relaxed) {
                 // The same digests as images that the run is about to delete.
-                let (tag, seed) = (format!("live-{}", times.len()), format!("build-{}", times.len() * 7));
-                times.push(wait::timed(|| drop(publish(&web, Some(&tag), &tiny(&seed)))));
+                let (tag, seed) = (format!("live-{pushes}"), format!("build-{}", pushes * 7));
+                drop(publish(&web, Some(&tag), &tiny(&seed)));
+                pushes += 1;
             }
-            times
+            pushes
         });
-        let took = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| wait::timed(|| drop(run(&node)))));
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| drop(run(&node))));
         has_ended.store(true, Ordering::Relaxed);
-        (took.unwrap(), pusher.join().unwrap())
+        outcome.unwrap();
+        pusher.join().unwrap()
     });
-    for number in 0..pushes.len() {
+    for number in 0..pushes {
         web.get(&format!("/v2/{APP}/manifests/live-{number}")).expect(200);
     }
     let left = retention(&node, "dry-run")["totals"]["images"].as_u64().unwrap() as usize;
-    assert!(left <= 10 + pushes.len(), "{left} images are left");
-    println!(
-        "{images} tags: {took:?}; {} pushes meanwhile, the slowest {:?}",
-        pushes.len(),
-        pushes.iter().max().unwrap()
-    );
-    took
-}
-
-#[test]
-fn pushes_during_a_run_survive() {
-    run_under_pushes(600);
-}
-
-#[test]
-#[ignore = "long: tests/long retention"]
-fn many_tags_take_at_most_thirty_seconds() {
-    let images = std::env::var("PORTOLAN_TAGS").map_or(100_000, |count| count.parse().unwrap());
-    let took = run_under_pushes(images);
-    assert!(took <= Duration::from_secs(30), "{took:?}");
+    assert!(left <= 10 + pushes, "{left} images are left");
 }

@@ -7,6 +7,7 @@ mod faults;
 mod hubs;
 mod kit;
 mod outages;
+mod platforms;
 mod queue;
 mod repair;
 mod routes;
