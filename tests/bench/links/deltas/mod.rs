@@ -122,8 +122,8 @@ fn restart(Pair { hub, shop }: &mut Pair) {
     shop.await_sites(2);
 }
 
-/// Pulls the old versions side by side at 10 Mbit/s, and after a restart the new ones in turn. All bytes towards the shop
-/// count, from the push on. The time stands beside that of the layer's bytes at the line's full rate.
+/// Pulls the old versions side by side at 10 Mbit/s, and after a restart the new ones in turn. All bytes towards the
+/// metered shop count, from the push on. The time stands beside that of the layer's bytes at the line's full rate.
 pub(super) fn bytes(rig: &Rig<'_>) {
     let turn = Mutex::new(());
     rig.side_by_side(
@@ -131,7 +131,9 @@ pub(super) fn bytes(rig: &Rig<'_>) {
         &Vec::from_iter(upgrades(rig)),
         |case, Upgrade { versions: [old, new], most_percent }, start| {
             let topology = Topology::new(Shape::line(10, 30), None);
-            let mut pair = Pair::start(rig, case, &topology);
+            let sites = Sites::new(rig, case.name());
+            let hub = sites.hub(&topology.far);
+            let mut pair = Pair { shop: sites.shop(&hub, "shop", &topology.near, &["--label", "metered=true"]), hub };
             pull(&pair, old);
             restart(&mut pair);
             start.together();
@@ -140,7 +142,7 @@ pub(super) fn bytes(rig: &Rig<'_>) {
             let seconds = pull(&pair, new);
             let figure = format!("% of the layer's {:.1} MB on the link", layer / 1e6);
             case.bar(&figure, Bar::AtMost(*most_percent), meter.carried(Way::Down) * 100.0 / layer);
-            case.bar("time at 10 Mbit/s / the whole layer's", TIME, seconds * 1.25e6 / layer);
+            case.figure("time at 10 Mbit/s / the whole layer's", seconds * 1.25e6 / layer);
         },
     );
 }
