@@ -64,7 +64,7 @@ impl Depot {
         setup.set("PORTOLAN__STORAGE__KEY", &key.path().to_string_lossy());
         setup.set("PORTOLAN__CLUSTER__DATABASE", &database.url());
         setup.set("PORTOLAN__CLUSTER__LISTEN", "127.0.0.1:5100");
-        run(fleet.hq(), "user login-at admin tier=hq tier=shop tier=depot");
+        run(fleet.hq(), "user login-at admin tier=hub tier=shop tier=depot");
         setup.set("PORTOLAN__MESH__JOIN", &invite(fleet.hq(), "depot", &["--label", "tier=depot"]));
         let node = TestNode::with(setup);
         until_administered(&node);

@@ -103,7 +103,7 @@ impl Soak {
                     version.tag
                 );
             }
-            let status = node.admin().get("/api/v2.0/mesh/node/status").json();
+            let status = node.admin().get("/api/v2.0/mesh/node/status").expect(200).json();
             assert!(status["workers"].as_array().unwrap().iter().all(|it| it["panics"] == 0), "{status}");
         }
         self.check_silence();
