@@ -191,6 +191,8 @@ fn disk_pressure_drops_only_copies_that_another_site_has_read() {
     std::fs::write(blob_file(&hub, &rotten.layers[0]), vec![0; SIZE]).unwrap();
     // Leaves less than a layer above the free space and its margin.
     fill(&disk, 14 << 20);
+    // Otherwise the download may be admitted by a reading of the free space from before that.
+    run(&shop, "status");
     run(&hub, "replication policy create shops --project library --tag release --to shop");
     until_stored(&shop, &push(&hub, "release"));
     assert_eq!([own, spare, previous].map(|image| stores(&shop, &image.layers[0])), [true, false, true]);
