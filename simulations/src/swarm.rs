@@ -511,17 +511,14 @@ mod tests {
     fn shops_on_adsl_are_about_as_fast_as_with_plain_downloads() {
         for (sites, origin_mbit, down, layers, most_shared) in [
             (6, 500.0, 8.0, vec![12_000_000], 0.0),
-            (6, 500.0, 16.0, vec![6_000_000; 3], 0.01),
+            (6, 500.0, 16.0, vec![6_000_000; 3], 0.0),
             (8, 50.0, 16.0, vec![6_000_000; 3], 0.1),
             (8, 50.0, 16.0, vec![60_000_000], 0.03),
         ] {
             let plain = layers.iter().sum::<u64>() as f64 / 125e3 / f64::min(down, origin_mbit / sites as f64);
             let swarm = Swarm { sites, origin_mbit, links: vec![(1, down, 1.0)], layers, ..Swarm::equal_links() };
             let report = swarm.run(1);
-            assert!(
-                report.last * report.bound <= 1.15 * plain && report.shared <= most_shared,
-                "{swarm:?}: {report:?}"
-            );
+            assert!(report.last * report.bound <= 1.1 * plain && report.shared <= most_shared, "{swarm:?}: {report:?}");
         }
     }
 

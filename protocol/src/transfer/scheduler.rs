@@ -3,6 +3,8 @@
 //! Each source gets as many bytes in flight as its measured rate needs, so fast sources carry more. Requests stay within
 //! a window behind the first missing byte, which bounds the memory for reordering. Only one source, the parent, is asked
 //! for bytes that have not reached it yet. Otherwise receivers would wait for each other.
+//!
+//! A receiver that is referred in mid-transfer keeps the sender until the named site has passed a [`Probe`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -55,6 +57,13 @@ const STARVED: Duration = Duration::from_secs(8);
 const INSIST: Duration = Duration::from_secs(2);
 const MAX_INSIST: Duration = Duration::from_secs(60);
 
+/// The most time that a probe gets for its slow start.
+const SLOW_START: Duration = Duration::from_secs(1);
+
+/// The time for which a receiver insists on the sender after a failed probe. It is limited, and only a transfer's first
+/// referral is probed: a large swarm needs even its thin uploads.
+const STAY: Duration = Duration::from_secs(8);
+
 /// Bounds of the pause that a referral may ask for.
 const RETRY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(10);
 
@@ -96,6 +105,19 @@ struct Pending {
     parent: Option<NodeKey>,
     has_data: bool,
     is_poll: bool,
+}
+
+/// The test of a site that a sender has named: it repeats bytes that have arrived already, since it has no others while the
+/// sender serves both. It must reach half the sender's rate, with which it shares this site's line.
+#[derive(Debug)]
+struct Probe {
+    sender: NodeKey,
+    referral: Referral,
+    /// Its request and the time of that, once it is sent.
+    request: Option<(u64, Duration)>,
+    /// The time that it may take, and the end of that, which counts from its answer.
+    allowed: Duration,
+    deadline: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -165,6 +187,8 @@ pub struct RangeScheduler {
     advanced: Duration,
     insists_until: Duration,
     next_insist: Duration,
+    probe: Option<Probe>,
+    was_referred: bool,
 }
 
 impl RangeScheduler {
@@ -186,6 +210,8 @@ impl RangeScheduler {
             advanced: now,
             insists_until: Duration::ZERO,
             next_insist: INSIST,
+            probe: None,
+            was_referred: false,
         }
     }
 
@@ -298,10 +324,11 @@ impl RangeScheduler {
 
     fn send(&mut self, source: NodeKey, range: Range<u64>, now: Duration) -> RangeRequest {
         self.next_id += 1;
-        let parent = self.parent.filter(|parent| *parent != source);
+        let probed = self.probe.as_ref().filter(|it| it.sender == source).map(|it| it.referral.parent);
+        let parent = self.parent.filter(|parent| *parent != source).or(probed);
         self.pending
             .insert(self.next_id, Pending { source, sent: now, parent, has_data: false, is_poll: range.is_empty() });
-        let (progress, insists) = (self.prefix().min(range.start), now < self.insists_until);
+        let (progress, insists) = (self.prefix().min(range.start), now < self.insists_until || probed.is_some());
         let state =
             ReceiverState { progress, parent, lost_parent: self.lost_parent.filter(|_| parent.is_none()), insists };
         if let Some(source) = self.sources.get_mut(&source) {
@@ -310,12 +337,13 @@ impl RangeScheduler {
         RangeRequest { id: self.next_id, source, range, state }
     }
 
-    /// Takes late ranges away from their source, and returns the polls that are due. Call it after each event and several
+    /// Takes late ranges away from their source, and returns the polls and the probe that are due. Call it after each event and several
     /// times a second.
     pub fn tick(&mut self, now: Duration) -> Vec<RangeRequest> {
         if self.prefix() >= self.rest.end {
             return Vec::new();
         }
+        let probe = self.advance_probe(now);
         self.reassign_late(now);
         if now >= self.insists_until && self.stalled_for(now) > STARVED + UNANSWERED {
             self.insists_until = now + INSIST;
@@ -334,7 +362,45 @@ impl RangeScheduler {
         };
         let due: Vec<NodeKey> = self.sources.iter().filter(is_due).map(|(site, _)| *site).collect();
         let at = self.prefix();
-        due.into_iter().map(|site| self.send(site, at..at, now)).collect()
+        due.into_iter().map(|site| self.send(site, at..at, now)).chain(probe).collect()
+    }
+
+    /// Returns the probe's request if that is due, or ends a probe that is late.
+    fn advance_probe(&mut self, now: Duration) -> Option<RangeRequest> {
+        let (progress, probe) = (self.prefix(), self.probe.as_mut()?);
+        if let Some((id, _)) = probe.request {
+            if probe.deadline.is_some_and(|deadline| now > deadline) {
+                self.cancelled.push(id);
+                (self.probe, self.insists_until) = (None, now + STAY);
+            }
+            return None;
+        }
+        self.next_id += 1;
+        probe.request = Some((self.next_id, now));
+        let state = ReceiverState { progress, insists: true, ..ReceiverState::default() };
+        Some(RangeRequest { id: self.next_id, source: probe.referral.parent, range: 0..FIRST_RANGE, state })
+    }
+
+    fn is_probe(&self, id: u64) -> bool {
+        self.probe.as_ref().and_then(|it| it.request).is_some_and(|(probe, _)| probe == id)
+    }
+
+    /// Leaves a busy source for the site that it has named. `reported` is the parent that the request had told it of.
+    fn follow(&mut self, busy: NodeKey, referral: Referral, reported: Option<NodeKey>, now: Duration) {
+        let (Referral { parent, ahead, retry }, Some(source)) = (referral, self.sources.get_mut(&busy)) else { return };
+        (source.is_busy, source.rests_until) = (true, now + retry.clamp(RETRY.start, RETRY.end));
+        let is_changed = source.available == u64::MAX && reported.is_some_and(|old| old != parent);
+        self.parent.take_if(|site| self.sources.get(site).is_none_or(|it| it.is_busy));
+        if self.parent.is_none() || is_changed {
+            self.add_source(parent, now);
+            match self.sources.get_mut(&parent) {
+                Some(source) => {
+                    (self.parent, self.adopted, source.is_busy, source.rests_until) = (Some(parent), now, false, now)
+                }
+                None => self.lose_parent(parent, now),
+            }
+        }
+        ahead.into_iter().for_each(|site| self.add_source(site, now));
     }
 
     /// The parent, if it has withheld bytes or has been starved itself for too long.
@@ -402,6 +468,11 @@ impl RangeScheduler {
     /// Notes that a source has answered a request, and the bytes that it has: `u64::MAX` for the whole blob. It becomes the
     /// parent if it is well ahead of that.
     pub fn answered(&mut self, id: u64, available: u64, now: Duration) {
+        if let Some(Probe { request: Some((probe, sent)), allowed, deadline, .. }) = &mut self.probe
+            && *probe == id
+        {
+            deadline.get_or_insert(now + *allowed + (3 * now.saturating_sub(*sent)).min(SLOW_START));
+        }
         let Some(Pending { source: site, sent, is_poll, .. }) = self.pending.get(&id) else { return };
         let parent = self.parent.and_then(|site| self.sources.get(&site)).filter(|it| !it.is_busy);
         let is_ahead = parent.map_or(available > self.prefix(), |it| {
@@ -426,7 +497,7 @@ impl RangeScheduler {
         }
     }
 
-    /// Notes the next bytes of a request. Returns `false` if it was cancelled.
+    /// Notes the next bytes of a request. Returns `false` if they are not wanted: it was cancelled, or is a probe.
     pub fn received(&mut self, id: u64, bytes: u64, now: Duration) -> bool {
         let Some(pending) = self.pending.get_mut(&id) else { return false };
         let Some(at) = self.gaps.iter().position(|gap| gap.request == Some((id, pending.source))) else { return false };
@@ -452,33 +523,42 @@ impl RangeScheduler {
 
     /// Notes the end of a request.
     pub fn ended(&mut self, id: u64, end: RangeEnd, now: Duration) {
+        if self.is_probe(id)
+            && let Some(Probe { sender, referral, .. }) = self.probe.take()
+        {
+            self.failed.extend((end == RangeEnd::Failed).then_some(referral.parent));
+            return self.follow(sender, referral, None, now);
+        }
         let Some(pending) = self.release(id) else { return };
+        let has_sample = self.prefix() >= FIRST_RANGE;
         let Some(source) = self.sources.get_mut(&pending.source) else { return };
         match end {
             RangeEnd::Served if pending.is_poll || pending.has_data => {}
             RangeEnd::Served => {
                 (source.rests_until, source.rate) = (source.rests_until.max(now + EMPTY_REST), source.rate / 2.0);
             }
-            RangeEnd::Referred(Referral { parent, ahead, retry }, available) => {
-                (source.is_busy, source.rests_until) = (true, now + retry.clamp(RETRY.start, RETRY.end));
+            RangeEnd::Referred(referral, available) => {
                 source.available = source.available.max(available);
-                self.parent.take_if(|site| self.sources.get(site).is_none_or(|it| it.is_busy));
-                if self.parent.is_none() || available == u64::MAX && pending.parent.is_some_and(|old| old != parent) {
-                    self.add_source(parent, now);
-                    match self.sources.get_mut(&parent) {
-                        Some(source) => {
-                            (self.parent, self.adopted, source.is_busy, source.rests_until) =
-                                (Some(parent), now, false, now)
-                        }
-                        None => self.lose_parent(parent, now),
-                    }
+                let is_first = !std::mem::replace(&mut self.was_referred, true);
+                if is_first && has_sample && source.rate > 0.0 && self.parent == Some(pending.source) {
+                    let allowed = Duration::from_secs_f64(2.0 * FIRST_RANGE as f64 / source.rate.max(1.0));
+                    self.probe =
+                        Some(Probe { sender: pending.source, referral, request: None, allowed, deadline: None });
+                } else if self.probe.as_ref().is_some_and(|it| it.sender == pending.source) {
+                    source.rests_until = now + EMPTY_REST;
+                } else {
+                    self.follow(pending.source, referral, pending.parent, now);
                 }
-                ahead.into_iter().for_each(|site| self.add_source(site, now));
             }
             RangeEnd::Failed => {
                 self.cancel(pending.source);
                 self.sources.remove(&pending.source);
                 self.failed.insert(pending.source);
+                // The named site may be the only source that is left.
+                if let Some(probe) = self.probe.take_if(|it| it.sender == pending.source) {
+                    self.cancelled.extend(probe.request.map(|(id, _)| id));
+                    self.add_source(probe.referral.parent, now);
+                }
                 if self.parent == Some(pending.source) {
                     self.lose_parent(pending.source, now);
                 }
@@ -517,6 +597,44 @@ mod tests {
         scheduler.answered(poll.id, u64::MAX, now);
         scheduler.ended(poll.id, RangeEnd::Served, now);
         assert!(scheduler.request(u64::MAX, now).unwrap().state.insists);
+    }
+
+    #[test]
+    fn a_referred_receiver_keeps_the_sender_until_the_parent_proves_faster() {
+        let ([sender, parent, _], step) = (SITES, Duration::from_millis(100));
+        // The parent's pieces in four steps, beside the sender's eight; and the site that serves in the end.
+        for (pieces, expected) in [(Some(16), parent), (Some(6), parent), (Some(1), sender), (None, sender)] {
+            let (mut scheduler, mut open) = (RangeScheduler::new(0..1 << 30, Duration::ZERO), Vec::new());
+            scheduler.add_source(sender, Duration::ZERO);
+            let mut last_served = BTreeMap::new();
+            for number in 1..40 {
+                let now = step * number;
+                open.extend(scheduler.tick(now));
+                let cancelled = scheduler.take_cancelled();
+                open.retain(|request: &RangeRequest| !cancelled.contains(&request.id));
+                open.extend(std::iter::from_fn(|| scheduler.request(u64::MAX, now)));
+                let mut left = BTreeMap::from([(sender, Some(2)), (parent, pieces.map(|it| (it + number % 4) / 4))]);
+                open.retain_mut(|RangeRequest { id, source, range, state }| {
+                    let Some(left) = left.entry(*source).or_default() else { return true };
+                    if *source == sender && number > 10 && !state.insists {
+                        scheduler.ended(*id, referral(parent), now);
+                        return false;
+                    }
+                    scheduler.answered(*id, if *source == sender { u64::MAX } else { 1 << 29 }, now);
+                    while *left > 0 && !range.is_empty() {
+                        scheduler.received(*id, PIECE, now);
+                        (range.start, *left) = (range.start + PIECE, *left - 1);
+                        last_served.insert(*source, number);
+                    }
+                    if range.is_empty() {
+                        scheduler.ended(*id, RangeEnd::Served, now);
+                    }
+                    !range.is_empty()
+                });
+            }
+            last_served.retain(|_, number| *number > 35);
+            assert_eq!(Vec::from_iter(last_served.into_keys()), [expected], "{pieces:?}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! Referrals begin with a trial. The sender first holds the surplus requests back for a moment: if the remaining receivers
 //! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and their measured
 //! uploads are below half of their share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
+//! So it does if half of the receivers stay, because the named sites have failed their probes.
 //!
 //! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
 //! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
@@ -77,15 +78,16 @@ const FUTILE_PERIODS: u32 = 10;
 /// The factor by which referrals must speed receivers up.
 const MIN_GAIN: f64 = 1.25;
 
+/// The factor that ends a hold early. Receivers that are still speeding up differ by less.
+const CLEAR_GAIN: f64 = 2.0;
+
 /// Receivers below this part of the average rate are untypical, and tell nothing about the lines of the others.
 const TYPICAL: f64 = 0.6;
 
-/// The periods of a trial: those after which requests are no longer held if the upload stays full, and in any case; and
-/// those in which all receivers together show their gain.
-const HOLD: Range<u32> = 3..6;
+/// The periods of a trial in which all receivers together show their gain.
 const SWARM_TRIAL: Range<u32> = 10..40;
 
-/// The periods with spare capacity in which the remaining receivers show theirs.
+/// The periods that show whether the remaining receivers gain.
 const SLOT_TRIAL: u32 = 2;
 
 /// The longest hold. It is shorter than the silence after which receivers doubt a link.
@@ -253,6 +255,10 @@ struct Trial {
     receivers: usize,
     /// The bytes by which all receivers have advanced.
     progress: u64,
+    /// The referred receivers that have insisted on this sender instead.
+    stayers: BTreeSet<NodeKey>,
+    /// The periods in which a receiver got well over its earlier share.
+    faster_periods: u32,
     /// The periods in which a few receivers did not fill the upload, and the highest rate of one receiver in those.
     idle_periods: u32,
     fastest: f64,
@@ -365,6 +371,7 @@ impl UploadSlots {
         let elapsed = now.saturating_sub(receiver.seen);
         if let Some(trial) = &mut self.trial {
             trial.progress = trial.progress.saturating_add(progress.saturating_sub(receiver.furthest));
+            trial.stayers.extend((insists && parent.is_none() && receiver.parent.is_some()).then_some(peer));
         }
         receiver.furthest = receiver.furthest.max(progress);
         if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
@@ -398,7 +405,11 @@ impl UploadSlots {
         }
         let referral = is_full.then(|| swarm.refer(peer, &mut receiver, now, &mut self.random)).flatten();
         if referral.is_none() && request.length > 0 {
-            (receiver.parent, receiver.depth, receiver.served, receiver.slow_polls) = (None, 1, now, 0);
+            // One that probes its parent keeps its place in the chain.
+            if !insists || parent.is_none() {
+                (receiver.parent, receiver.depth) = (None, 1);
+            }
+            (receiver.served, receiver.slow_polls) = (now, 0);
             receiver.granted =
                 if request.is_last { request.size } else { receiver.granted.max(progress + request.length) };
             swarm.slots.extend((!request.is_last).then_some((peer, (now, insists && taken >= limit))));
@@ -448,7 +459,9 @@ impl UploadSlots {
         let Some(trial) = &mut self.trial else { return };
         let (is_full, share) = (rate >= FULL * self.capacity, self.capacity / trial.receivers as f64);
         trial.periods += 1;
-        trial.refers |= trial.periods >= if is_full { HOLD.start } else { HOLD.end };
+        // A full upload proves nothing: the held receivers still get the ranges that they had requested.
+        trial.faster_periods += u32::from(fastest >= CLEAR_GAIN * share);
+        trial.refers |= trial.faster_periods >= SLOT_TRIAL;
         // A dip slows all receivers alike.
         if !is_full && rate <= TYPICAL * trial.receivers as f64 * fastest {
             (trial.idle_periods, trial.fastest) = (trial.idle_periods + 1, trial.fastest.max(fastest));
@@ -459,7 +472,8 @@ impl UploadSlots {
         let uploads = self.swarms.values().flat_map(|swarm| swarm.receivers.values()).map(|it| it.upload);
         let is_thin = uploads.filter(|it| (1..u64::MAX).contains(it)).max().is_some_and(|it| (it as f64) < share / 2.0);
         let is_due = trial.periods >= SWARM_TRIAL.start;
-        if is_idle && trial.periods <= HOLD.end || is_due && is_thin && !has_gained {
+        let is_declined = 2 * trial.stayers.len() >= trial.receivers;
+        if is_idle && now < trial.start + 2 * MAX_HOLD || is_declined || is_due && is_thin && !has_gained {
             self.paused_until = (now + self.pause, 2 * trial.receivers);
             (self.limit, self.trial, self.pause) = (None, None, CAPACITY_LASTS.min(2 * self.pause));
         } else if is_due && has_gained || trial.periods >= SWARM_TRIAL.end {

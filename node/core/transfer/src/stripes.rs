@@ -221,8 +221,14 @@ impl Stripes {
             self.scheduler.queued(now);
         }
         self.is_queued = self.takes_turns && self.peers.throttle.pace().is_none() && !self.turns.is_due(now);
-        for poll in self.scheduler.tick(now) {
-            self.launch(&poll, None, None);
+        for request in self.scheduler.tick(now) {
+            // A probe would pass a rate limit or a budget by.
+            let has_budget = || self.peers.throttle.pace().is_some_and(|pace| pace.has_budget());
+            if request.range.is_empty() || !self.peers.throttle.is_rate_limited() && !has_budget() {
+                self.launch(&request, None, None);
+            } else {
+                self.scheduler.ended(request.id, RangeEnd::Served, now);
+            }
         }
         for id in self.scheduler.take_cancelled() {
             self.running.remove(&id);
