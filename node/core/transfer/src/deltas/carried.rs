@@ -46,8 +46,8 @@ impl Transfers {
         let (target, name) = (Target { project, repository: repository.clone(), digest, size }, repository.clone());
         let candidates =
             self.candidates(&target, move |it| it.repository == name && held.contains(&it.digest)).await.ok()?;
-        let bases =
-            self.choose_bases(&target, format, candidates, METERED).await.ok().filter(|bases| !bases.is_empty())?;
+        let (bases, _) =
+            self.choose_bases(&target, format, candidates, METERED).await.ok().filter(|it| !it.0.is_empty())?;
         let recipe = self.open_recipe(&target, format, &bases, row.root, Stage::Making).await.ok()?;
         let bases = recipe.bases.clone();
         // Each look shows the encoder that the recipe is still awaited.

@@ -146,17 +146,6 @@ pub(super) const fn is_worth_asking(size: u64, present: u64) -> bool {
     size.saturating_sub(present) > SMALL_LAYER && present <= size / 2
 }
 
-/// The work for a recipe, in bytes of unchanged content. The bases have `bases` bytes, and this share of the layer.
-pub(super) fn work(size: u64, is_gzip: bool, bases: u64, share: f64) -> u64 {
-    let layer = size as f64 * (1.0 + (1.0 - share).max(0.0) * (CHANGED - 1.0)) / if is_gzip { 1.0 } else { PLAIN };
-    layer as u64 + bases / (UNPACKER / ENCODER)
-}
-
-/// Whether this much [`work`] is done at a [`CodecSpeed`] before the link would have carried the layer.
-pub(super) fn is_worth_making(size: u64, rate: u64, work: u64, speed: f64) -> bool {
-    time(work, (ENCODER as f64 * speed) as u64) <= time(size, rate) + GRACE
-}
-
 /// The bytes of candidates that may be read in vain: for a thirtieth of the layer's time on the link.
 pub(super) fn search_budget(size: u64, rate: u64) -> u64 {
     time(size, rate).as_secs().saturating_mul(UNPACKER / 30).min(size.saturating_mul(MAX_SEARCH)).max(UNPACKER / 2)
@@ -168,18 +157,55 @@ pub(super) const TOKEN_PERCENTS: [u8; 3] = [6, 25, 90];
 /// The scratch file of a content recipe, as a multiple of its gzip layer.
 const SCRATCH_FACTOR: u64 = 8;
 
-/// Chooses for the receiver: the whole layer, or the longest token recipe that it prefers to a content recipe, which is about
-/// half as long. `speed` is its [`CodecSpeed`]. Where bytes count, the choice costs at most three points of the layer.
-pub(super) fn choose(size: u64, rate: u64, speed: f64, scratch_bytes: u64) -> Result<u8, NoDelta> {
-    let [frugal, quick, any] = TOKEN_PERCENTS;
-    // So much of the layer arrives while a content recipe is applied.
-    let percent = 100.0 * rate as f64 / (CONTENT_DECODER as f64 * speed);
-    if rate as f64 >= TOKEN_DECODER as f64 * speed {
-        Err(NoDelta::SlowProcessor)
-    } else if scratch_bytes / SCRATCH_FACTOR < size || percent >= f64::from(any) {
+/// The receiver's measurements.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Receiver {
+    /// Its [`CodecSpeed`].
+    pub(super) speed: f64,
+    pub(super) scratch_bytes: u64,
+}
+
+/// The sender's measurements, for one choice of bases.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sender {
+    /// Its [`CodecSpeed`].
+    pub(super) speed: f64,
+    /// The bytes of the layers in its queue.
+    pub(super) backlog: u64,
+    pub(super) is_gzip: bool,
+    /// The bytes of the bases, and the share of the layer that they have.
+    pub(super) bases: u64,
+    pub(super) share: f64,
+    /// Whether the bases and the receiver's version allow a token recipe.
+    pub(super) has_tokens: bool,
+}
+
+/// Chooses the whole layer, or the longest token recipe that is preferred to a content recipe, which is about half as long.
+/// Each end enters its own measurements, and the larger result holds. Where bytes count, the choice costs at most three
+/// points of the layer.
+pub(super) fn choose(size: u64, rate: u64, receiver: Option<Receiver>, sender: Option<Sender>) -> Result<u8, NoDelta> {
+    let [mut percent, quick, any] = TOKEN_PERCENTS;
+    if let Some(Receiver { speed, scratch_bytes }) = receiver {
+        // So much of the layer arrives while a content recipe is applied.
+        let arriving = 100.0 * rate as f64 / (CONTENT_DECODER as f64 * speed);
+        if rate as f64 >= TOKEN_DECODER as f64 * speed {
+            return Err(NoDelta::SlowProcessor);
+        } else if scratch_bytes / SCRATCH_FACTOR < size || arriving >= f64::from(any) {
+            percent = any;
+        } else if arriving >= f64::from(quick) / 2.0 {
+            percent = quick;
+        }
+    }
+    let Some(Sender { speed, backlog, is_gzip, bases, share, has_tokens }) = sender else { return Ok(percent) };
+    // The work is in bytes of unchanged content, and has to end before the link would have carried the layer.
+    let is_in_time = |work: u64| time(work + backlog, (ENCODER as f64 * speed) as u64) <= time(size, rate) + GRACE;
+    let content = size as f64 * (1.0 + (1.0 - share).max(0.0) * (CHANGED - 1.0)) / if is_gzip { 1.0 } else { PLAIN };
+    if is_in_time(content as u64 + bases / (UNPACKER / ENCODER)) {
+        Ok(percent)
+    } else if has_tokens && is_in_time(size.midpoint(bases) / (TOKEN_ENCODER / ENCODER)) {
         Ok(any)
     } else {
-        Ok(if percent >= f64::from(quick) / 2.0 { quick } else { frugal })
+        Err(NoDelta::TooSlow)
     }
 }
 
@@ -242,7 +268,8 @@ mod tests {
             (3_750_000, 0.25, roomy, Ok(90)),
             (3_750_000, 0.05, roomy, Err(NoDelta::SlowProcessor)),
         ] {
-            assert_eq!(choose(size, rate, speed, scratch), expected, "{rate} {speed} {scratch}");
+            let receiver = Some(Receiver { speed, scratch_bytes: scratch });
+            assert_eq!(choose(size, rate, receiver, None), expected, "{rate} {speed} {scratch}");
         }
     }
 
@@ -272,16 +299,19 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_or_slow_sender_sends_the_layer_unless_bytes_count() {
-        for (rate, backlog, speed, expected) in [
-            (1_250_000, 0, 1.0, true),
-            (1_250_000, 0, 0.1, false),
-            (1_250_000, 1 << 30, 1.0, false),
-            (125_000_000, 0, 1.0, false),
-            (METERED, 1 << 40, 0.1, true),
+    fn a_busy_or_slow_sender_copies_tokens_or_sends_the_layer_unless_bytes_count() {
+        let size = 50 << 20;
+        for (rate, backlog, speed, has_tokens, expected) in [
+            (1_250_000, 0, 1.0, true, Ok(6)),
+            (1_250_000, 0, 0.1, false, Err(NoDelta::TooSlow)),
+            (1_250_000, 0, 0.1, true, Ok(90)),
+            (1_250_000, 400 << 20, 1.1, true, Ok(90)),
+            (1_250_000, 1 << 30, 1.0, true, Err(NoDelta::TooSlow)),
+            (125_000_000, 0, 1.0, true, Err(NoDelta::TooSlow)),
+            (METERED, 1 << 40, 0.1, true, Ok(6)),
         ] {
-            let work = work(50 << 20, true, 50 << 20, 0.5) + backlog;
-            assert_eq!(is_worth_making(50 << 20, rate, work, speed), expected, "{rate} {backlog} {speed}");
+            let sender = Some(Sender { speed, backlog, is_gzip: true, bases: size, share: 0.8, has_tokens });
+            assert_eq!(choose(size, rate, None, sender), expected, "{rate} {backlog} {speed} {has_tokens}");
         }
     }
 }

@@ -16,7 +16,7 @@ use protocol::{ContentRoot, canonical};
 use tokio::sync::mpsc;
 
 use super::bases::{Base, tagged, tags};
-use super::choice::{NoDelta, is_fast, longest_recipe, patience};
+use super::choice::{NoDelta, TOKEN_PERCENTS, is_fast, longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
@@ -95,10 +95,11 @@ impl Delta {
         delta.stream(found.offer.root.filter(|_| !is_upstream), found)
     }
 
-    fn stream(self, root: Option<ContentRoot>, mut found: Found) -> ContentStream {
+    fn stream(mut self, root: Option<ContentRoot>, mut found: Found) -> ContentStream {
         let (size, at, fetch) = (self.terms.target.size, self.whole.offset, self.peers.fetch.clone());
         let ((out, pieces), peers) = (mpsc::channel(1), self.peers.clone());
         fetch.0.parts.scope.spawn("delta of a layer", async move {
+            let peers = self.peers.clone();
             let run = async {
                 if let Some(turns) = &mut found.turns {
                     turns.wait().await;
@@ -107,7 +108,7 @@ impl Delta {
             };
             let stop = tokio::select! {
                 done = Box::pin(run) => done.err(),
-                why = self.peers.throttle.halted() => Some(Stop::Interrupted(why)),
+                why = peers.throttle.halted() => Some(Stop::Interrupted(why)),
                 () = out.closed() => None,
             };
             drop(found);
@@ -140,7 +141,7 @@ impl Delta {
         patience(self.terms.target.size, self.terms.rate)
     }
 
-    async fn run(&self, root: Option<ContentRoot>, out: &Pipe) -> Result<(), Stop> {
+    async fn run(&mut self, root: Option<ContentRoot>, out: &Pipe) -> Result<(), Stop> {
         let (bases, recipe) = self.agree(root).await?;
         self.trail.no_delta(None);
         let done = tokio::select! {
@@ -156,7 +157,7 @@ impl Delta {
     }
 
     /// Agrees with the source on the bases.
-    async fn agree(&self, root: Option<ContentRoot>) -> Result<(Vec<Base>, Arc<Recipe>), Stop> {
+    async fn agree(&mut self, root: Option<ContentRoot>) -> Result<(Vec<Base>, Arc<Recipe>), Stop> {
         let is_pull = self.peers.throttle.class() == TransferClass::Pull;
         let deadline =
             self.peers.now() + if is_pull { self.patience().min(PULL_AWAITS_OFFER) } else { self.patience() };
@@ -179,6 +180,12 @@ impl Delta {
                         .open_recipe(&self.terms.target, self.terms.format, &bases, offered, Stage::Receiving)
                         .await;
                     return Ok((bases, recipe.map_err(given_up)?));
+                }
+                Some(Reply::Needs(percent))
+                    if TOKEN_PERCENTS.contains(&percent)
+                        && matches!(self.terms.format, Format::V3(asked) if asked < percent) =>
+                {
+                    self.terms.format = Format::V3(percent);
                 }
                 Some(Reply::Declined(NoDelta::TooSlow)) => return Err(Stop::TooSlow),
                 Some(Reply::Declined(cause)) => return Err(given_up(cause)),

@@ -10,7 +10,7 @@ use storage::meta::MetaError;
 use tokio::runtime::Handle;
 
 use super::bases::Base;
-use super::choice::{METERED, MIN_SHARED, NoDelta, TOKEN_PERCENTS, is_worth_making, search_budget, work};
+use super::choice::{METERED, MIN_SHARED, NoDelta, Sender, TOKEN_PERCENTS, choose, search_budget};
 use super::codec::Cursor;
 use super::recipes::Target;
 use crate::Transfers;
@@ -40,29 +40,34 @@ pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
 const PROBES: u64 = 16;
 
 impl Transfers {
-    /// The bases of a stored layer for a receiver at this rate; none if it only gains from compression.
+    /// The bases of a stored layer for a receiver at this rate; none if it only gains from compression. With them
+    /// comes this site's result of [`choose`].
     pub(super) async fn choose_bases(
         &self,
         target: &Target,
         format: Format,
         candidates: Vec<Base>,
         rate: u64,
-    ) -> Result<Vec<Base>, NoDelta> {
+    ) -> Result<(Vec<Base>, u8), NoDelta> {
         let (size, backlog, speed) = (target.size, self.0.deltas.recipes.backlog(target), self.codec_speed());
         let (is_gzip, is_compressible) = self.probe(&target.digest).await.ok_or(NoDelta::Unreadable)?;
         let mut cause = if candidates.is_empty() { NoDelta::NoBase } else { NoDelta::Unrelated };
-        let is_in_time = |bases: u64, share: f64, backlog| {
-            is_worth_making(size, rate, work(size, is_gzip, bases, share) + backlog, speed)
+        let takes_tokens = is_gzip && matches!(format, Format::V3(_));
+        let choice = |bases: &[Base], share: f64, backlog| {
+            let has_tokens = takes_tokens && bases.len() == 1 && share >= ALIKE;
+            let bases = bases.iter().map(|base| base.size).sum();
+            choose(size, rate, None, Some(Sender { speed, backlog, is_gzip, bases, share, has_tokens }))
         };
-        let affordable = Vec::from_iter(
-            candidates.iter().filter(|base| base.size / MAX_FACTOR <= size && is_in_time(base.size, 1.0, 0)),
-        );
-        if affordable.is_empty() && candidates.iter().any(|base| base.size / MAX_FACTOR <= size) {
+        let best = |base: &Base| choice(std::slice::from_ref(base), 1.0, 0).ok();
+        let mut affordable = Vec::from_iter(candidates.iter().filter(|base| base.size / MAX_FACTOR <= size));
+        if !affordable.is_empty() && affordable.iter().all(|base| best(base) != Some(TOKEN_PERCENTS[0])) {
             cause = NoDelta::TooSlow;
         }
-        let is_hasty =
-            is_gzip && matches!(format, Format::V3(percent) if percent > TOKEN_PERCENTS[0] && rate != METERED);
-        let predecessor = if is_hasty { self.predecessor(target, &affordable).await } else { None };
+        affordable.retain(|base| best(base).is_some());
+        let is_hasty = cause == NoDelta::TooSlow || format != Format::V3(TOKEN_PERCENTS[0]) && rate != METERED;
+        let predecessor = if takes_tokens && is_hasty { self.predecessor(target, &affordable).await } else { None };
+        // Sketches read whole layers, as a content recipe does.
+        affordable.retain(|base| best(base) == Some(TOKEN_PERCENTS[0]));
         let (bases, share) = match predecessor {
             Some(found) => found,
             None => self.cover(target, affordable, if format == Format::V1 { 1 } else { MAX_BASES }, rate).await,
@@ -73,10 +78,10 @@ impl Transfers {
         ];
         for (bases, share) in options.into_iter().flatten() {
             let is_begun = self.recipes(target, format).iter().any(|(known, _)| *known == bases);
-            if is_begun || is_in_time(bases.iter().map(|base| base.size).sum(), share, backlog) {
-                return Ok(bases);
+            match if is_begun { Ok(0) } else { choice(&bases, share, backlog) } {
+                Ok(percent) => return Ok((bases, percent)),
+                Err(reason) => cause = reason,
             }
-            cause = NoDelta::TooSlow;
         }
         Err(cause)
     }

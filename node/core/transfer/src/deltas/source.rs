@@ -11,7 +11,7 @@ use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference};
 
 use super::bases::Base;
-use super::choice::{FAST, METERED, NoDelta, SMALL_LAYER, TOKEN_PERCENTS, choose, is_worth_asking};
+use super::choice::{FAST, METERED, NoDelta, Receiver, SMALL_LAYER, TOKEN_PERCENTS, choose, is_worth_asking};
 use super::receive::{Delta, DeltaTerms};
 use super::recipes::{Stage, Target};
 use super::wire::MAX_NAMED_V1;
@@ -128,7 +128,9 @@ impl Peers {
             } else if link.version() >= TOKENS_VERSION {
                 // A recipe that has begun is resumed, although the rate or the free space has changed.
                 let is_begun = |format: &Format| !self.fetch.recipes(&target, *format).is_empty();
-                let chosen = choose(target.size, rate, self.fetch.codec_speed(), self.fetch.limits(0).scratch_bytes);
+                let here =
+                    Receiver { speed: self.fetch.codec_speed(), scratch_bytes: self.fetch.limits(0).scratch_bytes };
+                let chosen = choose(target.size, rate, Some(here), None);
                 format =
                     TOKEN_PERCENTS.map(Format::V3).into_iter().find(is_begun).map_or(chosen.map(Format::V3), Ok)?;
             }

@@ -96,4 +96,6 @@ pub(super) enum Reply {
     Declined(NoDelta),
     /// The sender is choosing the bases, and a further frame follows.
     Comparing,
+    /// The sender is in time only with token recipes of up to this percentage. Only in [`RECIPE`].
+    Needs(u8),
 }
