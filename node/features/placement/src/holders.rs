@@ -14,6 +14,7 @@ use protocol::{Digest, Reference, RepositoryName};
 use site::some;
 
 use crate::Placement;
+use crate::part_survey::PartQuery;
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -177,11 +178,11 @@ impl Placement {
         let mut sites = vec![holder(self.site.name(), Some(evaluated(view.me(), &here)), None)];
         let (roster, mut peers) = (self.site.records().present(), self.site_overviews().await);
         peers.retain(|node, site| !site.here && roster.may_hold(node, &scope));
-        let (this, queries) =
-            (self.clone(), peers.keys().map(|peer| (*peer, [(scope, parts.all.clone())].into())).collect());
+        let (this, asked) = (self.clone(), peers.keys().copied().collect());
+        let query = PartQuery::new([(scope, parts.all.clone())].into());
         let survey = self.scope.run("holders of an image", async move {
             let _turn = turn;
-            this.survey_parts(queries).await
+            this.survey_parts(asked, &mut |_| Some(Arc::clone(&query))).await
         });
         // A site that does not answer may have any part.
         let (responses, mut anywhere) = (survey.await??, here.to_vec());

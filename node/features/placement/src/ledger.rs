@@ -136,27 +136,28 @@ impl PartLedger {
         &self,
         placement: &Placement,
         sites: Vec<NodeKey>,
-        question: impl Fn(&NodeKey) -> Vec<PartId>,
+        question: impl Fn(&NodeKey) -> Vec<PartId> + Sync,
     ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalError> {
-        let (me, mut room) = (placement.store.meta().author(), MAX_DIGESTS_ASKED);
-        let (mut queries, mut asked) = (BTreeMap::<_, BTreeMap<_, Vec<_>>>::new(), BTreeMap::new());
-        let (own, others): (Vec<_>, _) = sites.into_iter().partition(|site| *site == me);
-        for site in own.into_iter().chain(placement.reachable(others).await.into_iter().take(MAX_SITES_ASKED)) {
-            let mut ids = question(&site);
-            let Some(left) = room.checked_sub(if site == me { 0 } else { ids.len() }) else { break };
+        let (me, mut room, mut asked) = (placement.store.meta().author(), MAX_DIGESTS_ASKED, BTreeMap::new());
+        let mut query = |site: &NodeKey| {
+            let (mut ids, mut query) = (question(site), BTreeMap::<_, Vec<_>>::new());
+            if *site != me {
+                let others = asked.len() - usize::from(asked.contains_key(&me));
+                room = room.checked_sub(ids.len()).filter(|_| others < MAX_SITES_ASKED)?;
+            }
             // In this order a site reads each page of its tables once.
             ids.sort_unstable_by_key(|id| self.parts.get(*id as usize).map(|(scope, part)| (*scope, part.digest)));
-            let query = queries.entry(site).or_default();
             for (scope, part) in ids.iter().filter_map(|id| self.parts.get(*id as usize)) {
                 query.entry(*scope).or_default().push(part.digest);
             }
-            room = left;
-            asked.insert(site, ids);
-        }
+            asked.insert(*site, ids);
+            Some(query.into())
+        };
+        let responses = placement.survey_parts(sites, &mut query).await?;
         let held = |(site, flags): (NodeKey, Vec<bool>)| {
             let ids = asked.remove(&site).unwrap_or_default().into_iter().zip(flags);
             (site, ids.filter_map(|(id, is_held)| is_held.then_some(id)).collect())
         };
-        Ok(placement.survey_parts(queries).await?.into_iter().map(held).collect())
+        Ok(responses.into_iter().map(held).collect())
     }
 }

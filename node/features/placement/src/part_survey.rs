@@ -1,6 +1,7 @@
 //! Asks sites which parts of images they store, for the images that their reports don't cover.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::slot_pools::without_slot;
@@ -18,27 +19,34 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
 
+/// The parts that a site is asked for, by project. Sites that get the same one share it.
+pub(crate) type PartQuery = Arc<BTreeMap<ScopeId, Vec<Digest>>>;
+
 impl Placement {
-    /// Returns a flag for each part of a site's query, in its order. A site that is offline or silent has none.
+    /// Asks this site and the reachable ones among `sites`, until `query` returns `None`. Returns a flag
+    /// for each part of a site's query, in its order. A site that is offline, silent or not asked has none.
     #[base::boxed]
     pub async fn survey_parts(
         &self,
-        mut queries: BTreeMap<NodeKey, BTreeMap<ScopeId, Vec<Digest>>>,
+        sites: Vec<NodeKey>,
+        query: &mut (dyn FnMut(&NodeKey) -> Option<PartQuery> + Send),
     ) -> Result<BTreeMap<NodeKey, Vec<bool>>, MetaError> {
         let (me, mut responses) = (self.store.meta().author(), BTreeMap::new());
-        if let Some(query) = queries.remove(&me) {
+        if let Some(query) = sites.contains(&me).then(|| query(&me)).flatten() {
             let flags: &mut Vec<_> = responses.entry(me).or_default();
-            for (scope, parts) in query {
-                flags.extend(self.site.has(&scope, &parts).await?);
+            for (scope, parts) in &*query {
+                flags.extend(self.site.has(scope, parts).await?);
             }
         }
-        let sites = self.reachable(queries.keys().copied().collect()).await;
+        let mut sites = self.reachable(sites).await;
+        let mut queries = BTreeMap::from_iter(sites.iter().map_while(|site| Some((*site, query(site)?))));
+        sites.truncate(queries.len());
         let survey = SURVEY.call_many(&*self.clock, sites, |site| {
             let query = queries.remove(&site).unwrap_or_default();
             let call = async move {
                 let mut flags = Vec::new();
-                for (scope, parts) in query {
-                    flags.extend(self.parts_at(site, scope, &parts).await?);
+                for (scope, parts) in &*query {
+                    flags.extend(self.parts_at(site, *scope, parts).await?);
                 }
                 Ok(flags)
             };

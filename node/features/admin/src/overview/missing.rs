@@ -54,7 +54,8 @@ impl Admin {
         let images = newest.images.iter().filter(is_for_site);
         let parts = Held::from_iter(images.flat_map(|it| it.parts.all.iter().map(|part| (it.scope, *part))));
         parts.iter().for_each(|(scope, part)| query.entry(*scope).or_default().push(*part));
-        let flags = self.placement.survey_parts([(node, query)].into()).await?.remove(&node);
+        let mut query = Some(query.into());
+        let flags = self.placement.survey_parts(vec![node], &mut |_| query.take()).await?.remove(&node);
         let held =
             flags.map(|flags| Held::from_iter(parts.into_iter().zip(flags).filter_map(|(it, has)| has.then_some(it))));
         let claimed = match self.site.member().filter(|_| held.is_none()) {

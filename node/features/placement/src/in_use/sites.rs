@@ -337,12 +337,13 @@ impl Placement {
         LAST_KEPT.put(self.store.meta(), format!("{project} {site}"), &last).await.map_err(io::Error::other)
     }
 
-    /// Those of the other sites that are not known to be offline.
+    /// Those of the other sites that are not known to be offline: first the connected ones, then those recently seen.
     pub(crate) async fn reachable(&self, mut sites: Vec<NodeKey>) -> Vec<NodeKey> {
         let shown = if sites.is_empty() { Vec::new() } else { self.site.site_states().await.sites };
-        let reachable: BTreeSet<String> =
-            shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();
-        sites.retain(|site| reachable.contains(&site.to_string()));
+        let reachable = shown.into_iter().filter(|site| !site.here && site.may_answer());
+        let ranks = BTreeMap::from_iter(reachable.map(|site| (site.node, (site.path.is_none(), !site.fresh))));
+        sites.retain(|site| ranks.contains_key(&site.to_string()));
+        sites.sort_by_cached_key(|site| ranks.get(&site.to_string()).copied());
         sites
     }
 

@@ -20,6 +20,9 @@ use crate::inventory::{RepositoryInventory, indexes_of};
 /// Most images of a repository that are searched for the predecessors of missing ones.
 const MAX_FORERUNNERS: usize = 256;
 
+/// Most stored manifests that are looked up one by one. With more, reading the repository is cheaper.
+const MAX_LOOKUPS: usize = 256;
+
 /// The blobs that may be dropped from one repository.
 #[derive(Clone, Debug)]
 pub(super) struct UnwantedBlobs {
@@ -195,7 +198,7 @@ impl Placement {
     ) -> Result<Vec<(Digest, KeepReason)>, ArtifactError> {
         self.record_pulls().await?;
         // Any tag may fall back to a stored image. Otherwise only wanted images matter, and those with stored parts.
-        let inventory = if remover.respects(KeepReason::Fallback) || stored.len() > MAX_FORERUNNERS {
+        let inventory = if remover.respects(KeepReason::Fallback) || stored.len() > MAX_LOOKUPS {
             self.inventory(view.rules(), name).await?
         } else {
             let mut owners = Vec::new();
