@@ -309,6 +309,12 @@ impl Setup {
         }
         let secure = nodes.iter().filter(|node| !node.is_plain());
         let mut files = Vec::from_iter(secure.filter_map(|node| self.at.ca_copy(DOCKER_HOSTS, DOCKER_CA, node)));
+        if !files.is_empty() {
+            session.terminal.warn(
+                "with the containerd image store, Docker ignores this CA when it fetches a token. If a push or a private \
+                 pull fails with x509, add the CA to the machine's trusted certificates",
+            );
+        }
         let then = match mirror {
             Ok(mirror) => {
                 files.push(self.at.docker(&nodes_at(&[mirror], false, session)?)?);
