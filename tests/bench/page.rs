@@ -41,6 +41,7 @@ impl Page {
 
     /// Writes a section, in place of an earlier one with its title, which is its first line.
     pub(crate) fn record(&self, section: &str) -> io::Result<()> {
+        let section = without_bars(section);
         let (Self { path, commit, setting }, title) = (self, section.lines().next());
         let mut text = fs::read_to_string(path).unwrap_or_default();
         if !text.split(HEADING).next().is_some_and(|head| head.ends_with(setting)) {
@@ -54,6 +55,15 @@ impl Page {
         });
         fs::write(path, parts.join(HEADING) + "\n")
     }
+}
+
+/// Drops the columns with our own targets and their verdicts, which say nothing to a user.
+fn without_bars(section: &str) -> String {
+    let line = |line: &str| match Vec::from_iter(line.split('|'))[..] {
+        ["", what, figure, _, value, _, ""] => format!("|{what}|{figure}|{value}|\n"),
+        _ => format!("{line}\n"),
+    };
+    section.lines().map(line).collect()
 }
 
 fn git(arguments: &[&str]) -> io::Result<String> {
@@ -75,6 +85,13 @@ mod tests {
         let page = Page::at(docs.path().join("reference/run.md"), "", "");
         assert_eq!(page.record_chart("fleet", "<svg/>").unwrap(), "../images/fleet.svg");
         assert_eq!(fs::read_to_string(docs.path().join("images/fleet.svg")).unwrap(), "<svg/>");
+    }
+
+    #[test]
+    fn the_page_has_figures_without_bars() {
+        let others = "text\n| a | b | c | d | e | f | g | h |\n";
+        let section = format!("{others}| a | rate | ≥ 1 | 0.9 | **not met** |\n");
+        assert_eq!(without_bars(&section), format!("{others}| a | rate | 0.9 |\n"));
     }
 
     #[test]

@@ -27,6 +27,11 @@ pub(crate) fn resident(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/status"), "VmRSS:")).sum::<u64>() * 1024
 }
 
+/// The most resident memory that a process has had, in bytes.
+pub(crate) fn peak_resident(pid: u32) -> u64 {
+    keyed(&format!("/proc/{pid}/status"), "VmHWM:").unwrap_or(0) * 1024
+}
+
 /// Anonymous memory the processes hold now, in bytes.
 pub(crate) fn anonymous(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/status"), "RssAnon:")).sum::<u64>() * 1024
@@ -49,7 +54,7 @@ fn stat_field(pid: u32, n: usize) -> Option<u64> {
 }
 
 /// The first number behind `key` in a file of lines.
-fn keyed(path: &str, key: &str) -> Option<u64> {
+pub(crate) fn keyed(path: &str, key: &str) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
 }

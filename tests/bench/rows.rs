@@ -15,6 +15,7 @@ const GIB: usize = 1 << 30;
 /// A group of measurements with servers of its own. [`ROWS`] describes each.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Row {
+    Sizing,
     Manifest,
     Small,
     Large,
@@ -75,6 +76,16 @@ pub(crate) struct Entry {
 
 /// Every row, in the order of measurement.
 pub(crate) const ROWS: &[Entry] = &[
+    Entry {
+        row: Row::Sizing,
+        name: "sizing",
+        measure: links::run,
+        disk: |_| links::DISK as usize,
+        method: "A day of a hub with 40 leaves at 10 Mbit/s. The hub takes 200 pushes, and sends the two releases of the \
+                 row `fleet` to eight leaves. At one shop six machines pull each. Cut off, it takes a push of 512 MiB and \
+                 serves that. Both run `gc`, `scrub` and `backup`. The kernel limits the shop to 256 MiB, page cache \
+                 included. Needs root.",
+    },
     Entry {
         row: Row::Manifest,
         name: "manifest",

@@ -1,4 +1,4 @@
-//! The rows `links`, `deltas`, `leaves`, `fleet` and `flash`: real nodes over emulated links ([`tests::net`]), with bytes counted
+//! The rows `sizing`, `links`, `deltas`, `leaves`, `fleet` and `flash`: real nodes over emulated links ([`tests::net`]), with bytes counted
 //! on the wire. The nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network
 //! of its own.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
@@ -30,6 +30,7 @@ mod pull;
 mod sharing;
 mod sheet;
 mod site;
+mod sizing;
 mod small;
 mod stripes;
 mod swarm;
@@ -47,7 +48,8 @@ const SET_UP: Duration = Duration::from_secs(120);
 type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 15] = [
+const PARTS: [Part; 16] = [
+    ("sizing", Row::Sizing, sizing::run),
     ("swarm", Row::Links, swarm::run),
     ("uplink", Row::Links, uplink::run),
     ("stripes", Row::Links, stripes::run),
@@ -129,7 +131,7 @@ impl Rig<'_> {
     /// Runs `act` and catches a panic, keeping the figures so far.
     fn attempt(&self, name: &str, act: impl FnOnce()) {
         if catch_unwind(AssertUnwindSafe(act)).is_err() {
-            self.sheet.case(name).failed("set-up", "see the error output");
+            self.sheet.broken.get_or_init(|| name.to_owned());
         }
     }
 

@@ -11,6 +11,8 @@ pub(super) struct Sheet {
     rows: Mutex<Vec<(String, String)>>,
     notes: Mutex<Vec<String>>,
     chart: OnceLock<String>,
+    /// The first case that has panicked.
+    pub(super) broken: OnceLock<String>,
 }
 
 impl Sheet {
@@ -29,6 +31,7 @@ impl Sheet {
         let mut rows = self.rows.into_inner().unwrap_or_else(PoisonError::into_inner);
         rows.sort_by(|one, other| one.0.cmp(&other.0));
         rows.iter().for_each(|(_, row)| report.row(row));
+        self.broken.get().inspect(|case| report.failure(&format!("{case}: see the error output")));
         report.chart = self.chart.into_inner().or(report.chart.take());
         self.notes.into_inner().unwrap_or_else(PoisonError::into_inner).into_iter().for_each(|note| report.note(note));
     }

@@ -164,7 +164,7 @@ fn shop_count(rig: &Rig<'_>) -> usize {
     rig.scaled(8, 2)
 }
 
-fn release(rig: &Rig<'_>, is_patch: bool) -> Image {
+pub(super) fn release(rig: &Rig<'_>, is_patch: bool) -> Image {
     let layers = LAYERS[..rig.scaled(LAYERS.len(), 1)].iter().rev().map(|(content, patched)| {
         let file = layers::layer(rig, content, if is_patch { patched } else { "old" }, "go");
         Blob::of(std::fs::read(file).expect("the layer"))
