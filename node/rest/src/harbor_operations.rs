@@ -51,6 +51,7 @@ fn markdown() -> String {
         operations.split(' ').for_each(|operation| notes.entry(operation).or_default().push(note));
     }
     let (mut groups, mut counts) = (BTreeMap::<&str, String>::new(), BTreeMap::<&str, usize>::new());
+    let mut first_with = BTreeMap::new();
     for line in lines(OPERATIONS) {
         let [tag, operation, method, path] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let note = notes.remove(operation).unwrap_or_default().join(" ");
@@ -60,6 +61,8 @@ fn markdown() -> String {
             (false, Some(why)) => ("not meant", why),
             (false, None) => ("not built", ""),
         };
+        let first = *first_with.entry((tag, note.to_owned())).or_insert(operation);
+        let note = if first == operation || note.is_empty() { note.to_owned() } else { format!("As `{first}`.") };
         *counts.entry(verdict).or_default() += 1;
         let _ = writeln!(groups.entry(tag).or_default(), "| `{operation}` | `{method} {path}` | {verdict} | {note} |");
     }
