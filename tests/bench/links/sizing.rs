@@ -32,6 +32,7 @@ pub(super) fn run(rig: &Rig<'_>) {
     let others = sites.unconfigured(&hub, &leaves[1..]);
     let policy = "replication policy create releases --project library --tag v* --newest 3 --to shop*";
     hub.command(&Vec::from_iter(policy.split(' ')));
+    hub.command(&["user", "login-at", "admin", "shop-1"]);
     hub.await_sites(hosts.len() + 1);
     let measured = [(rig.sheet.case("a shop"), &shop), (rig.sheet.case("its hub"), &hub)];
     let cpu = || measured.each_ref().map(|(_, site)| process::cpu(&[site.node.id()]).as_secs_f64());
