@@ -57,8 +57,9 @@ const STARVED: Duration = Duration::from_secs(8);
 const INSIST: Duration = Duration::from_secs(2);
 const MAX_INSIST: Duration = Duration::from_secs(60);
 
-/// The most time that a probe gets for its slow start.
-const SLOW_START: Duration = Duration::from_secs(1);
+/// A probe fails once the sender has delivered this much beside it, and it has had this time for its slow start.
+const PROBE_BEATEN: u64 = 3 * FIRST_RANGE;
+const SLOW_START: Duration = Duration::from_millis(1200);
 
 /// The time for which a receiver insists on the sender after a failed probe. It is limited, and only a transfer's first
 /// referral is probed: a large swarm needs even its thin uploads.
@@ -108,16 +109,15 @@ struct Pending {
 }
 
 /// The test of a site that a sender has named: it repeats bytes that have arrived already, since it has no others while the
-/// sender serves both. It must reach half the sender's rate, with which it shares this site's line.
+/// sender serves both. A third of the sender's rate passes, because both share this site's line.
 #[derive(Debug)]
 struct Probe {
     sender: NodeKey,
     referral: Referral,
-    /// Its request and the time of that, once it is sent.
-    request: Option<(u64, Duration)>,
-    /// The time that it may take, and the end of that, which counts from its answer.
-    allowed: Duration,
-    deadline: Option<Duration>,
+    /// Its request, once it is sent.
+    request: Option<u64>,
+    /// The time of its answer, and the first missing byte then.
+    answered: Option<(Duration, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -368,21 +368,17 @@ impl RangeScheduler {
     /// Returns the probe's request if that is due, or ends a probe that is late.
     fn advance_probe(&mut self, now: Duration) -> Option<RangeRequest> {
         let (progress, probe) = (self.prefix(), self.probe.as_mut()?);
-        if let Some((id, _)) = probe.request {
-            if probe.deadline.is_some_and(|deadline| now > deadline) {
+        if let Some(id) = probe.request {
+            if probe.answered.is_some_and(|(at, prefix)| now > at + SLOW_START && progress > prefix + PROBE_BEATEN) {
                 self.cancelled.push(id);
                 (self.probe, self.insists_until) = (None, now + STAY);
             }
             return None;
         }
         self.next_id += 1;
-        probe.request = Some((self.next_id, now));
+        probe.request = Some(self.next_id);
         let state = ReceiverState { progress, insists: true, ..ReceiverState::default() };
         Some(RangeRequest { id: self.next_id, source: probe.referral.parent, range: 0..FIRST_RANGE, state })
-    }
-
-    fn is_probe(&self, id: u64) -> bool {
-        self.probe.as_ref().and_then(|it| it.request).is_some_and(|(probe, _)| probe == id)
     }
 
     /// Leaves a busy source for the site that it has named. `reported` is the parent that the request had told it of.
@@ -468,10 +464,9 @@ impl RangeScheduler {
     /// Notes that a source has answered a request, and the bytes that it has: `u64::MAX` for the whole blob. It becomes the
     /// parent if it is well ahead of that.
     pub fn answered(&mut self, id: u64, available: u64, now: Duration) {
-        if let Some(Probe { request: Some((probe, sent)), allowed, deadline, .. }) = &mut self.probe
-            && *probe == id
-        {
-            deadline.get_or_insert(now + *allowed + (3 * now.saturating_sub(*sent)).min(SLOW_START));
+        let prefix = self.prefix();
+        if let Some(probe) = self.probe.as_mut().filter(|it| it.request == Some(id)) {
+            probe.answered.get_or_insert((now, prefix));
         }
         let Some(Pending { source: site, sent, is_poll, .. }) = self.pending.get(&id) else { return };
         let parent = self.parent.and_then(|site| self.sources.get(&site)).filter(|it| !it.is_busy);
@@ -523,9 +518,7 @@ impl RangeScheduler {
 
     /// Notes the end of a request.
     pub fn ended(&mut self, id: u64, end: RangeEnd, now: Duration) {
-        if self.is_probe(id)
-            && let Some(Probe { sender, referral, .. }) = self.probe.take()
-        {
+        if let Some(Probe { sender, referral, .. }) = self.probe.take_if(|it| it.request == Some(id)) {
             self.failed.extend((end == RangeEnd::Failed).then_some(referral.parent));
             return self.follow(sender, referral, None, now);
         }
@@ -541,9 +534,7 @@ impl RangeScheduler {
                 source.available = source.available.max(available);
                 let is_first = !std::mem::replace(&mut self.was_referred, true);
                 if is_first && has_sample && source.rate > 0.0 && self.parent == Some(pending.source) {
-                    let allowed = Duration::from_secs_f64(2.0 * FIRST_RANGE as f64 / source.rate.max(1.0));
-                    self.probe =
-                        Some(Probe { sender: pending.source, referral, request: None, allowed, deadline: None });
+                    self.probe = Some(Probe { sender: pending.source, referral, request: None, answered: None });
                 } else if self.probe.as_ref().is_some_and(|it| it.sender == pending.source) {
                     source.rests_until = now + EMPTY_REST;
                 } else {
@@ -556,7 +547,7 @@ impl RangeScheduler {
                 self.failed.insert(pending.source);
                 // The named site may be the only source that is left.
                 if let Some(probe) = self.probe.take_if(|it| it.sender == pending.source) {
-                    self.cancelled.extend(probe.request.map(|(id, _)| id));
+                    self.cancelled.extend(probe.request);
                     self.add_source(probe.referral.parent, now);
                 }
                 if self.parent == Some(pending.source) {

@@ -8,7 +8,7 @@
 //! Referrals begin with a trial. The sender first holds the surplus requests back for a moment: if the remaining receivers
 //! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and their measured
 //! uploads are below half of their share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
-//! So it does if half of the receivers stay, because the named sites have failed their probes.
+//! So it does if most of the named sites fail the receivers' probes.
 //!
 //! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
 //! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
@@ -255,8 +255,9 @@ struct Trial {
     receivers: usize,
     /// The bytes by which all receivers have advanced.
     progress: u64,
-    /// The referred receivers that have insisted on this sender instead.
-    stayers: BTreeSet<NodeKey>,
+    /// The transfers that have probed a named site, and those of them that have then insisted on this sender.
+    probes: BTreeSet<(Digest, NodeKey)>,
+    failed_probes: BTreeSet<(Digest, NodeKey)>,
     /// The periods in which a receiver got well over its earlier share.
     faster_periods: u32,
     /// The periods in which a few receivers did not fill the upload, and the highest rate of one receiver in those.
@@ -371,7 +372,13 @@ impl UploadSlots {
         let elapsed = now.saturating_sub(receiver.seen);
         if let Some(trial) = &mut self.trial {
             trial.progress = trial.progress.saturating_add(progress.saturating_sub(receiver.furthest));
-            trial.stayers.extend((insists && parent.is_none() && receiver.parent.is_some()).then_some(peer));
+            if insists && parent.is_some() && now < trial.start + RECENT {
+                // No gain can show while receivers probe.
+                trial.periods = 0;
+                trial.probes.insert((blob.1, peer));
+            } else if insists && parent.is_none() && trial.probes.contains(&(blob.1, peer)) {
+                trial.failed_probes.insert((blob.1, peer));
+            }
         }
         receiver.furthest = receiver.furthest.max(progress);
         if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
@@ -472,7 +479,7 @@ impl UploadSlots {
         let uploads = self.swarms.values().flat_map(|swarm| swarm.receivers.values()).map(|it| it.upload);
         let is_thin = uploads.filter(|it| (1..u64::MAX).contains(it)).max().is_some_and(|it| (it as f64) < share / 2.0);
         let is_due = trial.periods >= SWARM_TRIAL.start;
-        let is_declined = 2 * trial.stayers.len() >= trial.receivers;
+        let is_declined = 2 * trial.failed_probes.len() > trial.probes.len().max(trial.receivers / 2);
         if is_idle && now < trial.start + 2 * MAX_HOLD || is_declined || is_due && is_thin && !has_gained {
             self.paused_until = (now + self.pause, 2 * trial.receivers);
             (self.limit, self.trial, self.pause) = (None, None, CAPACITY_LASTS.min(2 * self.pause));
