@@ -476,6 +476,14 @@ mod tests {
     }
 
     #[test]
+    fn probes_cost_a_short_chain_little() {
+        for seed in 0..4 {
+            let report = Swarm { sites: 6, layers: vec![12 << 20], ..Swarm::equal_links() }.run(seed);
+            assert!(report.last <= 1.4 && report.origin_copies <= 1.25, "seed {seed}: {report}");
+        }
+    }
+
+    #[test]
     fn dips_in_the_rate_of_senders_do_not_break_a_chain_up() {
         for seed in 0..4 {
             let report = Swarm { dips_every: Some(10), ..Swarm::equal_links() }.run(seed);

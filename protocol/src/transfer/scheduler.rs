@@ -4,7 +4,7 @@
 //! a window behind the first missing byte, which bounds the memory for reordering. Only one source, the parent, is asked
 //! for bytes that have not reached it yet. Otherwise receivers would wait for each other.
 //!
-//! A receiver that is referred in mid-transfer keeps the sender until the named site has passed a [`Probe`].
+//! A receiver that is referred in mid-transfer keeps the sender until the named site has passed a [`ParentProbe`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -56,6 +56,9 @@ const STARVED: Duration = Duration::from_secs(8);
 /// The first and the longest time for which a receiver insists. It doubles whenever referrals lead nowhere.
 const INSIST: Duration = Duration::from_secs(2);
 const MAX_INSIST: Duration = Duration::from_secs(60);
+
+/// The sender's pause when a probe begins. A fast site passes in it, and the sender then sends no byte twice.
+const PROBE_REST: Duration = Duration::from_millis(250);
 
 /// A probe fails once the sender has delivered this much beside it, and it has had this time for its slow start.
 const PROBE_BEATEN: u64 = 3 * FIRST_RANGE;
@@ -111,7 +114,7 @@ struct Pending {
 /// The test of a site that a sender has named: it repeats bytes that have arrived already, since it has no others while the
 /// sender serves both. A third of the sender's rate passes, because both share this site's line.
 #[derive(Debug)]
-struct Probe {
+struct ParentProbe {
     sender: NodeKey,
     referral: Referral,
     /// Its request, once it is sent.
@@ -187,7 +190,7 @@ pub struct RangeScheduler {
     advanced: Duration,
     insists_until: Duration,
     next_insist: Duration,
-    probe: Option<Probe>,
+    probe: Option<ParentProbe>,
     was_referred: bool,
 }
 
@@ -518,7 +521,7 @@ impl RangeScheduler {
 
     /// Notes the end of a request.
     pub fn ended(&mut self, id: u64, end: RangeEnd, now: Duration) {
-        if let Some(Probe { sender, referral, .. }) = self.probe.take_if(|it| it.request == Some(id)) {
+        if let Some(ParentProbe { sender, referral, .. }) = self.probe.take_if(|it| it.request == Some(id)) {
             self.failed.extend((end == RangeEnd::Failed).then_some(referral.parent));
             return self.follow(sender, referral, None, now);
         }
@@ -534,9 +537,10 @@ impl RangeScheduler {
                 source.available = source.available.max(available);
                 let is_first = !std::mem::replace(&mut self.was_referred, true);
                 if is_first && has_sample && source.rate > 0.0 && self.parent == Some(pending.source) {
-                    self.probe = Some(Probe { sender: pending.source, referral, request: None, answered: None });
+                    source.rests_until = now + PROBE_REST;
+                    self.probe = Some(ParentProbe { sender: pending.source, referral, request: None, answered: None });
                 } else if self.probe.as_ref().is_some_and(|it| it.sender == pending.source) {
-                    source.rests_until = now + EMPTY_REST;
+                    source.rests_until = source.rests_until.max(now + EMPTY_REST);
                 } else {
                     self.follow(pending.source, referral, pending.parent, now);
                 }
