@@ -138,12 +138,12 @@ impl Transfers {
         let chosen = if is_agreed && self.recipes(&target, format).len() >= MAX_VARIANTS {
             Err(NoDelta::NoRoom)
         } else if is_agreed {
-            Some(candidates).filter(|bases| tags(bases) == request.bases).zip(Some(0)).ok_or(NoDelta::NoBase)
+            Some(candidates).filter(|bases| tags(bases) == request.bases).zip(Some(None)).ok_or(NoDelta::NoBase)
         } else {
             self.choose_bases(&target, format, candidates, request.rate).await
         };
         match chosen {
-            Ok((_, percent)) if matches!(format, Format::V3(asked) if asked < percent) => {
+            Ok((_, Some(percent))) if matches!(format, Format::V3(asked) if asked < percent) => {
                 Ok(Err(Reply::Needs(percent)))
             }
             Ok((bases, _)) => match self.open_recipe(&target, format, &bases, root, Stage::Making).await {

@@ -41,14 +41,14 @@ const PROBES: u64 = 16;
 
 impl Transfers {
     /// The bases of a stored layer for a receiver at this rate; none if it only gains from compression. With them
-    /// comes this site's result of [`choose`].
+    /// comes this site's result of [`choose`], unless the recipe is begun already.
     pub(super) async fn choose_bases(
         &self,
         target: &Target,
         format: Format,
         candidates: Vec<Base>,
         rate: u64,
-    ) -> Result<(Vec<Base>, u8), NoDelta> {
+    ) -> Result<(Vec<Base>, Option<u8>), NoDelta> {
         let (size, backlog, speed) = (target.size, self.0.deltas.recipes.backlog(target), self.codec_speed());
         let (is_gzip, is_compressible) = self.probe(&target.digest).await.ok_or(NoDelta::Unreadable)?;
         let mut cause = if candidates.is_empty() { NoDelta::NoBase } else { NoDelta::Unrelated };
@@ -78,7 +78,7 @@ impl Transfers {
         ];
         for (bases, share) in options.into_iter().flatten() {
             let is_begun = self.recipes(target, format).iter().any(|(known, _)| *known == bases);
-            match if is_begun { Ok(0) } else { choice(&bases, share, backlog) } {
+            match if is_begun { Ok(None) } else { choice(&bases, share, backlog).map(Some) } {
                 Ok(percent) => return Ok((bases, percent)),
                 Err(reason) => cause = reason,
             }
