@@ -25,7 +25,7 @@ impl Transfers {
         let Some(scope) = wanted.project else { return false };
         let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Blob));
         trail.forget();
-        let mut sites = self.sites_to_ask(member, &wanted, scope, None, &trail).await.into_iter();
+        let mut sites = self.sites_to_ask(member, &wanted, scope, None, &trail).await.ranked.into_iter();
         let ((answers, mut answered), asked) = (mpsc::channel(ASKED), Arc::<[Digest]>::from(blobs.as_slice()));
         let mut waiting = 0_usize;
         while !blobs.is_empty() && (waiting > 0 || sites.len() > 0) {

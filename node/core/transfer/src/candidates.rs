@@ -10,6 +10,7 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
 use crate::background::is_authority;
+use crate::traffic::TrafficLink;
 use crate::{DownloadPace, SourceGround, SourceReply, TransferTrail, Transfers, WantedContent};
 
 /// Most sites asked for one blob.
@@ -37,8 +38,16 @@ fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKe
     }
 }
 
+/// The sites to ask for content.
+pub(super) struct Candidates {
+    /// The best first, and metered sites and suspects last.
+    pub(super) ranked: Vec<NodeKey>,
+    /// Those that are worth a poll once a source is found. A poll may cost a new link.
+    pub(super) further: BTreeSet<NodeKey>,
+}
+
 impl Transfers {
-    /// The sites to ask, best first, and metered sites and suspects last. `trail` gets the reason for each, and the sites that are passed over.
+    /// `trail` gets the reason for each, and the sites that are passed over.
     pub(super) async fn sites_to_ask(
         &self,
         member: &MeshMember,
@@ -46,7 +55,7 @@ impl Transfers {
         scope: ScopeId,
         pace: Option<&dyn DownloadPace>,
         trail: &TransferTrail,
-    ) -> Vec<NodeKey> {
+    ) -> Candidates {
         let known = member.candidates(scope, wanted.image.into_iter().chain([wanted.digest]).collect()).await;
         let pushers = match &wanted.image {
             Some(image) => self.said(scope, &wanted.repository, image).unwrap_or_default().authors,
@@ -79,10 +88,16 @@ impl Transfers {
         let is_leaf = neighbours.values().any(|(_, role)| *role == Role::Hub);
         let hints = known.iter().filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
         let likely: BTreeSet<&NodeKey> = hints.chain(&keepers).collect();
+        let role = |peer: &NodeKey| neighbours.get(peer).map(|(_, role)| *role);
+        // Another shop that has not announced the image seldom has it. A policy's download prefers its region all the same.
+        let is_unlikely = |peer: &NodeKey| {
+            let is_near = role(peer) == Some(Role::Hub) || self.link_to(peer) == TrafficLink::Lan;
+            is_leaf && pace.is_none() && !is_near && !likely.contains(peer)
+        };
         candidates.sort_by_cached_key(|peer| {
-            let role = neighbours.get(peer).map(|(_, role)| *role);
             // A leaf uses the links that it has. A hub has too many leaves to ask them without a reason.
-            (!likely.contains(peer) && (role == Some(Role::Leaf) || self.is_metered(peer)), is_leaf && role.is_none())
+            let is_costly = !likely.contains(peer) && (role(peer) == Some(Role::Leaf) || self.is_metered(peer));
+            (is_costly, is_leaf && role(peer).is_none(), is_unlikely(peer))
         });
         for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
             consider(peer, SourceReply::Away);
@@ -100,7 +115,8 @@ impl Transfers {
         for peer in &candidates {
             consider(peer, if is_suspect(peer) { SourceReply::Suspected } else { SourceReply::NotAsked });
         }
-        candidates
+        let is_further = |peer: &&NodeKey| role(peer).map_or(!is_leaf, |role| role != Role::Leaf) && !is_unlikely(peer);
+        Candidates { further: candidates.iter().filter(is_further).copied().collect(), ranked: candidates }
     }
 
     /// For a download that can wait: the preferred site, then some of this region, then the others in their order.

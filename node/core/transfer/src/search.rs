@@ -15,7 +15,7 @@ use protocol::transfer::SMALL_BLOB;
 use site::some;
 use tokio::sync::mpsc;
 
-use crate::candidates::ASKED;
+use crate::candidates::{ASKED, Candidates};
 use crate::peers::{FirstRange, Found, Peers, Search};
 use crate::request::PeerSource;
 use crate::{SourceError, SourceReply, Transfers};
@@ -114,7 +114,8 @@ impl Peers {
     pub(super) async fn search(&self, search: &Search<'_>, may_order: bool) -> Result<Found, SourceError> {
         let (Search { wanted, project, request, trail }, pace) = (search, self.throttle.pace());
         let (clock, name) = (&self.fetch.0.parts.clock, |site: &NodeKey| self.fetch.0.parts.site.name_of(site));
-        let mut candidates = self.fetch.sites_to_ask(&self.member, wanted, *project, pace.as_deref(), trail).await;
+        let Candidates { ranked: mut candidates, further } =
+            self.fetch.sites_to_ask(&self.member, wanted, *project, pace.as_deref(), trail).await;
         let was_cut_off = !self.history().cut_off.is_empty();
         let former: Vec<NodeKey> =
             self.history().cut_off.iter().copied().filter(|it| !candidates.contains(it)).collect();
@@ -171,11 +172,7 @@ impl Peers {
                                 return Ok(between);
                             }
                             let others = candidates.iter().copied().filter(|it| *it != site && !lacking.contains(it));
-                            // Further sources are not worth a request to each leaf, or a dial by one.
-                            let others = others.filter(|it| {
-                                !has_role(it, Role::Leaf) && (!is_leaf || neighbours.contains_key(it))
-                            });
-                            return Ok(Found { others: others.collect(), ..found });
+                            return Ok(Found { others: others.filter(|it| further.contains(it)).collect(), ..found });
                         }
                         Err(SourceError::Absent(_)) => lacking.push(site),
                         Err(SourceError::Broken(why)) => failure = Some(why),
