@@ -12,7 +12,7 @@ use model::PlacementRules;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde_json::json;
-use storage::meta::{ArtifactOrder, ListingRange};
+use storage::meta::{ArtifactOrder, ListingRange, MetaError};
 
 use super::fingerprint;
 use crate::Placement;
@@ -24,6 +24,9 @@ const RECENT: usize = 16;
 /// A smaller repository is read whole, and so is one that needs a larger set.
 const MIN_IMAGES: u64 = 128;
 const MAX_IMAGES: usize = 512;
+
+/// Most reads of a working set while pushes change the repository during each.
+const MAX_READS: usize = 4;
 
 /// The totals of some manifests.
 #[derive(Clone, Copy, Debug, Default)]
@@ -143,13 +146,20 @@ impl Placement {
         name: &RepositoryName,
         changed: Option<&BTreeSet<Digest>>,
     ) -> Result<(RepositoryInventory, Totals), ArtifactError> {
-        let last = self.sync.working_sets.lock().remove(name);
-        let partial = match last.zip(changed) {
-            Some((last, changed)) => {
-                self.read_working_set((all_rules, rules), name, &last, changed).await?.zip(Some(last.rest))
+        let (last, mut partial) = (self.sync.working_sets.lock().remove(name), None);
+        if let Some((last, changed)) = last.zip(changed) {
+            let counts = || Ok::<_, MetaError>(self.store.meta().repository(name)?.map(|it| (it.manifests, it.tags)));
+            for _ in 0..MAX_READS {
+                let before = counts()?;
+                partial = self.read_working_set((all_rules, rules), name, &last, changed).await?.zip(Some(last.rest));
+                if partial.is_some() || counts()? == before {
+                    break;
+                }
             }
-            None => None,
-        };
+            if partial.is_none() {
+                tracing::debug!(repository = %name, "a change needs a comparison of the whole repository");
+            }
+        }
         let (found, rest) = match partial {
             Some(partial) => partial,
             None => (self.inventory(all_rules, name).await?, Totals::default()),
@@ -189,8 +199,6 @@ impl Placement {
         // A changed manifest of the rest counts twice here, and so does a tag that has left the rest.
         let counted = (last.rest.listed + found.listed.len() as u64, last.rest.tags + found.tags);
         if counted != (row.artifacts, row.tags) || !last.holds(rules, &found.images, self.clock.now()) {
-            let all = (row.artifacts, row.tags);
-            tracing::debug!(repository = %name, ?counted, ?all, "a change needs a comparison of the whole repository");
             return Ok(None);
         }
         // A manifest that has come or gone can change the role of its relatives.
