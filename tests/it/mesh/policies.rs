@@ -261,6 +261,26 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
 }
 
 #[test]
+fn holders_and_the_matrix_do_not_ask_a_site_that_has_reported_the_image() {
+    let hub = TestNode::with(setup(None));
+    let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    for node in [&hub, &shop] {
+        wait::until("level 2", SOON, || (ask(node, "mesh|status")["level"] != 1).then_some(()));
+    }
+    push_image(&hub.admin(), Some("v1"), "1", |_| {});
+    ask(&hub, "replication|policy|create|releases|--to|shop");
+    let get = |route: &str| hub.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json();
+    wait::until("the report", SOON, || get("site-list?site=shop")["sites"][0]["report"].is_object().then_some(()));
+    wait::until("the image", SOON, || (get("rollouts")["rollouts"][0]["stored"] == 1).then_some(()));
+    // A paused site answers no request.
+    shop.pause();
+    assert_eq!(get("placement/matrix?site=shop")["images"][0]["cells"][0]["held"], "whole");
+    let holders = ask(&hub, "mesh|image|library/app:v1");
+    assert!(holders["complete"].as_array().unwrap().contains(&json!("shop")), "{holders}");
+    shop.resume();
+}
+
+#[test]
 fn the_first_site_gets_a_region_by_the_root_key() {
     let mut hq = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hq, "shop", &["--authority"]))));

@@ -1,4 +1,4 @@
-//! Queries each site for whether it holds a complete image.
+//! The sites that hold a complete image, by their reports or else by their answers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
 use site::some;
 
-use crate::Placement;
 use crate::part_survey::PartQuery;
+use crate::{Placement, Reach};
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl Placement {
             missing = format!("{missing} ({count} found damaged here)");
         }
         let Some(turn) = turn else { return Ok(format!("{missing}: other sites are asked")) };
-        let holders = self.holders(image, turn).await?;
+        let holders = self.holders(image, Reach::All, turn).await?;
         let list = |names: &[String]| some(names.iter().map(String::as_str));
         Ok(match (&*holders.complete, &*holders.silent) {
             ([], []) => format!("{missing}, and no site has the complete image"),
@@ -168,9 +168,14 @@ impl Placement {
         })
     }
 
-    /// Asks every site that may hold an image whether it does. `turn` is held until all have responded, even if the
-    /// caller disconnects.
-    pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ArtifactError> {
+    /// Asks the sites that may hold an image; without [`Reach::All`], only those that have not reported it as stored. `turn`
+    /// is held until all have responded, even if the caller disconnects.
+    pub async fn holders(
+        &self,
+        image: &ReadableImage,
+        reach: Reach,
+        turn: WorkSlot,
+    ) -> Result<ImageHolders, ArtifactError> {
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
         let view = self.content.placement_view().await;
         let evaluated =
@@ -178,6 +183,18 @@ impl Placement {
         let mut sites = vec![holder(self.site.name(), Some(evaluated(view.me(), &here)), None)];
         let (roster, mut peers) = (self.site.records().present(), self.site_overviews().await);
         peers.retain(|node, site| !site.here && roster.may_hold(node, &scope));
+        if let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())
+            && reach != Reach::All
+            && forbidden.is_none()
+            && self.site.administers()
+        {
+            let (reports, all) = (self.live_reports(&view, &peers).await, vec![true; parts.all.len()]);
+            let is_reported = |peer: &NodeKey, _: &mut _| {
+                reports.confirms(peer, (&view, scope, &view.rules_at(peer, &project, name.path())), (&name, &digest))
+            };
+            let reported = peers.extract_if(.., is_reported);
+            sites.extend(reported.map(|(peer, site)| holder(site.site, Some(evaluated(&peer, &all)), None)));
+        }
         let (this, asked) = (self.clone(), peers.keys().copied().collect());
         let query = PartQuery::new([(scope, parts.all.clone())].into());
         let survey = self.scope.run("holders of an image", async move {

@@ -71,7 +71,7 @@ struct MatrixPage<'a> {
     sites: Vec<&'a PlacedSite>,
     ledger: PartLedger,
     reports: LastReports,
-    /// Each row with the parts of each cell; none where the site may not hold the project.
+    /// Each row with the parts to ask for in each cell; none where the cell's state is known.
     rows: Vec<(MatrixImage, Vec<Option<Vec<PartId>>>)>,
     /// The cursor after the last row.
     last: Option<String>,
@@ -145,12 +145,15 @@ impl MatrixPage<'_> {
                         refusal.filter(|it| it.kind != RefusalKind::Unchecked).map(|it| (platforms.clone(), it.reason)),
                     );
                 }
-                parts.push(forms.get(&platforms).filter(|_| invited.contains(&site.key)).cloned());
+                let form = forms.get(&platforms).filter(|_| invited.contains(&site.key));
+                let is_reported = form.is_some_and(|it| self.ledger.platform_warning(it).is_none())
+                    && self.reports.confirms(&site.key, (view, project.scope, &rules), (name, &image.digest));
+                parts.push(form.filter(|_| !is_reported).cloned());
                 cells.push(MatrixCell {
                     wanted_by: rules.iter().map(|rule| rule.policy().name.clone()).collect(),
                     depends_on_pulls: !rules.is_empty() && rules.iter().all(|rule| rule.depends_on_pulls()),
                     forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
-                    held: HeldState::Lacks,
+                    held: if is_reported { HeldState::Whole } else { HeldState::Lacks },
                     refusal: refusals.get(&platforms).cloned(),
                     last_known: rules.iter().find_map(|rule| {
                         let report = self.reports.image(&site.key, (view, project.scope, *rule), &sought)?;
@@ -200,8 +203,8 @@ impl MatrixPage<'_> {
 }
 
 impl Placement {
-    /// A page of the images that policies select, disabled ones too, with a page of the sites. Each of those sites is
-    /// asked what it holds.
+    /// A page of the images that policies select, disabled ones too, with a page of the sites. A site is asked only
+    /// for the images that its report does not name as stored.
     ///
     /// # Errors
     /// `ArtifactError::Directory` for a selector or a cursor that can't be read.
@@ -213,7 +216,7 @@ impl Placement {
         let view = self.content.placement_view().await;
         let selected = selected_sites(&view, query.site)?;
         let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
-        let reports = self.known_reports(&view).await;
+        let reports = self.live_reports(&view, &self.site_overviews().await).await;
         let mut page = MatrixPage {
             view: &view,
             query,
@@ -230,11 +233,12 @@ impl Placement {
             let column = sites.iter().position(|site| site.key == *key);
             ledger.union(rows.iter().filter_map(|(_, parts)| parts.get(column?)?.as_ref()))
         };
-        let held = ledger.ask(self, sites.iter().map(|site| site.key).collect(), question).await?;
+        let asked = sites.iter().map(|site| site.key).filter(|site| !question(site).is_empty());
+        let held = ledger.ask(self, asked.collect(), question).await?;
         let mut images = Vec::new();
         for (mut row, parts) in rows {
             for ((cell, parts), site) in row.cells.iter_mut().zip(parts).zip(&sites) {
-                cell.held = parts.map_or(HeldState::Lacks, |parts| ledger.state(&parts, held.get(&site.key)));
+                cell.held = parts.map_or(cell.held, |parts| ledger.state(&parts, held.get(&site.key)));
                 cell.last_known = cell.last_known.filter(|_| cell.held == HeldState::Away);
             }
             images.push(row);

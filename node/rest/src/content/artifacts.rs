@@ -288,7 +288,7 @@ pub(crate) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&with_scans(req, req.project()?, vec![found]).await?.pop())
 }
 
-/// Lists the sites that hold a whole artifact. It requires a login, since it names sites and queries each of them.
+/// Lists the sites that hold a whole artifact. It requires a login, since it names and queries sites.
 pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
     req.logged_in()?;
     let [project, path] = ["project_name", "repository_name"].map(|part| req.matched.param(part).unwrap_or_default());
@@ -298,7 +298,7 @@ pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference);
     let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
     let turn = crate::forwarding::turn_to_ask_all(req.call).await?;
-    let mut holders = services.placement.holders(&image, turn).await?;
+    let mut holders = services.placement.holders(&image, placement::Reach::Unreported, turn).await?;
     if let Ok(permit) = req.call.authorizer().permit_administration(&req.call.principal) {
         holders.sites.extend(services.placement.sites_without_right(&permit, &image).await);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api_types::live::ChangeTopic;
 use api_types::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State};
+use api_types::sites::SiteOverview;
 use content::{ArtifactError, PlacementView};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
@@ -164,6 +165,8 @@ pub(crate) struct LastReports {
     changed: BTreeSet<NodeKey>,
     /// The reports that cover all policies, sites and images that this site knows now.
     pub(super) current: BTreeSet<(NodeKey, PolicyKey)>,
+    /// The other sites that are online, and report each change.
+    live: BTreeSet<NodeKey>,
 }
 
 impl LastReports {
@@ -203,6 +206,23 @@ impl LastReports {
     pub(super) fn replace(&mut self, site: NodeKey, key: PolicyKey, report: LastReport) {
         self.sites.entry(site).or_default().insert(key, report);
         self.changed.insert(site);
+    }
+
+    /// Whether a site need not be asked for an image: its current reports on all these rules name it as stored.
+    pub(crate) fn confirms(
+        &self,
+        site: &NodeKey,
+        (view, project, rules): (&PlacementView, ScopeId, &[&PlacementRule]),
+        (name, digest): (&RepositoryName, &Digest),
+    ) -> bool {
+        let hash = StoredImages::hash(name, digest);
+        let names = |rule: &&PlacementRule| {
+            let key = (scope_of(view, project, rule), rule.policy().id);
+            let last = self.on(site, &key, rule).filter(|_| self.current.contains(&(*site, key)));
+            last.and_then(|it| it.stored.as_ref())
+                .is_some_and(|it| it.hashes.contains(&hash) && !it.refused.contains(&hash))
+        };
+        self.live.contains(site) && !rules.is_empty() && rules.iter().all(names)
     }
 
     /// A site's last report on a rule, as far as it concerns an image that the rule wants there.
@@ -291,6 +311,18 @@ impl Placement {
         bases.retain(|(site, key), basis| is_caught_up && reports.get(site, key).is_some_and(|it| it.basis == *basis));
         reports.current = bases.into_keys().collect();
         reports
+    }
+
+    /// The same, ready for [`LastReports::confirms`].
+    pub(crate) async fn live_reports(
+        &self,
+        view: &PlacementView,
+        sites: &BTreeMap<NodeKey, SiteOverview>,
+    ) -> LastReports {
+        let (reports, received) = (self.known_reports(view).await, self.received_reports());
+        let is_live = |key: &&NodeKey| sites.get(key).is_some_and(|it| !it.here && it.is_online());
+        let reporting = received.iter().filter_map(|(key, report)| report.is_reporting().then_some(key));
+        LastReports { live: reporting.filter(is_live).copied().collect(), ..reports }
     }
 
     /// Stores the reports that have changed, without those on deleted policies. Returns whether that worked.
