@@ -1,4 +1,4 @@
-//! Deleted projects, and deleted images that a site still holds.
+//! Deleted projects, and the images in a site's recycle bin.
 
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::JsonSchema;
 pub struct DeletedContent {
     /// Those with unseen pushes first, then the newest.
     pub projects: Vec<DeletedProject>,
-    /// The manifests on hold at this site, newest first. The parts of a listed index are left out.
+    /// The manifests in this site's recycle bin, newest first. The parts of a listed index are left out.
     pub images: Vec<ImageOnHold>,
     /// Whether a list was cut at the limit.
     pub more: bool,
@@ -71,12 +71,12 @@ pub struct ImageOnHold {
     pub deleted: Option<ChangeOrigin>,
     /// The ID of its project, if that is deleted.
     pub deleted_project: Option<String>,
-    /// The time when the hold ends, in milliseconds since 1970.
+    /// The time when it leaves the recycle bin, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub until: Timestamp,
 }
 
-/// The amount of deleted content that a site holds.
+/// The amount of content in a site's recycle bin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldTotals {
     pub manifests: u64,
@@ -84,14 +84,14 @@ pub struct HoldTotals {
     pub bytes: u64,
     /// Whether counting the bytes stopped at its limit.
     pub more: bool,
-    /// The time when the first hold ends, in milliseconds since 1970.
+    /// The time when the first manifest expires, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub next_end: Option<Timestamp>,
-    /// Set for one hold period after a nearly full disk ended holds early.
+    /// Set for `gc.delete_hold` after a nearly full disk took manifests early.
     pub ended_early: Option<HoldsEndedEarly>,
 }
 
-/// Holds that a nearly full disk ended.
+/// Manifests that a nearly full disk took from the recycle bin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldsEndedEarly {
     pub manifests: u64,

@@ -68,7 +68,7 @@ pub struct NodeStatus {
     pub contested_ids: Vec<String>,
     /// Projects that were created at two disconnected sites and need a decision, each with advice.
     pub made_twice: Vec<String>,
-    /// Deleted content that this site holds.
+    /// The content of this site's recycle bin.
     #[serde(default)]
     pub held: HoldTotals,
     /// Projects that were deleted with pushes that the deleting site had not seen.
@@ -375,10 +375,10 @@ pub struct GcReport {
     /// Untagged manifests deleted.
     #[serde(default)]
     pub untagged: u64,
-    /// Deleted manifests whose holds ended.
+    /// Manifests that left the recycle bin.
     #[serde(default)]
     pub released: u64,
-    /// Deleted content that is still on hold.
+    /// The content that stays in the recycle bin.
     #[serde(default)]
     pub held: HoldTotals,
     #[serde(default)]

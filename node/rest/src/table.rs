@@ -371,10 +371,10 @@ const LISTED: &[Route] = routes! { |req|
         post(Effect::Change, "/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
             .takes(of::<VersionReq>, &["repository"]).with(&[Param::text("deleted_project", Names::Nothing)]).gives(of::<ChosenManifest>);
     "listDeleted" => node::list_deleted(req).await,
-        get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the deleted images that this site holds.")
+        get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the images in this site's recycle bin.")
             .with(&[Param::text("project", Names::Project), Param::number("limit", Names::Nothing)]).gives(of::<DeletedContent>).list_queries();
     "releaseDeleted" => node::release_deleted(req).await,
-        post(Effect::Maintenance, "/mesh/node/deleted/release", "mesh", Administrator, "Ends this site's holds on deleted images.")
+        post(Effect::Maintenance, "/mesh/node/deleted/release", "mesh", Administrator, "Empties this site's recycle bin.")
             .with(&[Param::text("project", Names::Project)]).gives(of::<GcReport>);
     "verifyAudit" => node::verify_audit(req).await,
         post(Effect::Query, "/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
