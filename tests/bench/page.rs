@@ -57,13 +57,19 @@ impl Page {
     }
 }
 
-/// Drops the columns with our own targets and their verdicts, which say nothing to a user.
+/// Drops the columns with our own targets and their verdicts, which say nothing to a user. A case is named once.
 fn without_bars(section: &str) -> String {
-    let line = |line: &str| match Vec::from_iter(line.split('|'))[..] {
-        ["", what, figure, _, value, _, ""] => format!("|{what}|{figure}|{value}|\n"),
-        _ => format!("{line}\n"),
-    };
-    section.lines().map(line).collect()
+    let (mut text, mut last) = (String::new(), "");
+    for line in section.lines() {
+        text += &match Vec::from_iter(line.split('|'))[..] {
+            ["", what, figure, _, value, _, ""] => {
+                let what = if std::mem::replace(&mut last, what) == what { " " } else { what };
+                format!("|{what}|{figure}|{value}|\n")
+            }
+            _ => format!("{line}\n"),
+        };
+    }
+    text
 }
 
 fn git(arguments: &[&str]) -> io::Result<String> {
@@ -90,8 +96,8 @@ mod tests {
     #[test]
     fn the_page_has_figures_without_bars() {
         let others = "text\n| a | b | c | d | e | f | g | h |\n";
-        let section = format!("{others}| a | rate | ≥ 1 | 0.9 | **not met** |\n");
-        assert_eq!(without_bars(&section), format!("{others}| a | rate | 0.9 |\n"));
+        let section = format!("{others}| a | rate | ≥ 1 | 0.9 | **not met** |\n| a | time | – | 2 | – |\n");
+        assert_eq!(without_bars(&section), format!("{others}| a | rate | 0.9 |\n| | time | 2 |\n"));
     }
 
     #[test]
