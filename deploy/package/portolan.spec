@@ -36,4 +36,7 @@ if [ "$1" = 0 ]; then after_removal; fi
 /usr/bin/portolan
 /usr/lib/systemd/system/portolan.service
 /usr/share/portolan
-/usr/share/doc/portolan
+%dir /usr/share/doc/portolan
+/usr/share/doc/portolan/sbom.cdx.json
+%license /usr/share/doc/portolan/LICENSE
+%license /usr/share/doc/portolan/THIRD-PARTY-LICENSES

@@ -44,8 +44,8 @@ create_user() {
 # At the next start systemd moves the directories out of /var/lib/private, which fails if a disk is mounted there.
 keep_private_mounts() {
     [ -L /var/lib/portolan ] || return 0
-    mounts=$(grep -hosE "${private%/*}(/portolan[^[:space:]]*|/?([[:space:]]|$))" /proc/mounts /etc/fstab /etc/systemd/system/*.mount |
-        xargs -n 1 | sort -u | xargs)
+    mounts=$(grep -hsv '^[[:space:]]*[#;]' /proc/mounts /etc/fstab /etc/systemd/system/*.mount |
+        grep -oE "${private%/*}(/portolan[^[:space:]]*|/?([[:space:]]|$))" | xargs -n 1 | sort -u | xargs)
     [ -n "$mounts" ] || return 0
     mkdir -p "${private_mounts%/*}"
     printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nDynamicUser=yes\nExecPaths=-%s\n' $private $private >$private_mounts

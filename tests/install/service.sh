@@ -139,7 +139,7 @@ for mount in : 'mount --bind /var/lib/private/portolan-backups /var/lib/private/
     ready
     login 5000 "$PASSWORD"
     push 127.0.0.1:5000/library/old
-    inside "cd /usr/share/portolan; $(block deploy/README.md 'systemd-creds encrypt' | sed '/has-tpm2/d; s/--with-key=tpm2//
+    inside "cd /usr/share/portolan; $(block deploy/README.md 'systemd-creds encrypt' | sed '/has-tpm2/d; s/--with-key=tpm2//; s/runuser -u portolan --//
         /^portolan --data/i until portolan status; do sleep 0.1; done')"
     inside "portolan job run backup --wait; systemctl stop portolan; $mount; systemctl start portolan"
     ready
