@@ -166,7 +166,10 @@ fn directory(facts: &Facts) -> Check {
 fn owner(facts: &Facts) -> Check {
     let name = "data owner";
     match facts.directory {
-        Directory::Present { owner, .. } if owner == facts.user => Check::ok(name, format!("user {owner}")),
+        // Root administers a service that runs as the owner.
+        Directory::Present { owner, .. } if owner == facts.user || facts.user == 0 && facts.node.is_ok() => {
+            Check::ok(name, format!("user {owner}"))
+        }
         Directory::Present { owner, .. } => {
             let cause = format!("user {owner}; this command runs as user {}", facts.user);
             let fix = format!("start the node as user {owner}, as before (a service: systemctl start portolan)");

@@ -118,7 +118,8 @@ fn a_mesh_that_hangs_on_one_site() {
 fn the_data_directory() {
     assert_eq!(found(|f| f.directory = Directory::Missing), [("data directory", State::Warn)]);
     assert_eq!(found(|f| f.directory = Directory::NotDirectory), [("data directory", State::Fail)]);
-    assert_eq!(found(|f| f.user = 0), [("data owner", State::Warn)]);
+    assert_eq!(found(|f| f.user = 1001), [("data owner", State::Warn)]);
+    assert_eq!(found(|f| f.user = 0), []);
     let open = |f: &mut Facts| f.directory = Directory::Present { owner: 1000, mode: 0o755 };
     assert_eq!(found(open), [("data mode", State::Fail)]);
 }
