@@ -20,7 +20,8 @@ def first_site(world: World) -> tuple[Machine, images.Image, dict[str, str]]:
     first.run("portolan doctor").has("443").lacks(":5000")
     first.run("portolan user passwd admin", password="First-4711-start")
     first.type("user passwd", password=PASSWORD)
-    first.run("portolan project create shop && portolan project create payroll")
+    first.type_quoted("portolan project create shop")
+    first.run("portolan project create payroll")
     return first, image, {"portolan-join-1.…": first.type("mesh invite").pick(TOKEN)}
 
 
@@ -44,14 +45,17 @@ def two_sites(world: World) -> None:
     second.eventually("portolan artifact show library/app:1.2")
     for machine in (first, second, till):
         daemons.docker(machine)
-    images.load(first, "docker", f"{HQ}/shop/private:1")
+    images.load(first, "docker", f"{HQ}/shop/till:v1")
     first.run("portolan mirror setup docker")
     # The hooks serve other programs, and take seconds.
     first.run("rm -f /etc/ca-certificates/update.d/* && mkdir -p /usr/local/share/ca-certificates")
     first.type_block("update-ca-certificates")
     first.eventually("docker info")
-    first.run(f"docker login {HQ} -u admin && docker push {HQ}/shop/private:1", password=PASSWORD)
-    first.run(f"docker rmi {HQ}/shop/private:1 && docker pull {HQ}/shop/private:1")
+    first.type("docker login", password=PASSWORD)
+    first.type("docker push")
+    secret = first.type("robot create tills", fill={" pull": " pull 2>/dev/null"}).pick(r"\S+")
+    first.run(f"docker login {HQ} -u 'robot$shop+tills'", password=secret)
+    first.run(f"docker rmi {HQ}/shop/till:v1 && docker pull {HQ}/shop/till:v1")
     second.type_block("docker pull").has(image.digest)
     second.run(f"portolan artifact show {SHOP}/library/app:1.2").has(image.digest)
     second.run("portolan artifact show other.example.org/library/app:1.2", code=3)
