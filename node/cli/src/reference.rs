@@ -59,15 +59,16 @@ pub fn markdown() -> String {
     out
 }
 
-/// Writes a command, then its subcommands. Global flags appear only at the root.
+/// Writes a command, then its subcommands. Global flags and the ways to help appear only at the root.
 fn write_command(out: &mut String, command: &mut clap::Command, name: &str, root: bool) {
     let mut shown = command.clone();
     if !root {
         shown = shown.mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg });
     }
     let help = shown.render_help().to_string();
-    let help: Vec<_> = help.trim_end().lines().map(str::trim_end).collect();
-    let _ = write!(out, "\n### `{name}`\n```text\n{}\n```\n", help.join("\n"));
+    let is_shown = |line: &&str| root || !["  -h, --help ", "  help  "].iter().any(|it| line.starts_with(it));
+    let help = Vec::from_iter(help.lines().map(str::trim_end).filter(is_shown)).join("\n");
+    let _ = write!(out, "\n### `{name}`\n```text\n{}\n```\n", help.trim_end().trim_end_matches("\n\nOptions:"));
     for sub in command.get_subcommands_mut().filter(|sub| sub.get_name() != "help" && !sub.is_hide_set()) {
         let full = format!("{name} {}", sub.get_name());
         write_command(out, sub, &full, false);
