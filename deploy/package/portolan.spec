@@ -13,6 +13,10 @@ Requires(post,preun,postun): coreutils, findutils, grep
 %global __os_install_post %{nil}
 %global _build_id_links none
 
+# The licences are in a folder for documentation, and must not count as that: --excludedocs would drop them.
+%global __docdir_path %{nil}
+%global _docdir /usr/share/man
+
 %description
 %{portolan_summary}.
 
