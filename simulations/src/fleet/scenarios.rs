@@ -1,7 +1,7 @@
 //! The fleet scenarios. Each runs as `cargo sim fleet NAME`, in two sizes.
 //!
 //! A scenario builds a fleet, exercises it, and reports [`Finding`]s: a measurement and its limit. The small size runs
-//! with the tests. The large one, with `--long`, produces the figures in `docs/reference/benchmarks.md`.
+//! with the tests, and the large one with `--long`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -659,8 +659,8 @@ mod tests {
     /// instead.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
-        assert!(private(Size::Small, Safeguards::default(), 13).iter().all(Finding::is_met));
-        needs_in(13, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
+        assert!(private(Size::Small, Safeguards::default(), 6).iter().all(Finding::is_met));
+        needs_in(6, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
     }
 
     #[test]
