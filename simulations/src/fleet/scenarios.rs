@@ -659,8 +659,8 @@ mod tests {
     /// instead.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
-        assert!(private(Size::Small, Safeguards::default(), 6).iter().all(Finding::is_met));
-        needs_in(6, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
+        assert!(private(Size::Small, Safeguards::default(), 7).iter().all(Finding::is_met));
+        needs_in(7, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
     }
 
     #[test]

@@ -335,7 +335,9 @@ fn new_release_gets_its_room_from_the_recycle_bin() {
         in_step(&hub, &shop);
         image
     });
-    fill(&disk, 17 << 20);
+    fill(&disk, 18 << 20);
+    // The status replaces the node's cached reading of its free space.
+    drop(shop.cli(&["status"]));
     let release = push("v3");
     wait::until("the release", 2 * SOON, || stores(&shop, &release.layers[0]).then_some(()));
     assert_eq!(deleted.map(|image| stores(&shop, &image.layers[0])), [false, true], "only as much as it needs");
