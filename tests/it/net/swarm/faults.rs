@@ -105,8 +105,9 @@ impl Table {
 
     /// Lets a pull run up to an offset, and slows it again.
     fn advance(&self, pull: &mut Pull<'_>, offset: usize) {
-        // The last stretch is slower, so that little is in flight beyond the offset.
-        for (shape, end) in [(line(), offset.saturating_sub(MIB / 2)), (Shape { rate: 4_000_000, ..line() }, offset)] {
+        // The last stretch is slower, so that little is in flight beyond the offset. At full speed that is over a MiB.
+        let fast_end = offset.saturating_sub(MIB / 2).min(MIB);
+        for (shape, end) in [(line(), fast_end), (Shape { rate: 4_000_000, ..line() }, offset)] {
             self.source.host.link().shape(shape);
             pull.read_to(end).unwrap();
         }
