@@ -148,6 +148,7 @@ _REASONS = [
         "PUT /users/{user_id}",
         "PUT /users/{user_id}/cli_secret",
         "PUT /users/{user_id}/password",
+        "PUT /users/{user_id}/sysadmin",
     )),
 ]
 

@@ -74,14 +74,15 @@ impl Soak {
         wait::until("an answer to a push", SOON, || Some(put()).filter(|it| it.status != 503)).expect(201);
     }
 
-    /// Runs retention at the head office, which must have all records.
-    pub(super) fn expire(&mut self) {
-        retention::run(self.hq());
+    /// Runs retention at the head office, which must have all records. Returns whether all sites answered.
+    pub(super) fn expire(&mut self) -> bool {
+        let warnings = retention::run(self.hq())["warnings"].to_string();
         let (left, protected) = (tags(self.hq(), APP), self.protected());
         for gone in self.live.extract_if(.., |version| !left.contains(&version.tag)) {
             assert!(!protected.contains(&gone.tag), "retention has deleted {}, one of {protected:?}", gone.tag);
             self.deleted.push(gone);
         }
+        !warnings.contains("no answer")
     }
 }
 
@@ -263,7 +264,8 @@ fn silent_leaf(fleet: &mut Soak) {
         &format!("keep tills --image {} --wait 120s", leaf.registry().reference(&format!("{APP}:{}", running.tag))),
     );
     fleet.in_use.insert(at, running.tag);
-    fleet.expire();
+    // Only the leaf's last answer counts, and it can't be asked while it changes its hub.
+    wait::until("the leaf's answer", SOON, || fleet.expire().then_some(()));
     fleet.sites[at].node.stop();
     (0..RETAINED).for_each(|_| drop(fleet.push(HQ, true)));
     fleet.expire();
