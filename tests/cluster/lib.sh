@@ -41,7 +41,7 @@ block() {
 # printed WORDS [ARGUMENT...]: runs that block, with more arguments for its last command.
 printed() {
     local commands
-    commands=$(block "$1") && cluster run bash -eo pipefail -c "$commands"' "$@"' page "${@:2}"
+    commands=$(block "$1") && cluster run bash -eo pipefail -c "$commands${2+ \"\$@\"}" page "${@:2}"
 }
 
 # --- Images and pods

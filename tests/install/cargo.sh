@@ -2,6 +2,8 @@
 # Unoptimised, to save time.
 source "$REPO/tests/install/lib.sh"
 
+# The soak of a release runs meanwhile.
+renice 10 $$ >/dev/null
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 from_clone=$(block deploy/README.md 'cargo install' | grep ^cargo)
 CARGO_INSTALL_ROOT=$PWD/clone env -C "$REPO" sh -ec "$from_clone --debug"

@@ -38,7 +38,7 @@ impl Client {
     /// Sets `program` up with an empty home.
     ///
     /// # Panics
-    /// If the program is missing. Tests call [`tools::present`] first.
+    /// If the program is missing. Tests call [`tools::need`] first.
     pub fn new(program: &str) -> Self {
         let home = tempfile::tempdir().expect("a temporary home");
         let at = |name: &str| home.path().join(name).display().to_string();

@@ -7,6 +7,9 @@ type Pulled = Result<String, String>;
 
 /// The kinds of problems that the soak's fleet does have.
 const TRUE_ALARMS: [&str; 3] = ["root_key", "copies", "conflicts"];
+/// The same by their causes: the depot has one node, and only the head office reaches that upstream.
+const TRUE_CAUSES: [&str; 2] =
+    ["Only one node is running", "upstream walled failed. The error: 127.0.0.1 can't be reached"];
 
 impl Soak {
     pub(super) fn pull(&self, at: usize, reference: &str) -> Pulled {
@@ -54,8 +57,11 @@ impl Soak {
                 |it: &&Value| it["state"] == "online" && (it["here"] == true || it["report"]["overdue"] == false);
             let sites =
                 list["sites"].as_array().unwrap().iter().filter(|it| it["state"] != "removed" && !is_silent(it));
-            let is_false =
-                |it: &&Value| it["severity"] != "notice" && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind);
+            let is_false = |it: &&Value| {
+                it["severity"] != "notice"
+                    && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind)
+                    && !TRUE_CAUSES.iter().any(|cause| it["cause"].to_string().contains(cause))
+            };
             Vec::from_iter(sites.chain(found["problems"].as_array().unwrap().iter().filter(is_false)).cloned())
         };
         if wait::within(SOON, || alarms().is_empty().then_some(())).is_none() {
