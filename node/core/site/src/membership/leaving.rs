@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::meta::{AuditContext, MetaError, MetaStore};
 
+use super::overview::taken_out;
 use super::{MeshError, Operation, Site, newest, told};
 use crate::rpc::{CallError, Callers, Message, PeerProtocol, Route};
 
@@ -134,7 +135,7 @@ impl Site {
         let (meta, me, trust) = (self.store.meta(), self.store.meta().author(), self.records.trust());
         let name_of = |authority: &NodeKey| newest(&trust, authority).map(|grant| grant.site.clone());
         let (mut end, mut is_checked) = (self.clock.monotonic() + WITHIN, false);
-        let (mut heard_out, mut said, mut shut) = (BTreeSet::new(), None, 0);
+        let (mut heard_out, mut unanswered, mut said, mut shut) = (BTreeSet::new(), BTreeSet::new(), None, 0);
         while self.clock.monotonic() < end {
             // A write that was in flight when the freeze began may have landed after the departure record.
             let is_last = self.last_words(&mut said, &act).await?;
@@ -157,6 +158,7 @@ impl Site {
                             let mut call = self.open_call(&LEAVE, &link).await.ok()?;
                             heard_out.insert(*authority);
                             call.send(question, true).await.ok()?;
+                            unanswered.insert(*authority);
                             match call.reply().await {
                                 // A removed site is cut off, which may happen before the response arrives.
                                 Err(CallError::Broken(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED)))) => {
@@ -189,6 +191,15 @@ impl Site {
                 let is_out = || meta.trust().sound_grants(&me).next().is_none();
                 if answer == Some(Answer::Out) || is_out() {
                     return Ok(name_of(authority).unwrap_or_default());
+                }
+                if answer.is_some() {
+                    unanswered.remove(authority);
+                }
+                // A site that reaches the authority only through a hub loses the response when the hub drops it.
+                if let Some(asked) = unanswered.first()
+                    && taken_out(&self.watched_states().await).is_some()
+                {
+                    return Ok(name_of(asked).unwrap_or_default());
                 }
             }
             if received {
