@@ -57,8 +57,6 @@ pub(super) struct RetentionSurvey {
     rules: Arc<RetentionRules>,
     fingerprint: [u8; 32],
     pulls: SitePulls,
-    /// The versions that the sets of any site protect, by its last answer.
-    in_use: Arc<BTreeSet<Digest>>,
     /// The time of the last query to the sites, on the monotonic clock.
     asked: Option<Duration>,
     /// In a dry run, the images that tags in conflict name.
@@ -126,7 +124,6 @@ impl RetentionSurvey {
             rules,
             fingerprint,
             pulls: SitePulls::default(),
-            in_use: Arc::default(),
             asked: None,
             disputed: BTreeMap::new(),
             guarded: BTreeMap::new(),
@@ -207,7 +204,6 @@ impl RetentionSurvey {
             return Ok(());
         }
         self.pulls = self.lifecycle.pulls_at_all_sites(&self.project, self.rules.pull_horizon()).await?;
-        self.in_use = Arc::new(self.lifecycle.placement.kept_at_sites(&self.project).await?.0);
         self.asked = Some(self.lifecycle.clock.monotonic());
         if !self.pulls.awaited.is_empty() {
             let sites = listed(&self.pulls.awaited);
@@ -274,7 +270,7 @@ impl RetentionSurvey {
             name: name.clone(),
             rules: Arc::clone(&self.rules),
             pulls,
-            in_use: Arc::clone(&self.in_use),
+            in_use: Arc::clone(&self.pulls.in_use),
             fallbacks,
             previous,
             unchecked,

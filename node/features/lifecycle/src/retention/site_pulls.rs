@@ -68,6 +68,8 @@ enum Frame {
 pub(super) struct SitePulls {
     /// The last pull of each manifest at any site that answered.
     pub(super) last: BTreeMap<RepositoryName, LastPulls>,
+    /// The versions that the sets of any site protect, by its last answer.
+    pub(super) in_use: Arc<BTreeSet<Digest>>,
     /// The sites that did not answer, and without which nothing is deleted.
     pub(super) awaited: Vec<String>,
     /// The other sites that did not answer.
@@ -136,7 +138,7 @@ impl Lifecycle {
         blake3::derive_key("portolan retention rules 1", &canonical::encode(&versions))
     }
 
-    /// Queries this site and all others that may hold the project.
+    /// Queries this site and all others that may hold the project. A site with sets must also answer for those.
     pub(super) async fn pulls_at_all_sites(
         &self,
         project: &ProjectEntry,
@@ -158,7 +160,9 @@ impl Lifecycle {
             () = self.scope.stopping() => BTreeMap::new(),
         };
         let mut pulls = std::mem::take(&mut *merged.lock());
-        for (site, response) in responses {
+        let (in_use, unknown) = self.placement.kept_at_sites(project).await?;
+        pulls.in_use = Arc::new(in_use);
+        for (site, response) in responses.into_iter().filter(|(site, _)| !unknown.contains(site)) {
             let Ok(theirs) = response else { continue };
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
