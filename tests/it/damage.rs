@@ -107,7 +107,7 @@ fn judge(node: &mut TestNode, images: &[PushedImage], case: &str, (may_refuse, i
 /// Pushes an image before the older copy is taken, and one after it. Then tries each damage to the things that `only` selects.
 fn try_all(
     node: &mut TestNode,
-    (mut hub, bucket): (Option<&mut TestNode>, Option<&ObjectStore>),
+    (hub, bucket): (Option<&TestNode>, Option<&ObjectStore>),
     is_lone: bool,
     only: &str,
 ) -> Vec<PushedImage> {
@@ -117,7 +117,7 @@ fn try_all(
         node.restart();
         wait::until("a writer", LIMIT, || node.cli(&["snapshot"]).succeeded().then_some(()));
         images.push(push::image(&node.admin(), APP, tag, tag));
-        if let Some(hub) = &hub {
+        if let Some(hub) = hub {
             wait::until("a copy", LIMIT, || hub.cli(&["prefetch", &format!("{APP}:{tag}")]).succeeded().then_some(()));
         }
         node.cli(&["snapshot"]).expect_success();
@@ -125,11 +125,6 @@ fn try_all(
         (files(&data), objects(bucket))
     });
     for (name, how, bytes) in damaged(&now.0, &older.0).filter(|(name, ..)| name.starts_with(only)) {
-        // A hub takes nine starts in a row without an orderly stop for a flood, and shuts the site out for minutes.
-        if let Some(hub) = &mut hub {
-            hub.kill9();
-            hub.restart();
-        }
         set_files(&data, &now.0);
         bytes.map_or_else(|| fs::remove_file(data.join(name)), |bytes| fs::write(data.join(name), bytes)).unwrap();
         judge(
@@ -174,11 +169,11 @@ fn lone_node_with_a_bucket() {
 #[test]
 #[ignore = "hundreds of starts: tests/long"]
 fn site_of_a_mesh() {
-    let mut hub = TestNode::with(setup(None));
+    let hub = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--authority"]))));
     shop.setup_mut().environment.clear();
     until_administered(&shop);
-    try_all(&mut shop, (Some(&mut hub), None), false, "");
+    try_all(&mut shop, (Some(&hub), None), false, "");
 }
 
 #[test]

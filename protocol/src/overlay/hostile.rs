@@ -283,6 +283,23 @@ fn a_flood_is_cut_off_and_its_answers_are_bounded() {
 }
 
 #[test]
+fn a_site_that_keeps_crashing_is_no_flood_but_reconnects_earn_no_more() {
+    for (messages, faults) in [(1, &[][..]), (2, &[(0, 1, Fault::Flood)])] {
+        let (mut network, peer) = pair();
+        for _ in 0..20 {
+            network.with(0, |overlay, now, roster| {
+                let mut effects = overlay.connected(peer, false, now, roster);
+                for _ in 0..messages {
+                    effects.extend(overlay.receive(peer, &Message::Ask(Why::Slot).encode(), now, roster));
+                }
+                effects
+            });
+        }
+        assert_eq!(network.faults, faults, "{messages} for each connection");
+    }
+}
+
+#[test]
 fn connections_that_say_nothing_are_few_and_do_not_last() {
     let places = (0..MAX_WAITING + 20).map(|_| place("one")).collect();
     let mut network = TestNetwork::new(places, 5);

@@ -176,6 +176,11 @@ impl Budget {
     /// The seconds it takes to regain one message.
     const EVERY: u64 = 10;
 
+    /// A new connection earns one message: a site that keeps crashing asks to be a neighbour at each start.
+    pub(super) fn for_next_connection(self) -> Self {
+        Self { left: (self.left + 1).min(Self::MOST), ..self }
+    }
+
     pub(super) fn take(&mut self, now: Duration) -> bool {
         let earned = now.saturating_sub(self.at).as_secs() / Self::EVERY;
         if earned > 0 {

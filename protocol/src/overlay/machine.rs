@@ -231,7 +231,7 @@ impl Overlay {
             }
         };
         self.punches += u32::from(link.took_credit);
-        link.budget = std::mem::replace(link, new).budget;
+        link.budget = std::mem::replace(link, new).budget.for_next_connection();
         link.state = aim.map_or(State::Waiting, State::Asking);
         if let Some(aim) = aim {
             effects.push(ask(peer, aim, alone));
