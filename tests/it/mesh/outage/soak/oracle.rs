@@ -52,6 +52,8 @@ impl Soak {
     /// With every fault mended, all sites are online and report, and the head office raises no alarm about any.
     fn check_silence(&self) {
         let alarms = || {
+            // While the newest build is unsigned, the tag counts as stale until a shop's next pull.
+            SHOPS.for_each(|at| drop(self.pull(at, "stable")));
             let (list, found) = (self.console("site-list"), self.console("problems"));
             let is_silent =
                 |it: &&Value| it["state"] == "online" && (it["here"] == true || it["report"]["overdue"] == false);
