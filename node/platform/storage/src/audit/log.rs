@@ -300,7 +300,7 @@ impl AuditLog {
         }
         let open = match self.open.take() {
             Some(open) if !fresh => open,
-            _ => create(&*self.fs, &self.dir, self.head.seq + 1)?,
+            _ => self.create(self.head.seq + 1)?,
         };
         if let Err(error) = open.file.write_all_at(&lines, open.len) {
             // A partial line may have been written. Truncate it, and continue in the same file once there is space. If
@@ -319,6 +319,19 @@ impl AuditLog {
         Ok(new)
     }
 
+    fn create(&self, first: u64) -> io::Result<Open> {
+        // `Create`, not `CreateNew`: a crash may have left an empty file of this name.
+        let file = self.fs.open(&self.dir.join(Segment::name(first)), Access::Create)?;
+        file.set_len(0)?;
+        self.sync_dir()?;
+        Ok(Open { file, len: 0 })
+    }
+
+    /// Makes the names of the files durable. A failure makes the store read-only, as that of any sync does.
+    pub(super) fn sync_dir(&self) -> io::Result<()> {
+        self.fs.sync_dir(&self.dir).inspect_err(|error| self.health.fail(format!("sync of the audit log: {error}")))
+    }
+
     /// Scans the newest file, truncates a tail that breaks the chain, and resumes at its end. Returns `false` if it has
     /// no valid line.
     fn recover(&mut self, segment: &Segment) -> Result<bool, AuditError> {
@@ -335,7 +348,7 @@ impl AuditLog {
             } else {
                 self.fs.remove_file(&path)?;
             }
-            self.fs.sync_dir(&self.dir)?;
+            self.sync_dir()?;
             return Ok(false);
         };
         if walked.end < len {
@@ -454,12 +467,4 @@ fn drop_leftovers(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
         fs.remove_file(&dir.join(&found.name))?;
     }
     Ok(())
-}
-
-fn create(fs: &dyn FileSystem, dir: &Path, first: u64) -> Result<Open, AuditError> {
-    // `Create`, not `CreateNew`: a crash may have left an empty file of this name.
-    let file = fs.open(&dir.join(Segment::name(first)), Access::Create)?;
-    file.set_len(0)?;
-    fs.sync_dir(dir)?;
-    Ok(Open { file, len: 0 })
 }

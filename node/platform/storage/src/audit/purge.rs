@@ -180,7 +180,7 @@ impl AuditLog {
         if stop() {
             return Err(AuditError::Stopped);
         }
-        self.fs.sync_dir(&self.dir)?;
+        self.sync_dir()?;
         let told = AuditEvent {
             before: Some(json!({
                 "older_than": rules.before,
@@ -200,7 +200,7 @@ impl AuditLog {
                 Fate::Kept(_) => self.fs.rename(&self.part(signed.first), &path)?,
             }
         }
-        self.fs.sync_dir(&self.dir)?;
+        self.sync_dir()?;
         self.replicate(meta).await?;
         Ok(report)
     }

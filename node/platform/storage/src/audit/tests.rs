@@ -88,6 +88,17 @@ async fn every_event_reaches_the_log_once_and_after_a_rebuild_too() {
 }
 
 #[tokio::test]
+async fn a_failed_sync_of_a_file_or_of_the_directory_makes_the_store_read_only() {
+    for call in [Call::Sync, Call::SyncDir] {
+        let (disk, dir, meta, health) = (Faulty::default(), Scratch::new(), MetaStore::in_memory(), Health::new());
+        let mut log = AuditLog::open(Arc::new(disk.clone()), dir.path("audit"), health.clone()).unwrap();
+        make(&meta, "a").await;
+        disk.fail(call, "audit", 0, io::ErrorKind::StorageFull);
+        assert!(log.drain(&meta).await.is_err() && health.read_only().is_some(), "{call:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_failed_write_leaves_no_half_line_and_the_log_goes_on_in_its_file() {
     let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MetaStore::in_memory());
     let mut log = open(&disk, &dir);
