@@ -278,6 +278,7 @@ impl Link {
     /// The cause of the link's end, if it has ended.
     #[must_use]
     pub fn end(&self) -> Option<LinkEnd> {
+        self.0.note_carrier_end();
         self.0.terms.end()
     }
 
@@ -352,13 +353,17 @@ impl WeakLink {
 }
 
 impl Shared {
-    fn close(&self, code: CloseCode) {
-        // A reader may see the connection end and close the link before the task that records the cause has run.
+    /// A reader may see the connection end before the task that records the cause has run.
+    fn note_carrier_end(&self) {
         if let Carrier::Quic(carrier) = &self.carrier
             && let Some(end) = carrier.end()
         {
             self.terms.note(end);
         }
+    }
+
+    fn close(&self, code: CloseCode) {
+        self.note_carrier_end();
         if self.terms.note(LinkEnd::Ours(code)) {
             match &self.carrier {
                 Carrier::Quic(carrier) => carrier.close(code),
