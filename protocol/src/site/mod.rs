@@ -9,6 +9,8 @@ mod machine;
 mod reconciliation;
 mod records;
 mod schedule;
+#[cfg(test)]
+mod tests;
 
 pub use frame::ReconcileFrame;
 pub use machine::{SiteMachine, SitePlan};

@@ -30,6 +30,8 @@ pub(super) enum Action {
     Finished {
         is_partial: bool,
     },
+    /// Start a reconciliation with the peer from this side.
+    Initiate,
     /// The peer violated the protocol.
     Failed(&'static str),
 }
@@ -86,6 +88,8 @@ pub(super) struct Reconciliation {
     later: Vec<ScopeId>,
     snapshot: Snapshot,
     is_partial: bool,
+    /// Whether the responder has refused a scope that it may hold. Only an initiator gets one that it does not know yet.
+    missed_scope: bool,
 }
 
 impl std::fmt::Debug for Reconciliation {
@@ -114,6 +118,7 @@ impl Reconciliation {
             later: Vec::new(),
             snapshot: Snapshot { scopes: BTreeMap::new(), none: Vec::new(), waiting: step.records.waiting() },
             is_partial: false,
+            missed_scope: false,
         };
         if id.initiator == There {
             new.allowed = step.records.scopes().into_iter().filter(new.both_may_hold(step.roster)).collect();
@@ -161,6 +166,9 @@ impl Reconciliation {
                 Err(_) => vec![Action::Failed("an overview that can't be read")],
             },
             (ReconcileFrame::Session(lane, bytes), _) => self.receive_in_lane(*lane, bytes, step),
+            (ReconcileFrame::Done, There) if self.missed_scope => {
+                vec![Action::Finished { is_partial: true }, Action::Initiate]
+            }
             (ReconcileFrame::Done, There) => vec![Action::Finished { is_partial: self.is_partial }],
             (_, _) => vec![Action::Failed("an unexpected reconciliation message")],
         }
@@ -172,12 +180,15 @@ impl Reconciliation {
         }
         if self.id.initiator == There {
             if let Ok(ReconcileMessage::Open(open)) = ReconcileMessage::decode(bytes) {
-                // Only the roster knows a project that has no records here yet.
-                if !self.allowed.contains(&open.scope) && self.both_may_hold(step.roster)(&open.scope) {
+                // Only the roster knows a project that has no records here yet. A lane's scopes are fixed at its start.
+                let is_new = !self.allowed.contains(&open.scope) && !self.lanes.contains_key(&lane);
+                if is_new && self.both_may_hold(step.roster)(&open.scope) {
                     self.allowed.push(open.scope);
                 }
                 if self.allowed.contains(&open.scope) {
                     self.add_to_snapshot(open.scope, step);
+                } else {
+                    self.missed_scope |= step.roster.may_hold(&step.roster.me(), &open.scope);
                 }
             }
             let seed = self.lane_seed(lane);

@@ -163,6 +163,7 @@ impl SiteMachine {
                     }
                     step.effects.extend((!is_partial).then_some(SiteEffect::Agreed));
                 }
+                Action::Initiate => self.turns.want(id.peer, Duration::ZERO, step.now),
                 Action::Failed(why) => {
                     self.end(id, step);
                     step.effects.push(SiteEffect::Violation(id.peer, why));
