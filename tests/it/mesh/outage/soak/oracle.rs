@@ -133,7 +133,8 @@ impl Soak {
     pub(super) fn check_offline(&mut self, at: usize) -> BTreeMap<String, Pulled> {
         let name = self.sites[at].name.clone();
         let policy = self.settle().into_iter().find(|row| row["site"] == name).unwrap();
-        // Otherwise the routine pruning may drop an unwanted image between the question and the cut.
+        // A routine run may drop an unwanted image between the question and the cut, also one that this run had to keep.
+        run(self.node(at), "job schedule prune off");
         prune::prune(self.node(at));
         let asked = self.protected();
         let asked = tags(self.hq(), APP).into_iter().filter(|tag| tag == "stable" || asked.contains(tag));
@@ -177,6 +178,7 @@ impl Soak {
                 "keep: {set}"
             );
         }
+        run(shop, "job schedule prune default");
         self.sites[at].host.link().heal();
         pulls
     }
