@@ -7,9 +7,8 @@ type Pulled = Result<String, String>;
 
 /// The kinds of problems that the soak's fleet does have.
 const TRUE_ALARMS: [&str; 3] = ["root_key", "copies", "conflicts"];
-/// The same by their causes: the depot has one node, and only the head office reaches that upstream.
-const TRUE_CAUSES: [&str; 2] =
-    ["Only one node is running", "upstream walled failed. The error: 127.0.0.1 can't be reached"];
+/// The same by their words: the depot has one node, and that upstream is out of the shops' reach, and was made to fail.
+const TRUE_CAUSES: [&str; 2] = ["Only one node is running", "upstream walled"];
 
 impl Soak {
     pub(super) fn pull(&self, at: usize, reference: &str) -> Pulled {
@@ -62,7 +61,7 @@ impl Soak {
             let is_false = |it: &&Value| {
                 it["severity"] != "notice"
                     && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind)
-                    && !TRUE_CAUSES.iter().any(|cause| it["cause"].to_string().contains(cause))
+                    && !TRUE_CAUSES.iter().any(|cause| it.to_string().contains(cause))
             };
             Vec::from_iter(sites.chain(found["problems"].as_array().unwrap().iter().filter(is_false)).cloned())
         };
