@@ -138,6 +138,29 @@ fn release_after(builds: usize) {
 }
 
 #[test]
+fn an_image_that_becomes_wanted_while_it_is_pruned_is_fetched_again() {
+    let (mut hub, shop) = two_sites();
+    let [old, new] = ["1", "2"].map(|tag| push_layers(&hub, &format!("{APP}:{tag}"), &[tag], 100_000));
+    [&old, &new].into_iter().for_each(|image| pull(&shop, APP, image));
+    let create = ["policy", "create", "last", "--to", "shop", "--newest", "1", "--prune"];
+    wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));
+    in_step(&hub, &shop);
+    run(&shop, "job schedule prune off");
+    assert_eq!(run(&shop, "job run prune --wait")["result"]["pruned"], 0, "what was pulled today stays");
+
+    // The job waits for the hub's promise.
+    hub.pause();
+    let job = run(&shop, "job run prune --set unused_for=0s")["id"].as_str().unwrap().to_owned();
+    let show = || run(&shop, &format!("job show {job}"));
+    wait::until("the start of the job", SOON, || (show()["state"] == "running").then_some(()));
+    run(&shop, &format!("artifact delete {APP}@{}", new.digest));
+    shop.admin().get("/api/v2.0/mesh/rollouts").expect(200);
+    hub.resume();
+    wait::until("the end of the job", SOON, || (show()["state"] == "succeeded").then_some(()));
+    wait::until("the wanted image", SOON, || stores(&shop, &old.layers[0]).then_some(()));
+}
+
+#[test]
 fn two_sites_with_opposite_policies_never_both_drop_an_image() {
     let (mut hub, mut shop) = two_sites();
     let image = push_layers(&hub, "library/app:1", &["the image"], 100_000);

@@ -43,8 +43,25 @@ fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
 
 impl Placement {
     /// Drops the blobs that enough other sites promise to keep.
-    #[base::boxed]
     pub(super) async fn drop_unwanted(
+        &self,
+        view: &PlacementView,
+        unwanted: UnwantedBlobs,
+        job: Option<&JobHandle>,
+        tally: &mut PruneTally,
+    ) -> Result<(), InternalError> {
+        let (name, manifests) = (unwanted.repository.clone(), Vec::from_iter(unwanted.manifests.keys().copied()));
+        let before = tally.pruned;
+        let outcome = self.drop_batches(view, unwanted, job, tally).await;
+        // A policy may have come to want one of them meanwhile, and found it stored.
+        if tally.pruned > before || outcome.is_err() {
+            self.recheck(name, manifests);
+        }
+        outcome
+    }
+
+    #[base::boxed]
+    async fn drop_batches(
         &self,
         view: &PlacementView,
         mut unwanted: UnwantedBlobs,

@@ -121,6 +121,10 @@ impl Placement {
         for (repository, digest) in listed.images {
             changes.repositories.entry(repository).or_default().add(Some(digest));
         }
+        for (repository, manifests) in std::mem::take(&mut *self.sync.pruned.lock()) {
+            let recheck = changes.repositories.entry(repository).or_default();
+            manifests.into_iter().for_each(|manifest| recheck.add(Some(manifest)));
+        }
         Ok(())
     }
 

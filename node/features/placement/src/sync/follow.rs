@@ -116,6 +116,7 @@ impl Placement {
         if rules.is_empty() {
             // The first policy starts with a pass over all repositories.
             drop(self.store.meta().take_listing_changes());
+            self.sync.pruned.lock().clear();
             if follower.inputs.is_some() {
                 *follower = Follower { published: std::mem::take(&mut follower.published), ..Follower::default() };
                 self.work_queue().policies.clear();

@@ -64,6 +64,8 @@ pub(super) struct SyncState {
     partial: Mutex<BTreeMap<Digest, u64>>,
     /// Repositories that were pulled, or checked at their upstream, since the last comparison.
     touched: Mutex<BTreeSet<RepositoryName>>,
+    /// Manifests that may have lost layers since then.
+    pruned: Mutex<BTreeMap<RepositoryName, Vec<Digest>>>,
     working_sets: Mutex<BTreeMap<RepositoryName, working_set::WorkingSet>>,
     tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
     totals: tokio::sync::Mutex<totals::CachedTotals>,
@@ -80,6 +82,12 @@ pub(super) struct SyncState {
 impl Placement {
     fn work_queue(&self) -> MutexGuard<'_, work_queue::WorkQueue> {
         self.sync.work_queue.lock()
+    }
+
+    /// Schedules a check of the images that these manifests are part of, also if they count as stored.
+    pub(crate) fn recheck(&self, name: RepositoryName, manifests: Vec<Digest>) {
+        self.sync.pruned.lock().entry(name).or_default().extend(manifests);
+        self.sync.wake.notify_one();
     }
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
