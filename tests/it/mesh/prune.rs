@@ -146,6 +146,8 @@ fn an_image_that_becomes_wanted_while_it_is_pruned_is_fetched_again() {
     wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));
     in_step(&hub, &shop);
     run(&shop, "job schedule prune off");
+    // The end of a scrub would cause a full pass.
+    run(&shop, "job schedule scrub off");
     assert_eq!(run(&shop, "job run prune --wait")["result"]["pruned"], 0, "what was pulled today stays");
 
     // The job waits for the hub's promise.
