@@ -94,6 +94,8 @@ impl Site {
 pub struct Fleet {
     /// The sites, from [`HQ`] to [`STRAY`].
     pub sites: Vec<Site>,
+    /// The machines of further sites.
+    further_hosts: Vec<Host>,
     /// An external registry, which every connected site reaches.
     pub upstream: Upstream,
     /// The network between the sites.
@@ -112,7 +114,8 @@ impl Fleet {
     pub fn with(configure: fn(usize, &mut Setup)) -> Self {
         let network = Network::new(1);
         let upstream = Upstream::on(&network.backbone_host());
-        let mut fleet = Self { sites: Vec::new(), upstream, network, configure, trust: tempfile::tempdir().unwrap() };
+        let (sites, further_hosts, trust) = (Vec::new(), Vec::new(), tempfile::tempdir().unwrap());
+        let mut fleet = Self { sites, further_hosts, upstream, network, configure, trust };
         fleet.sites.push(fleet.found());
         for at in ALL.skip(1) {
             fleet.sites.push(fleet.join(at, SITES[at].0));
@@ -185,14 +188,22 @@ impl Fleet {
         site.node.restart();
         site.node.setup_mut().unset("PORTOLAN__MESH__JOIN");
         if BEHIND_HUB.contains(&at) {
-            for other in &self.sites[BEHIND_HUB.start..] {
-                self.sites[AUTHORITIES]
-                    .iter()
-                    .for_each(|authority| self.network.keep_apart(&other.host, &authority.host));
-            }
+            self.sites[BEHIND_HUB.start..].iter().for_each(|other| self.block_other_hubs(other));
             self.move_behind_hub(&mut site);
         }
         self.sites.insert(at, site);
+    }
+
+    /// Adds a machine for a further site. The shops behind the hub have no route to it, or they might take it for their hub.
+    pub fn add_host(&mut self, shape: Shape) -> &Host {
+        self.further_hosts.push(self.network.host(shape));
+        self.sites[BEHIND_HUB].iter().for_each(|shop| self.block_other_hubs(shop));
+        &self.further_hosts[self.further_hosts.len() - 1]
+    }
+
+    fn block_other_hubs(&self, shop: &Site) {
+        let hosts = self.sites[AUTHORITIES].iter().map(|authority| &authority.host).chain(&self.further_hosts);
+        hosts.for_each(|host| self.network.keep_apart(&shop.host, host));
     }
 
     /// A leaf prefers authorities as its hubs, so only a firewall keeps it at the regional one.
@@ -202,7 +213,7 @@ impl Fleet {
             shop.node.cli(&["mesh", "ping", hub]).succeeded().then_some(())
         });
         shop.node.stop();
-        self.sites[AUTHORITIES].iter().for_each(|authority| self.network.keep_apart(&shop.host, &authority.host));
+        self.block_other_hubs(shop);
         shop.node.restart();
         wait::until("a link to the hub", TIMEOUT, || {
             shop.run("mesh sites")

@@ -13,7 +13,6 @@ pub(super) struct Depot {
     /// The tags and digests of its pushes.
     pushed: Vec<(String, String)>,
     _key: tempfile::NamedTempFile,
-    _host: Host,
 }
 
 /// Each takes a push on its way.
@@ -54,8 +53,8 @@ const FAULTS: [fn(&mut Depot, &TestNode); 4] = [
 ];
 
 impl Depot {
-    fn start(fleet: &Soak) -> Self {
-        let (host, key) = (fleet.network.host(Shape::delayed(2)), tempfile::NamedTempFile::new().unwrap());
+    fn start(fleet: &mut Soak) -> Self {
+        let (host, key) = (fleet.add_host(Shape::delayed(2)), tempfile::NamedTempFile::new().unwrap());
         let (bucket, database) = (ObjectStore::start(host.space()), Database::start(host.space()));
         std::fs::write(&key, "5e".repeat(32)).unwrap();
         let mut setup = bucket.setup("site");
@@ -68,7 +67,7 @@ impl Depot {
         setup.set("PORTOLAN__MESH__JOIN", &invite(fleet.hq(), "depot", &["--label", "tier=depot"]));
         let node = TestNode::with(setup);
         until_administered(&node);
-        Self { node, bucket, database, pushed: Vec::new(), _key: key, _host: host }
+        Self { node, bucket, database, pushed: Vec::new(), _key: key }
     }
 
     fn push(&mut self) {

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use protocol::rng::SeededRandom;
 use tests::fleet::{ALL, AUTHORITIES, Fleet, HQ, HUB, METERED, SHOPS, SMALL, STANDBY, Site};
-use tests::net::{Host, Shape};
+use tests::net::Shape;
 use tests::replay::{self, Build};
 use tests::scanning;
 use tests::server::{Request, Server};
