@@ -50,6 +50,10 @@ impl Soak {
 
     /// With every fault mended, all sites are online and report, and the head office raises no alarm about any.
     fn check_silence(&self) {
+        // An image in use that was deleted or blocked since is rightly reported, at the leaf that runs it.
+        let is_served = |tag: &String| self.live.iter().any(|it| it.tag == *tag && it.passes());
+        let withdrawn = self.in_use.iter().filter(|(_, tag)| !is_served(tag));
+        let true_ids = Vec::from_iter(withdrawn.map(|(at, _)| format!("images_in_use@{}", self.sites[*at].name)));
         let alarms = || {
             // While the newest build is unsigned, the tag counts as stale until a shop's next pull.
             SHOPS.for_each(|at| drop(self.pull(at, "stable")));
@@ -61,6 +65,7 @@ impl Soak {
             let is_false = |it: &&Value| {
                 it["severity"] != "notice"
                     && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind)
+                    && !true_ids.iter().any(|id| it["id"] == *id)
                     && !TRUE_CAUSES.iter().any(|cause| it.to_string().contains(cause))
             };
             Vec::from_iter(sites.chain(found["problems"].as_array().unwrap().iter().filter(is_false)).cloned())
