@@ -496,7 +496,9 @@ impl Actor {
 
     fn some_there(&mut self, most: usize, now: Duration) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         let mut there = Vec::from_iter(self.online_sites(now));
-        there.retain(|site| *site != self.me && self.site.role(site) != Some(Role::Leaf));
+        // An authority counts as a leaf until a dial-back has reached it, and often long after.
+        let is_authority = |site: &NodeKey| self.roster.place(site).is_some_and(|place| place.is_authority);
+        there.retain(|site| *site != self.me && (self.site.role(site) != Some(Role::Leaf) || is_authority(site)));
         let most = most.min(there.len());
         self.draw.shuffle(&mut there, most);
         let located = there.into_iter().take(most).map(|site| {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::liveness::{DIAL_TIMEOUT, PROBE_TIMEOUT};
 
 use super::actor::Actor;
@@ -24,6 +25,9 @@ const SECOND_DIAL_BACK: Duration = Duration::from_secs(8);
 /// The most addresses of a dial-back.
 const MAX_DIALLED_BACK: usize = 5;
 
+/// The delays before the search for another hub is repeated. The first often competes with a new link's reconciliation.
+const SEARCH_RETRIES: [Duration; 2] = [Duration::from_secs(20), Duration::from_secs(120)];
+
 /// The probes of one site since its last link.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ProbeCount {
@@ -43,6 +47,20 @@ fn sparing(mut addresses: Vec<PeerAddress>, count: ProbeCount) -> Vec<PeerAddres
     let turn = 1 + attempt / 2 % (addresses.len().max(2) - 1);
     let other = addresses.get(turn).filter(|_| attempt.is_multiple_of(2));
     addresses.first().into_iter().chain(other).copied().collect()
+}
+
+async fn retry_until_found<F>(clock: &dyn Clock, search: impl Fn() -> F) -> Vec<PeerAddress>
+where
+    F: Future<Output = Vec<PeerAddress>>,
+{
+    for delay in SEARCH_RETRIES {
+        let found = search().await;
+        if !found.is_empty() {
+            return found;
+        }
+        clock.sleep(delay).await;
+    }
+    search().await
 }
 
 /// Dials the first address that answers a probe.
@@ -107,8 +125,9 @@ impl Actor {
     /// Stores the addresses of another hub while there is still somebody to ask.
     pub(super) fn locate(&mut self, hub: NodeKey) {
         let (links, guide, events) = (self.informants(&hub), self.carrier.guide(), self.carrier.events.clone());
+        let clock = Arc::clone(&self.carrier.clock);
         self.carrier.tasks.spawn("search for a hub", async move {
-            let found = guide.search(links, hub).await;
+            let found = retry_until_found(&*clock, || guide.search(links.clone(), hub)).await;
             drop(events.send(Event::Command(Command::IsAt(hub, found))).await);
         });
     }
@@ -116,7 +135,31 @@ impl Actor {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
+    use futures::FutureExt as _;
+
     use super::*;
+    use crate::test_support::ManualClock;
+
+    #[test]
+    fn unanswered_search_for_a_hub_is_repeated_twice() {
+        let address: PeerAddress = "quic:192.0.2.1:7420".parse().unwrap();
+        for (answered, expected) in [(1, (1, 1)), (2, (2, 1)), (3, (3, 1)), (4, (3, 0))] {
+            let (clock, searches) = (ManualClock::new(), Cell::new(0));
+            let search = || async {
+                searches.set(searches.get() + 1);
+                Vec::from_iter((searches.get() == answered).then_some(address))
+            };
+            let mut retrying = std::pin::pin!(retry_until_found(&clock, search));
+            let found = (0..3).find_map(|_| {
+                let found = retrying.as_mut().now_or_never();
+                clock.advance(SEARCH_RETRIES[1]);
+                found
+            });
+            assert_eq!((searches.get(), found.unwrap().len()), expected);
+        }
+    }
 
     #[test]
     fn metered_site_keeps_probing_udp_and_spares_tcp() {

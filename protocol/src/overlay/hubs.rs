@@ -126,6 +126,11 @@ impl Overlay {
         self.hubs.preferred.retain(is_admitted);
         self.hubs.fallbacks.retain(is_admitted);
         self.hubs.nearby.retain(is_admitted);
+        // An offer may overtake the grant of a hub that it names, and is not sent again.
+        for link in self.links.values_mut() {
+            let mut named = link.received_offer.iter().flat_map(|offer| &offer.hubs);
+            link.is_offer_new |= named.any(|hub| is_admitted(hub) && !self.hubs.preferred.contains(hub));
+        }
         self.hubs.labelled.clear();
         let count = if self.plan.is_metered { roster.count() } else { 0 };
         for site in (0..count).filter_map(|number| roster.nth(number)) {

@@ -182,6 +182,28 @@ fn inbound_peer_can_not_appoint_itself_by_an_offer() {
 }
 
 #[test]
+fn hub_named_before_its_grant_arrives_is_located_afterwards() {
+    for is_metered in [true, false] {
+        let hub = SitePlacement { is_authority: true, ..place("one") };
+        let mut book = TestNetwork::new(vec![SitePlacement { is_metered, ..place("one") }, hub, place("one")], 5).book;
+        let (mut leaf, first, second) = (Overlay::new(Slots::usual(), [1; 32]), book.keys[1], book.keys[2]);
+        book.revoked.insert(2);
+        leaf.roster_changed(SECOND, &View(&book, 0));
+        leaf.connected(first, false, SECOND, &View(&book, 0));
+        for message in [Message::Ask(Why::Alone), Message::Leaf(LeafOffer { is_permanent: true, hubs: vec![second] })] {
+            leaf.receive(first, &message.encode(), SECOND, &View(&book, 0));
+        }
+        let mut locates = |seconds: u32, book: &Book| {
+            leaf.roster_changed(seconds * SECOND, &View(book, 0));
+            leaf.tick(seconds * SECOND, &View(book, 0)).contains(&OverlayEffect::Locate(second))
+        };
+        assert!(!locates(2, &book));
+        book.revoked.clear();
+        assert_eq!([locates(3, &book), locates(4, &book)], [true, false], "metered: {is_metered}");
+    }
+}
+
+#[test]
 fn leaf_that_joins_hubs_keeps_them_all_and_seeks_a_lost_one() {
     let mut network = TestNetwork::new(vec![place("one"); 5], 6);
     network.hidden.insert(0);

@@ -178,7 +178,6 @@ fn leaves_change_hub_when_theirs_dies(world: &World) {
         let [at_first, at_second] = [&first, &second].map(|hub| leaves[0].path_to(hub).is_string());
         (at_first != at_second).then_some(if at_first { (&first, &second) } else { (&second, &first) })
     });
-    // A hub names the others a moment after a leaf has joined.
     leaves.iter().for_each(|leaf| lists(leaf, other, |it| it["state"] == "online"));
     dead.host.link().cut();
     tag_reaches(other, "library/after", &leaves);
