@@ -95,6 +95,7 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await page.getByRole('button', { name: /^End the canary of v4 at wave=1 Only those sites/ }).click();
   await agree(page, 'from v4 to v2', 'End');
   await expectServed('v2', 'v2');
+  await expect(page.getByRole('heading', { name: 'Overrides' })).toBeHidden();
 
   // A push overtakes the preview, and one shop misses the rollback.
   await press(page, 'Roll back');
