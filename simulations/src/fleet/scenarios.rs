@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use protocol::broadcast::ShortRecordId;
 use protocol::identity::NodeKey;
+use protocol::overlay::{AUDIENCE_VISIT, Role};
 use protocol::record::{RecordKind, ScopeId};
 use protocol::roster::SitePlacement;
 use protocol::{Digest, Timestamp};
@@ -155,16 +156,38 @@ fn write_some(fleet: &mut Fleet, scope: ScopeId, count: u32, every: Duration, rn
 
 /// Counts the missing site-record pairs among sites that are up, honest and may hold the records.
 pub(super) fn missing(fleet: &Fleet, records: &[u32]) -> f64 {
+    missing_except_at(fleet, records, &[])
+}
+
+/// Like [`missing`], without the `exempt` sites.
+fn missing_except_at(fleet: &Fleet, records: &[u32], exempt: &[SiteNumber]) -> f64 {
     let mut missing = 0_u32;
     for record in records {
         let scope = fleet.archive.get(*record).notice.scope;
         let lacks = |number: SiteNumber| {
             let site = &fleet.sites[number as usize];
-            site.up && !site.captured && fleet.charter.may(number, &scope) && !site.shelf.has(*record)
+            let is_counted = site.up && !site.captured && !exempt.contains(&number);
+            is_counted && fleet.charter.may(number, &scope) && !site.shelf.has(*record)
         };
         missing += u32::try_from((0..).take(fleet.sites.len()).filter(|site| lacks(*site)).count()).unwrap_or(u32::MAX);
     }
     f64::from(missing)
+}
+
+/// The honest metered sites whose only hub is captured. It can withhold their records in both directions
+/// (`docs/concepts/threat-model.md`).
+fn behind_captured_hubs(fleet: &Fleet) -> Vec<SiteNumber> {
+    let metered = fleet.sites.iter().filter(|site| !site.captured && fleet.charter.place(site.number).is_metered);
+    let affected = metered.filter(|site| fleet.captor.harm.keys().any(|key| site.machine.role(key) == Some(Role::Hub)));
+    affected.map(|site| site.number).collect()
+}
+
+/// Like [`missing`], without the sites [`behind_captured_hubs`] and the records that only they have.
+fn undelivered(fleet: &Fleet, records: &[u32]) -> f64 {
+    let exempt = behind_captured_hubs(fleet);
+    let senders = || fleet.sites.iter().filter(|site| !site.captured && !exempt.contains(&site.number));
+    let deliverable = records.iter().copied().filter(|record| senders().any(|site| site.shelf.has(*record)));
+    missing_except_at(fleet, &deliverable.collect::<Vec<_>>(), &exempt)
 }
 
 /// Counts the running sites that are unreachable from the first through neighbours.
@@ -417,7 +440,15 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     }
     fleet.run(Duration::from_secs(60));
     fleet.part(|_| 0);
+    let healed = fleet.now();
     fleet.run(Duration::from_secs(1200));
+    // Among hundreds of rings, captured members cut a few in two. The halves meet only on a randomly drawn visit.
+    // Prying stops for that wait, since it is slow to simulate.
+    fleet.captor.harm.values_mut().for_each(|harm| *harm = Harm::Withhold);
+    while size == Size::Long && undelivered(&fleet, &all) > 0.0 && fleet.now() < healed + 24 * AUDIENCE_VISIT {
+        fleet.run(Duration::from_secs(60));
+    }
+    let waited = fleet.now().saturating_sub(healed);
     // A site that searches for an image finds a holder among the sites that it may query.
     let mut unknown = 0.0;
     for scope in &scopes[1..] {
@@ -442,6 +473,7 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     }
     let watch = fleet.watch.take().unwrap_or_default();
     let breaches = f64::from(u32::try_from(watch.breaches.len()).unwrap_or(u32::MAX));
+    let exempt = u32::try_from(behind_captured_hubs(&fleet).len()).unwrap_or(u32::MAX);
     #[expect(clippy::cast_precision_loss, reason = "mebibytes")]
     let looked = watch.bytes as f64 / 1_048_576.0;
     vec![
@@ -452,7 +484,9 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
             0.0,
         ),
         finding("looked at", looked, "MiB", None),
-        finding("records missing at a site with the right", missing(&fleet, &all), "", 0.0),
+        finding("records missing at a site with the right", undelivered(&fleet, &all), "", 0.0),
+        finding("counted after the partition", waited.as_secs_f64(), "s", None),
+        finding("metered sites behind a captured hub, not counted", f64::from(exempt), "", None),
         finding("images of the own region that a site does not know of", unknown, "", None),
     ]
 }
