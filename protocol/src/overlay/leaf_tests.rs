@@ -97,6 +97,20 @@ fn settled_fleet_dials_nobody() {
     }
 }
 
+/// With nine hubs, most leaves are not told of the one that is a member. They try metered members last, and the others
+/// in turn.
+#[test]
+fn leaves_find_the_only_dialable_member_of_their_project() {
+    let named = [Shops::BehindNats, Shops::Metered, Shops::OnLans].map(|shops| (shops, 4, 1));
+    for (shops, hubs, minutes) in named.into_iter().chain([(Shops::Metered, 9, 1), (Shops::BehindNats, 9, 30)]) {
+        let mut network = fleet(hubs, shops);
+        let members = Vec::from_iter(hubs - 1..hubs + 30);
+        network.audience(&members);
+        network.run(minutes * MINUTE);
+        assert_eq!(parts(&network, &members), 1, "{shops:?}, {hubs} hubs");
+    }
+}
+
 #[test]
 fn cut_off_metered_site_only_probes() {
     let mut network = fleet(4, Shops::Metered);

@@ -55,7 +55,9 @@ impl Overlay {
             .map(|(key, _)| *key)
             .collect();
         over.iter().for_each(|key| self.leave(key, effects));
-        for key in &held {
+        let mut dials = Vec::from_iter(&held);
+        dials.sort_by_cached_key(|key| self.dial_rank(key, roster, now));
+        for key in dials {
             let is_free = self.is_unlinked(key);
             if is_free && self.tally().open < MAX_PENDING && self.rate.is_ready(now) {
                 self.approach(*key, Aim::Audience, now, roster, effects);
@@ -95,21 +97,44 @@ impl Overlay {
             }
             // Leaves and metered sites dial out by themselves, so only another leaf has a reason to try them.
             None => {
-                let dials_out = || self.is_known_leaf(key, now) || roster.place(key).is_some_and(|it| it.is_metered);
-                **key != me && self.away.may_try_for_audience(key, now) && (is_leaf && self.has_hub() || !dials_out())
+                **key != me
+                    && self.away.may_try_for_audience(key, now)
+                    && (is_leaf && self.has_hub() || !self.dials_out(key, roster, now))
             }
         };
-        let mut needs = self.needs(audience, me, &may_try);
+        let mut needs = self.needs(audience, &may_try, roster, now);
         needs.extend(self.visit(audience, me, &may_try, now).filter(|key| !needs.contains(key)));
         needs
     }
 
+    fn dials_out(&self, site: &NodeKey, roster: &dyn Roster, now: Duration) -> bool {
+        self.is_known_leaf(site, now) || roster.place(site).is_some_and(|it| it.is_metered)
+    }
+
+    /// The order of dials to members, lowest first. Back-offs end faster than the dial rate gets through many
+    /// unreachable members, so in ring order alone the first few would be dialled for ever.
+    fn dial_rank(&self, site: &NodeKey, roster: &dyn Roster, now: Duration) -> (bool, u32, bool) {
+        let is_hub = || self.hubs.preferred.contains(site) || roster.place(site).is_some_and(|it| it.is_authority);
+        let is_possible_hub = (self.hubs.is_leaf || self.plan.is_metered) && is_hub();
+        (!is_possible_hub, self.away.failures(site), self.dials_out(site, roster, now))
+    }
+
     /// Returns the next reachable member, and a second one if no other member is a neighbour.
-    fn needs(&self, audience: &Audience, me: NodeKey, may_try: &dyn Fn(&&NodeKey) -> bool) -> Vec<NodeKey> {
-        let members = &audience.members;
+    fn needs(
+        &self,
+        audience: &Audience,
+        may_try: &dyn Fn(&&NodeKey) -> bool,
+        roster: &dyn Roster,
+        now: Duration,
+    ) -> Vec<NodeKey> {
+        let (members, me) = (&audience.members, roster.me());
         let after = members.partition_point(|member| *member <= me);
         let (before, behind) = members.split_at(after);
-        let mut ring = behind.iter().chain(before).filter(may_try);
+        let mut ring = behind.iter().chain(before).filter(may_try).peekable();
+        // Any member before the first neighbour on the ring is a closer successor.
+        let mut closer = Vec::from_iter(std::iter::from_fn(|| ring.next_if(|key| self.role(key).is_none())));
+        closer.sort_by_cached_key(|key| self.dial_rank(key, roster, now));
+        let mut ring = closer.into_iter().chain(ring);
         let Some(next) = ring.next() else { return Vec::new() };
         let mut own = None;
         for (key, link) in self.neighbours().filter(|(key, link)| *key != next && link.origin != Origin::Leaf) {
