@@ -630,11 +630,7 @@ mod tests {
 
     /// Asserts that a limit is exceeded without a safeguard, which shows that the check can fail.
     fn needs(scenario: Scenario, safeguards: Safeguards, bar: &str) {
-        needs_in(1, scenario, safeguards, bar);
-    }
-
-    fn needs_in(seed: u64, scenario: Scenario, safeguards: Safeguards, bar: &str) {
-        let findings = scenario(Size::Small, safeguards, seed);
+        let findings = scenario(Size::Small, safeguards, 1);
         let finding = findings.iter().find(|finding| finding.what.contains(bar)).unwrap();
         assert!(!finding.is_met(), "the bar is kept all the same: {finding}");
     }
@@ -690,11 +686,13 @@ mod tests {
     }
 
     /// The first peer withholds. The member with the record, asked to retry, used to reconcile with other peers
-    /// instead.
+    /// instead. About one seed in three has that case, and each change of the overlay moves it.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
-        assert!(private(Size::Small, Safeguards::default(), 7).iter().all(Finding::is_met));
-        needs_in(7, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
+        let passes = |safeguards, seed| private(Size::Small, safeguards, seed).iter().all(Finding::is_met);
+        let without = Safeguards { come_back: false, ..Safeguards::default() };
+        let seed = (3..30).find(|seed| !passes(without, *seed)).expect("no seed needs the retry");
+        assert!(passes(Safeguards::default(), seed), "seed {seed}");
     }
 
     #[test]
