@@ -194,7 +194,8 @@ proptest! {
             group.run(secs(pause));
         }
         group.run(secs(60));
-        let end = group.now + 8 * REMIND;
+        // A repair takes three messages. At high loss, about one round of reminders in three repairs nothing.
+        let end = group.now + 32 * REMIND;
         for (site, images) in truth.iter().enumerate() {
             while !images.is_empty() && !group.all_know(0..8, site, ALL, images) && group.now < end {
                 group.run(REMIND);
