@@ -191,13 +191,15 @@ fn evaluate(others: &mut Others, whom: usize, how: u8, now: u64) {
     others.operator.revoke(&revocation, "operator", at(now)).unwrap();
 }
 
-/// A part of a ledger's records, in an order that the seed decides.
+/// A part of a ledger's records, in an order that the seed decides. It includes a grant, because a node that knows of
+/// no other site receives nothing, and the check would count a missing manifest as lost.
 fn part(ledger: &Ledger, seed: u64) -> Vec<StoredRecord> {
     let rank =
         |held: &StoredRecord| blake3::keyed_hash(&[0; 32], &[&seed.to_be_bytes(), &held.record.id().0[..]].concat());
     let mut all: Vec<_> = ledger.set().iter().map(|held| (*rank(held).as_bytes(), held.clone())).collect();
     all.sort_by_key(|(rank, _)| *rank);
-    let keep = all.len() / 2;
+    let grant = all.iter().position(|(_, held)| held.record.body().is_some_and(|body| body.kind == RecordKind::GRANT));
+    let keep = (all.len() / 2).max(grant.unwrap() + 1);
     all.into_iter().take(keep).map(|(_, held)| held).collect()
 }
 
@@ -362,6 +364,17 @@ async fn a_manifest_that_another_names_from_now_on_stays_though_it_is_deleted() 
         Step::There(There::Push(0, 0, 2)),
         Step::There(There::Delete(0, 0, 1)),
         Step::Meet(0),
+    ];
+    check_history(&steps).await;
+}
+
+#[tokio::test]
+async fn a_tag_may_arrive_before_its_manifest_at_a_node_without_records() {
+    let steps = [
+        Step::There(There::Gossip(0, 0)),
+        Step::There(There::Project(0, true)),
+        Step::There(There::Tag(0, 2, Some(3))),
+        Step::Part(0, 15_632_702_541_223_402_097),
     ];
     check_history(&steps).await;
 }
