@@ -685,8 +685,8 @@ mod tests {
         needs(churn, Safeguards { meet: false, ..Safeguards::default() }, "missing");
     }
 
-    /// The first peer withholds. The member with the record, asked to retry, used to reconcile with other peers
-    /// instead. About one seed in three has that case, and each change of the overlay moves it.
+    /// The first peer withholds. The member with the record, asked to retry, must reconcile with the same peer.
+    /// About one seed in three has that case, and each change of the overlay moves it.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
         let passes = |safeguards, seed| private(Size::Small, safeguards, seed).iter().all(Finding::is_met);
