@@ -167,7 +167,8 @@ fn a_second_cut_amid_recovery_loses_nothing_either() {
         let disk = prepared().await;
         disk.record();
         let (past, process) = day(&disk, disk.file_system(), || {}).await;
-        let every = if states_asked().is_some() { 1 } else { 160 };
+        // Each first cut has dozens of second cuts, so all first cuts are tried only from 70 states on.
+        let every = states_asked().map_or(160, |states| 70_usize.div_ceil(states));
         let (mut firsts, mut seconds) = (0, 0);
         for CrashState { after, disk: left } in disk.crash_states(2).step_by(every) {
             firsts += 1;
