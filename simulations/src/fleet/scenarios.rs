@@ -386,9 +386,14 @@ fn partition(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
         let time = 1_780_000_000_000 + 362 * day + n * 3 * day / differ + rng.below(1000);
         fleet.seed(site, Timestamp(time), say(*scope), site..=site);
     }
-    fleet.run(Duration::from_secs(20));
-    let all: Vec<u32> = (0..u32::try_from(count).unwrap_or(0)).collect();
+    // Round trips count until the sites agree: the periodic checks after that find no difference.
+    let end = Duration::from_secs(20);
+    while fleet.sites.iter().any(|site| site.shelf.len() < fleet.archive.len()) && fleet.now() < end {
+        fleet.run(Duration::from_millis(10));
+    }
     let flights = fleet.flights.values().map(|(_, flights)| *flights).max().unwrap_or(0);
+    fleet.run(end.saturating_sub(fleet.now()));
+    let all: Vec<u32> = (0..u32::try_from(count).unwrap_or(0)).collect();
     #[expect(clippy::cast_precision_loss, reason = "kilobytes")]
     let beyond = fleet.spent.get(&Class::Reconcile).copied().unwrap_or(0) as f64 / 1000.0;
     vec![
