@@ -95,7 +95,16 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await page.getByRole('button', { name: /^End the canary of v4 at wave=1 Only those sites/ }).click();
   await agree(page, 'from v4 to v2', 'End');
   await expectServed('v2', 'v2');
-  await expect(page.getByRole('heading', { name: 'Overrides' })).toBeHidden();
+
+  // Somebody else ends a canary while that question is open.
+  const prod = '/mesh/projects/library/repositories/till/tags/prod';
+  await office.api('POST', `${prod}/move`, { to: 'v4', at: 'wave=1' });
+  await expectServed('v4', 'v2');
+  await press(page, 'Roll back');
+  await expect(page.getByRole('dialog')).toContainText('A canary is running');
+  await office.api('POST', `${prod}/rollback`, { at: 'wave=1' });
+  await agree(page, /has ended.*Roll the whole tag back to v1\s*You will see/s, 'Cancel');
+  await expectServed('v2', 'v2');
 
   // A push overtakes the preview, and one shop misses the rollback.
   await press(page, 'Roll back');

@@ -48,6 +48,7 @@ export default {
   rollBack: 'Roll back',
   rollBackNamed: (tag: string) => `Roll back ${tag}`,
   which: 'A canary is running. Which do you want to take back?',
+  canaryEnded: 'The canary has ended in the meantime.',
   endCanary: (version: string, sites: string) => `End the canary of ${version} at ${sites}`,
   endCanaryText: 'Only those sites change. All others keep their version.',
   wholeTag: (version: string) => `Roll the whole tag back to ${version}`,

@@ -97,14 +97,14 @@
 {#if asksWhich && sites.data}
   {const found = $derived(sites.data!)}
   <Dialog title={t.rollBackNamed(tag)} onclose={() => (asksWhich = false)}>
-    <p>{t.which}</p>
+    <p>{canaries.length ? t.which : t.canaryEnded}</p>
     {#each canaries as { id, sites: at, digest } (id)}
       {@render choice(t.endCanary(versionName(found, digest), at), t.endCanaryText, () =>
         ask(t.endNamed(at), t.end, { at }),
       )}
     {/each}
     {#if found.previous}
-      {@render choice(t.wholeTag(versionName(found, found.previous)), t.wholeTagText, rollBack)}
+      {@render choice(t.wholeTag(versionName(found, found.previous)), canaries.length ? t.wholeTagText : '', rollBack)}
     {/if}
     <div class="row spread">
       <span class="muted small">{t.previewFollows}</span>
