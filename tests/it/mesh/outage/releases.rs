@@ -81,6 +81,33 @@ fn every_answer_follows_moves_and_overlapping_overrides() {
 }
 
 #[test]
+fn the_sites_of_a_tag_agree_with_its_version_and_overrides_during_a_change() {
+    let Sites { hub, .. } = &Sites::start();
+    versions(hub);
+    let route = "/api/v2.0/mesh/projects/library/repositories/app/tags/latest";
+    let changes = [
+        ("move", json!({ "to": "v1", "at": "shop" })),
+        ("move", json!({ "to": "v2", "at": "shop" })),
+        ("rollback", json!({ "at": "shop" })),
+        ("move", json!({ "to": "v3" })),
+        ("rollback", json!({})),
+    ];
+    let (writer, reader) = (hub.admin(), hub.admin());
+    std::thread::scope(|scope| {
+        let changing = scope.spawn(|| {
+            for (verb, body) in changes.iter().cycle().take(20 * changes.len()) {
+                writer.post_json(&format!("{route}/{verb}"), body).expect(200);
+            }
+        });
+        while !changing.is_finished() {
+            let found = reader.get(&format!("{route}/sites")).expect(200).json();
+            let in_force = found["overrides"].get(0).unwrap_or(&found);
+            assert_eq!(of_shop(&found)["expected"], in_force["digest"], "{found}");
+        }
+    });
+}
+
+#[test]
 fn a_site_changes_over_once_it_has_the_version_and_keeps_the_one_before() {
     let mut sites = Sites::start();
     let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));

@@ -13,6 +13,7 @@ use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::override_at;
 use protocol::record::ScopeId;
+use protocol::record::governed::TagOverride;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use registry::PullObstacle;
@@ -42,6 +43,14 @@ const MAX_IN_USE: usize = 16;
 /// The most wanted tags in a site's report, and the most overridden ones.
 pub(crate) const REPORTED_TAGS: usize = 32;
 const REPORTED_OVERRIDES: usize = 256;
+
+/// A tag's own version and its overrides. A response reads them once, so that its parts agree during a change.
+pub(crate) struct TagVersions<'a> {
+    name: &'a RepositoryName,
+    tag: &'a Tag,
+    digest: Option<Digest>,
+    overrides: Vec<TagOverride>,
+}
 
 /// A tag at one site.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -167,15 +176,24 @@ impl Placement {
         sites.filter_map(|it| Some((it.node.parse().ok()?, it))).collect()
     }
 
+    pub(crate) fn tag_versions<'a>(
+        &self,
+        name: &'a RepositoryName,
+        tag: &'a Tag,
+    ) -> Result<TagVersions<'a>, ArtifactError> {
+        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
+        Ok(TagVersions { name, tag, digest, overrides })
+    }
+
     /// The tag at each site. Within `reach`, a site is asked unless it has reported on the expected version.
     pub(crate) async fn served_at_sites(
         &self,
         project: &ProjectEntry,
-        (name, tag): (&RepositoryName, &Tag),
+        current: &TagVersions<'_>,
         (overviews, reach): (&BTreeMap<NodeKey, SiteOverview>, Reach),
         filter: Option<&SiteFilter>,
     ) -> Result<Vec<TagSite>, ArtifactError> {
-        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
+        let &TagVersions { name, tag, digest, ref overrides } = current;
         let (mut sites, received) = (self.serving_sites(project, name).await, self.received_reports());
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
         let (mut reported, mut unmanaged, is_program) = (BTreeMap::new(), BTreeSet::new(), is_program_tag(name, tag));
@@ -189,7 +207,7 @@ impl Placement {
             }
         }
         let asked = sites.iter().filter(|site| {
-            let expected = override_at(&overrides, site).map_or(digest, |it| it.digest);
+            let expected = override_at(overrides, site).map_or(digest, |it| it.digest);
             let known = reported.get(&site.key).map(|(served, _)| served).filter(|it| it.expected == expected);
             let is_changing = known.is_some_and(|it| !it.fails && (it.served != expected || !it.stored));
             overviews.get(&site.key).is_some_and(|it| !it.here && reach.asks(it, known.is_some(), is_changing))
@@ -199,7 +217,7 @@ impl Placement {
             ROUND.call_many(&*self.clock, asked, |site| self.site.call(&SERVED_TAG, site, &request)).await;
         answers.insert(self.site.records().present().me(), Ok(self.served_here(name, tag).await?));
         let rows = sites.into_iter().map(|site| {
-            let (winner, overview) = (override_at(&overrides, &site), overviews.get(&site.key).filter(|it| !it.here));
+            let (winner, overview) = (override_at(overrides, &site), overviews.get(&site.key).filter(|it| !it.here));
             let (served, as_of) = reported.remove(&site.key).filter(|_| !answers.contains_key(&site.key)).unzip();
             let answer = answers.remove(&site.key).or(served.map(Ok));
             let expected = winner.map_or(digest, |it| it.digest);
@@ -282,13 +300,14 @@ impl Placement {
                 resources::invalid("the tags of a proxy cache follow its upstream: see `portolan rollout`").into()
             );
         }
-        let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
+        let current = self.tag_versions(name, tag)?;
+        let (digest, overrides) = (current.digest, &current.overrides);
         if digest.is_none() && overrides.is_empty() {
             return Err(ArtifactError::UnknownArtifact);
         }
         let previous = self.previous_version(name, tag).await?;
         let known = (&self.site_overviews().await, reach);
-        let mut sites = self.served_at_sites(permit.project(), (name, tag), known, filter).await?;
+        let mut sites = self.served_at_sites(permit.project(), &current, known, filter).await?;
         if is_program_tag(name, tag) && fleet.is_some() {
             sites.extend(self.sites_without_program(&sites, known.0, filter).await);
         }

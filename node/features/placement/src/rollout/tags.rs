@@ -87,12 +87,12 @@ impl Placement {
         filter: Option<&SiteFilter>,
     ) -> Result<Rollout, ArtifactError> {
         if is_program_tag(name, tag) {
-            let sites = self.served_at_sites(project, (name, tag), known, filter).await?;
+            let sites = self.served_at_sites(project, &self.tag_versions(name, tag)?, known, filter).await?;
             return Ok(Rollout { sites: sites.into_iter().filter_map(to_row).collect(), targeted: true, ..rollout });
         }
         let Some(changed) = self.last_override(project.scope, name, tag)? else { return Ok(rollout) };
         let mut rows: BTreeMap<_, _> = rollout.sites.drain(..).map(|row| (row.site.clone(), row)).collect();
-        for site in self.served_at_sites(project, (name, tag), known, filter).await? {
+        for site in self.served_at_sites(project, &self.tag_versions(name, tag)?, known, filter).await? {
             let (is_overridden, Some(served)) = (site.overridden, to_row(site)) else { continue };
             let is_silent = matches!(served.state, State::Offline | State::Unknown);
             let is_unproven = |row: &RolloutSite| {
@@ -126,7 +126,7 @@ impl Placement {
         for (project, name, tag, it) in all.into_iter().take(MAX_RECENT) {
             let (Some(digest), Ok(own)) = (it.digest, SiteFilter::parse(&it.sites)) else { continue };
             let (known, filter) = ((&survey.overviews, Reach::Here), query.sites.or(Some(&own)));
-            let mut sites = self.served_at_sites(&project, (&name, &tag), known, filter).await?;
+            let mut sites = self.served_at_sites(&project, &self.tag_versions(&name, &tag)?, known, filter).await?;
             sites.retain(|site| site.override_id == Some(it.id));
             if !sites.is_empty() {
                 let version_tags = self.version_names(&name, &tag, [digest].into())?.into_values().flatten().collect();
