@@ -3,15 +3,27 @@
 use std::collections::BTreeMap;
 
 use protocol::record::RecordKind;
-use protocol::record::governed::SettingValue;
+use protocol::record::governed::{Quota, SettingValue};
 use protocol::record::value::Value;
 use storage::meta::GovernedKind;
 
 use crate::draft::{ModelTransaction, Told};
-use crate::{Model, ModelError, PlacementRules};
+use crate::projects::quota_topic;
+use crate::{Model, ModelError, ModelSnapshot, PlacementRules};
 
 /// Most bytes of a setting.
 const MAX_SETTING: usize = 16 * 1024;
+
+/// The setting with the quota of new projects, in bytes. It is -1 for no limit.
+const DEFAULT_QUOTA: &str = "storage_per_project";
+
+impl ModelSnapshot {
+    /// The storage limit that a new project gets, in bytes. `None` is unlimited.
+    #[must_use]
+    pub fn default_quota(&self) -> Option<u64> {
+        self.configured_number(DEFAULT_QUOTA).and_then(|bytes| u64::try_from(bytes).ok())
+    }
+}
 
 impl ModelTransaction<'_> {
     /// Writes mesh-wide settings as JSON. The caller validates the values.
@@ -27,6 +39,9 @@ impl ModelTransaction<'_> {
             if before == Some(value) {
                 continue;
             }
+            if name == DEFAULT_QUOTA {
+                self.keep_inherited_quotas();
+            }
             let (kind, before) = (GovernedKind::Configuration, Some(before.unwrap_or_default()));
             self.tell(&Told { kind, name, project: None, before: before.as_ref(), after: Some(&value.as_str()) });
             self.put(
@@ -35,6 +50,17 @@ impl ModelTransaction<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Gives each project without a stored quota the limit that it has now. Such a project follows the default, so a
+    /// lower default would otherwise make it full at once.
+    fn keep_inherited_quotas(&mut self) {
+        let snapshot = self.snapshot;
+        let bytes = snapshot.default_quota();
+        for project in snapshot.projects().filter(|project| snapshot.quota(&project.scope).is_none()) {
+            let quota = Quota { bytes, updated: project.settings.created };
+            self.put(quota_topic(project.scope), &Value::Quota(quota));
+        }
     }
 
     /// Removes a mesh-wide setting. Returns whether it was set.

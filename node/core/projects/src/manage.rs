@@ -66,7 +66,9 @@ impl Projects {
     ) -> Result<Arc<ProjectEntry>, ModelError> {
         let mut nonce = [0; 16];
         self.entropy.fill(&mut nonce);
-        let quota = new.quota.map(|bytes| Quota { bytes, ..Quota::default() });
+        // The default is stored too, so that it stays if another authority changes the setting meanwhile.
+        let bytes = new.quota.unwrap_or_else(|| self.model.read(ModelSnapshot::default_quota));
+        let quota = Some(Quota { bytes, ..Quota::default() });
         let NewProject { name, public, sparse, metadata, .. } = new;
         let metadata = self.model.read(|snapshot| crate::defaults::complete(snapshot, metadata));
         let asked = model::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };

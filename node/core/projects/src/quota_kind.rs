@@ -142,9 +142,9 @@ impl QuotaKind {
     }
 }
 
+/// A project without a stored quota has the default. A change of the default first stores the quotas of such projects.
 fn limit_of(snapshot: &ModelSnapshot, set: Option<Quota>) -> Option<u64> {
-    let default = || snapshot.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
-    set.map_or_else(default, |quota| quota.bytes)
+    set.map_or_else(|| snapshot.default_quota(), |quota| quota.bytes)
 }
 
 impl Projects {

@@ -500,7 +500,7 @@ mod tests {
         ("self_registration", include_str!("../../../core/auth/src/policy/accounts.rs")),
         ("session_timeout", include_str!("../../../core/auth/src/authenticator.rs")),
         (site_configuration::SETTING, include_str!("site_configuration.rs")),
-        ("storage_per_project", include_str!("../../../core/projects/src/quota_kind.rs")),
+        ("storage_per_project", include_str!("../../../core/model/src/settings.rs")),
         (TOKEN_MINUTES, include_str!("../../../core/auth/src/authenticator.rs")),
         (ALLOWED_NETWORKS, include_str!("../../webhooks/src/lib.rs")),
     ];

@@ -66,10 +66,42 @@ async fn settings_are_kept_and_take_effect() {
     assert_eq!(edge.admin("GET", HERE, "", b"").await.json(), shown, "nothing of all that was kept");
     assert_eq!(set(&edge, json!({ "storage_per_project": 4096, "novel": 1, "banner_message": "hello" })).await, 200);
     let services = &edge.services;
-    assert_eq!(services.projects.quota_of(&"open".parse().unwrap()), Some(4096));
+    assert_eq!(edge.order("POST", "/projects", json!({ "project_name": "new" })).await.status, 201);
+    assert_eq!(services.projects.quota_of(&"new".parse().unwrap()), Some(4096));
     assert_eq!(edge.send("GET", "/api/v2.0/systeminfo", "", b"").await.json()["banner_message"], "hello");
     assert_eq!(set(&edge, json!({ "quota_per_project_enable": false })).await, 200);
-    assert_eq!(services.projects.quota_of(&"open".parse().unwrap()), None);
+    assert_eq!(services.projects.quota_of(&"new".parse().unwrap()), None);
+}
+
+#[tokio::test]
+async fn a_new_default_quota_leaves_existing_projects_as_they_are() {
+    let edge = Edge::start().await;
+    let limit = |name: &str| edge.services.projects.quota_of(&name.parse().unwrap());
+    assert_eq!(set(&edge, json!({ "storage_per_project": 4096 })).await, 200);
+    assert_eq!(edge.order("POST", "/projects", json!({ "project_name": "made" })).await.status, 201);
+    // Version 0.6 stored no quota for a project that took the default.
+    let inherited = model::NewProjectEntry {
+        name: "inherited".parse().unwrap(),
+        public: false,
+        sparse: false,
+        metadata: Default::default(),
+        owner: None,
+        quota: None,
+        nonce: [7; 16],
+    };
+    let act = storage::meta::AuditContext {
+        actor: "admin".into(),
+        at: protocol::Timestamp(1),
+        request: "test".into(),
+        via: Default::default(),
+    };
+    edge.model.change(&act, |draft| draft.create_project(&inherited)).await.unwrap();
+    for (default, of_new) in [(4096, Some(4096)), (1, Some(1)), (-1, None)] {
+        assert_eq!(set(&edge, json!({ "storage_per_project": default })).await, 200);
+        let name = format!("new{}", default + 1);
+        assert_eq!(edge.order("POST", "/projects", json!({ "project_name": name })).await.status, 201);
+        assert_eq!(["open", "made", "inherited", &name].map(limit), [None, Some(4096), Some(4096), of_new]);
+    }
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ export default {
   adminOnly: 'Only administrators',
   quotas: 'Enforce quotas',
   quotasHint: 'Deny pushes that would pass a project’s limit.',
-  defaultQuota: 'Default limit of a project',
+  defaultQuota: 'Limit of a new project',
   audit: 'Audit log',
   events: (off: number) => (off ? `Events that are logged (${off} disabled)` : 'Events that are logged (all)'),
   syslog: 'Syslog server',
