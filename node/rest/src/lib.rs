@@ -36,6 +36,7 @@ mod job_service;
 mod jobs;
 mod live;
 mod mesh;
+mod near_misses;
 mod node;
 mod oidc;
 mod oidc_login;

@@ -10,6 +10,7 @@ use http::HeaderMap;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::error::{self, Error};
+use crate::near_misses::is_near_miss;
 use crate::route::Route;
 
 /// The most fields that are ignored in one body. Each costs a pass over it.
@@ -63,9 +64,11 @@ impl IgnoredFields {
     }
 
     /// Adds a field, unless the request would mean something else without it: Harbor obeys a known field in any case of
-    /// letters, and a request for a dry run must never make the change.
-    pub(crate) fn add<'a>(&mut self, name: &str, mut known: impl Iterator<Item = &'a str>) -> bool {
-        let is_meant = known.any(|known| known.eq_ignore_ascii_case(name))
+    /// letters, a misspelt restriction must not pass for a success, and a request for a dry run must never make the change.
+    pub(crate) fn add<'a>(&mut self, name: &str, known: impl Iterator<Item = &'a str>) -> bool {
+        let known: Vec<_> = known.collect();
+        let is_meant = known.iter().any(|known| known.eq_ignore_ascii_case(name))
+            || is_near_miss(name, &known)
             || name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun");
         let is_ignored = !is_meant && self.0.len() < MAX_IGNORED;
         self.0.extend(is_ignored.then(|| name.to_owned()));

@@ -4,6 +4,7 @@
 //! `features`. Its routes, commands, section of `apply` and reference pages follow from that: see
 //! `docs/internals/extending.md`. [`Resources`] checks the permit, unique names and limits, and stores secrets.
 
+pub mod access_keys;
 mod operations;
 mod spec;
 pub mod tag_selection;

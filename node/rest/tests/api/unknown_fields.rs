@@ -43,3 +43,29 @@ async fn known_fields_take_effect_unless_the_client_prefers_strictness() {
     );
     assert_eq!(edge.order("GET", "/projects/shop", json!(null)).await.json()["metadata"]["public"], "true");
 }
+
+#[tokio::test]
+async fn a_near_miss_of_a_key_that_governs_access_changes_nothing() {
+    let edge = Edge::start().await;
+    let shown = async || [edge.shown_at("/projects/open").await, edge.shown_at("/configurations").await];
+    let before = shown().await;
+    let registry = json!({ "name": "out", "type": "harbor", "url": "https://127.0.0.1:9", "insecur": false });
+    for (method, path, key, body) in [
+        ("PUT", "/projects/open", "pubic", json!({ "metadata": { "auto_scan": "true", "pubic": "false" } })),
+        ("PUT", "/projects/open", "pubic", json!({ "pubic": false })),
+        ("PUT", "/projects/open", "metdata", json!({ "metdata": { "public": "false" } })),
+        ("PUT", "/projects/open", "prevent_vuln", json!({ "metadata": { "prevent_vuln": "true" } })),
+        ("PUT", "/projects/open", "prevent_vul", json!({ "prevent_vul": "true" })),
+        ("POST", "/projects", "severty", json!({ "project_name": "new", "metadata": { "severty": "low" } })),
+        ("PUT", "/configurations", "readonly", json!({ "banner_message": "hello", "readonly": true })),
+        ("PUT", "/configurations", "selfRegistration", json!({ "selfRegistration": false })),
+        ("POST", "/registries", "insecur", registry),
+    ] {
+        let answer = edge.order(method, path, body).await;
+        let is_named = String::from_utf8_lossy(&answer.body).contains(key);
+        assert!(answer.status == 400 && is_named, "{key}: {answer:?}");
+    }
+    assert_eq!(shown().await, before);
+    let harmless = json!({ "metadata": { "auto_scna": "true" } });
+    assert_eq!(edge.order("PUT", "/projects/open", harmless).await.status, 200);
+}
