@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use tests::clients::cosign::{Attachment, Cosign};
+use tests::clients::crane::Crane;
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::web::Answer;
 use tests::{scanning, tools, wait};
@@ -175,5 +176,41 @@ fn signatures_reach_a_site_before_their_image_is_pulled_there() {
     hq.stop();
     for digest in &digests {
         assert_eq!(ask(&shop, digest).expect(200).header("warning"), "");
+    }
+}
+
+#[test]
+fn a_robot_without_flags_pushes_and_signs_an_image_that_it_can_not_pull_yet() {
+    tools::need(&["cosign", "crane"]);
+    let node = TestNode::plain();
+    let (cosign, crane) = (Cosign::at(&node.registry()), Crane::at(&node.registry()));
+    said(&node, &["project", "create", "app"]);
+    let robot = said(&node, &["robot", "create", "ci", "--project", "app"]);
+    let [name, secret] = ["name", "secret"].map(|field| robot[field].as_str().unwrap());
+    cosign.login(name, secret);
+    crane.login(name, secret);
+    let builds = [Attachment::Referrer, Attachment::Tag].map(|form| {
+        let image = format!("app/build:{form:?}");
+        scanning::push(&node, "clean", &image);
+        (form, crane.pull(&image, &format!("{form:?}")))
+    });
+    said(&node, &["signer", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
+    said(&node, &["gate", "create", "signed", "--project", "app", "--mode", "enforce", "--signed", "ci"]);
+
+    for (form, layout) in builds {
+        let repository = format!("app/{form:?}").to_lowercase();
+        let digest = crane.push(&layout, &format!("{repository}:v1"));
+        assert_eq!(crane.push(&layout, &format!("{repository}:again")), digest);
+        let image = format!("{repository}@{digest}");
+        let refusal = crane.attempt("config", &image).expect_failure();
+        assert!(refusal.contains("not signed by ci"), "{refusal}");
+
+        // A second signature under a tag is added to the first, which cosign has to read.
+        let stranger = Cosign::at(&node.registry());
+        stranger.login(name, secret);
+        stranger.sign(&image, form);
+        cosign.sign(&image, form);
+        cosign.verify(&image, form).expect_success();
+        crane.pull(&image, &format!("signed-{form:?}"));
     }
 }

@@ -196,7 +196,8 @@ impl Gates {
     ) -> Result<Option<String>, ManifestError> {
         let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
         while facts.denied.is_none() && !objections.is_empty() {
-            let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
+            // A request for a layer never waits, so a pusher who would be refused the layers waits here.
+            let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, Part::Layers);
             let waits = standing == GateExemption::Puller || objections.iter().any(is_bound);
             if !std::mem::replace(&mut has_fetched, true) {
                 // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.

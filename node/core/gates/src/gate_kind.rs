@@ -58,7 +58,7 @@ pub struct GateReq {
     scanned_at: Option<Vec<String>>,
     /// Whether a pushed tag waits until its image passes.
     hold: Option<bool>,
-    /// Whether accounts that may push are refused the layers too.
+    /// Whether accounts that may push are refused the layers too. True for a new gate that omits it.
     bind_pushers: Option<bool>,
     /// `g` for the whole mesh, `p` for the project `project_id`.
     scope: Option<String>,
@@ -181,6 +181,7 @@ impl GovernedResource for GateKind {
                 FieldSpec::new("hold", Switch, "When enforced, a pushed tag moves only once its image passes")
                     .flag("pending-tags"),
                 FieldSpec::new("bind_pushers", Switch, "Refuse the layers also to accounts that may push")
+                    .by_default(FieldDefault::On)
                     .flag("bind-pushers"),
                 FieldSpec::new("description", Text("TEXT"), "Description"),
             ],
@@ -203,6 +204,8 @@ impl GovernedResource for GateKind {
     fn apply(change: &GateReq, gate: &mut PullGate) -> Result<(), ModelError> {
         if gate.id == 0 {
             gate.wait = WAIT;
+            // The record's own default stays false, so that a stored gate means the same at every site.
+            gate.bind_pushers = true;
         }
         assign(&mut gate.name, &change.name);
         assign(&mut gate.description, &change.description);

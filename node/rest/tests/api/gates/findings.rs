@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use signatures::testing::TestKey;
 
-use super::{message, shop, till};
+use super::{dev, message, shop, till};
 
 #[tokio::test]
 async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
@@ -103,6 +103,25 @@ async fn a_pull_waits_for_a_verdict_and_an_index_is_served_while_one_platform_is
     assert_eq!((refusal, edge.refusal("all").await), Default::default());
     edge.verdict("shop/app", &one.digest, Some(1)).await;
     assert!(edge.refusal("all").await.contains("CVE-2099-1"));
+}
+
+#[tokio::test]
+async fn a_bound_pusher_waits_for_a_verdict_before_it_asks_for_layers() {
+    let edge = shop().await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    let gate = json!({ "name": "clean", "mode": "enforce", "severity": "low", "wait": "60s" });
+    edge.govern("gates", Some("shop"), gate).await;
+    let pull = async {
+        let manifest = edge.get_as(&dev(), "shop/app", 1).await;
+        let layer = edge.send("GET", &format!("/v2/shop/app/blobs/{}", image.layer()), &dev(), b"").await;
+        (manifest.header("warning").is_some(), layer.status)
+    };
+    let sign_and_scan = async {
+        let signer = dev() + "User-Agent: cosign/3.1\r\n";
+        assert_eq!(edge.get_as(&signer, "shop/app", 1).await.status, 200, "a signer does not wait");
+        edge.verdict("shop/app", &image.digest, None).await;
+    };
+    assert_eq!(tokio::join!(pull, sign_and_scan).0, (false, 200));
 }
 
 #[tokio::test]

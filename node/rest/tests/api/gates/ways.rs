@@ -129,7 +129,7 @@ async fn a_refused_image_can_not_be_had_in_any_way_until_the_cause_is_gone() {
 }
 
 #[tokio::test]
-async fn a_gate_can_bind_pushers_who_then_still_read_the_manifest_to_sign_it() {
+async fn a_new_gate_binds_pushers_who_still_read_the_manifest_to_sign_it() {
     let edge = shop().await;
     let image = edge.runnable("shop/app", Some("1"), "one").await;
     let loose = edge.push_blob("shop/app", b"named by no manifest").await.to_string();
@@ -138,12 +138,17 @@ async fn a_gate_can_bind_pushers_who_then_still_read_the_manifest_to_sign_it() {
         edge.govern("gates", Some("shop"), json!({ "name": "release", "mode": "enforce", "signed": ["ci"] })).await;
     let status =
         async |who: String, blob: &str| edge.send("GET", &format!("/v2/shop/app/blobs/{blob}"), &who, b"").await.status;
+    assert_eq!((edge.get_as(&dev(), "shop/app", 1).await.status, status(dev(), image.layer()).await), (200, 403));
+    let before_push = edge.send("HEAD", &format!("/v2/shop/app/blobs/{}", image.layer()), &dev(), b"").await;
+    assert_eq!(before_push.status, 200);
+
+    // A gate that exempts pushers goes on doing so after another change.
+    edge.amend(&gate, json!({ "bind_pushers": false })).await;
+    edge.amend(&gate, json!({ "description": "For releases" })).await;
     assert_eq!(
         [status(dev(), image.layer()).await, status(dev(), &loose).await, status(till(), &loose).await],
         [200, 200, 403]
     );
-    edge.amend(&gate, json!({ "bind_pushers": true })).await;
-    assert_eq!((edge.get_as(&dev(), "shop/app", 1).await.status, status(dev(), image.layer()).await), (200, 403));
     edge.amend(&gate, json!({ "repositories": ["web/**"] })).await;
     assert_eq!(status(till(), image.layer()).await, 200);
     let repeated = edge.order("PUT", &gate, json!({ "repositories": ["shop/app"] })).await;
@@ -155,7 +160,8 @@ async fn a_key_that_only_pulls_is_bound_although_its_person_may_push() {
     let edge = shop().await;
     let image = edge.runnable("shop/app", Some("1"), "one").await;
     edge.trust_key(None, "ci", 1, "image").await;
-    edge.govern("gates", Some("shop"), json!({ "name": "release", "mode": "enforce", "signed": ["ci"] })).await;
+    let gate = json!({ "name": "release", "mode": "enforce", "signed": ["ci"], "bind_pushers": false });
+    edge.govern("gates", Some("shop"), gate).await;
     for (access, status) in [("pull", 403), ("push", 200)] {
         let key = edge.order("POST", "/mesh/users/1/keys", json!({ "name": access, "access": access })).await.json();
         let who = basic_of("admin", key["secret"].as_str().unwrap());
@@ -230,7 +236,7 @@ async fn a_large_manifest_waits_for_a_gate_only_within_the_callers_memory() {
 async fn an_artifact_does_not_open_the_layers_of_an_unscanned_image() {
     let edge = shop().await;
     let image = edge.runnable("shop/app", Some("1"), "one").await;
-    let gate = json!({ "name": "clean", "mode": "enforce", "severity": "high", "wait": "0s", "bind_pushers": true });
+    let gate = json!({ "name": "clean", "mode": "enforce", "severity": "high", "wait": "0s" });
     edge.govern("gates", Some("shop"), gate).await;
     let own = edge.descriptor("shop/app", "application/x-thing.config+json", b"[]").await;
     let body = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": own, "layers": image.body["layers"] });

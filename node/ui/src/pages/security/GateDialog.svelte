@@ -29,7 +29,7 @@
     wait: old?.wait ?? '10s',
     max_age: period(old?.max_age),
     hold: old?.hold ?? false,
-    bind_pushers: old?.bind_pushers ?? false,
+    bind_pushers: old?.bind_pushers ?? true,
     repositories: old?.repositories.join(' ') ?? '',
     scanned_at: old?.scanned_at.join(' ') ?? '',
   };
