@@ -1,4 +1,4 @@
-# An item in every section, as `export` writes it. Items named "plain" have no optional field, which tests the defaults.
+# An item in every section, as `export` writes it, less the fields of access that have their defaults. Items named "plain" have no optional field, which tests the defaults.
 settings:
   banner_message: "Größe: \"1\" # of 2"
   notification_enable: false

@@ -74,7 +74,11 @@ fn an_export_of_every_kind_builds_the_same_in_an_empty_mesh() {
         cli(&first, &format!("{line} {secret}")).expect_success();
     }
     let exported = export(&first);
-    assert!(exported == everything(), "{exported}");
+    let mut exported_lines = exported.lines();
+    for line in everything().lines() {
+        assert!(exported_lines.any(|exported| exported == line), "no {line:?} at its place in:\n{exported}");
+    }
+    assert_eq!(apply(&first, &everything(), CHECK).expect_success().stdout(), "No changes.\n");
     let (schema, document) = (said(&first, &["export", "--schema"]), said(&first, &["export"]));
     assert_complete(&schema, &document);
     assert_complete(&schema["properties"]["projects"]["items"], &document["projects"][2]);
@@ -88,6 +92,52 @@ fn an_export_of_every_kind_builds_the_same_in_an_empty_mesh() {
     apply(&second, &format!("{empty}sites: [{{name: shop-1, labels: {{region: ''}}}}]"), "--strict --yes")
         .expect_success();
     assert_eq!(export(&second), empty);
+}
+
+#[test]
+fn a_check_of_an_export_sees_each_widening_of_access() {
+    let (hub, _shop) = mesh();
+    apply(&hub, &everything(), "--strict --yes").expect_success();
+    let exported = export(&hub);
+    let check = || apply(&hub, &exported, "--dry-run --exit-code");
+    check().expect_success();
+    let widenings = [
+        ("settings: {self_registration: true}", "settings"),
+        ("users: [{name: plain, admin: true}]", "user plain"),
+        ("groups: [{name: outside, fleet_viewer: true}]", "group outside"),
+        ("upstreams: [{name: plain, public: true}]", "upstream plain"),
+        ("trust: [{name: plain, purposes: [image, vex]}]", "signer plain"),
+        ("gates: [{name: plain, bind_pushers: false}]", "gate plain"),
+        ("directories: [{name: plain, admin_groups: ['cn=all,dc=example']}]", "directory plain"),
+        ("providers: [{name: plain, insecure: true}]", "provider plain"),
+        ("projects: [{name: cache, public: true}]", "project cache"),
+        ("projects: [{name: library, cve_allowlist: [CVE-2026-9]}]", "project library"),
+        ("projects: [{name: shop, gates: [{name: production, repositories: [none]}]}]", "gate production of shop"),
+        ("projects: [{name: shop, exceptions: [{name: plain, floor: true}]}]", "exception plain of shop"),
+        ("projects: [{name: shop, immutable: [{name: plain, disabled: true}]}]", "rule plain of shop"),
+    ];
+    apply(&hub, &widenings.map(|(text, _)| text).join("\n---\n"), "--yes").expect_success();
+    let drift = check();
+    assert_eq!(drift.code(), DRIFT);
+    assert_has(&drift.stdout(), &widenings.map(|(_, item)| item));
+    assert_has(&drift.stdout(), &[&format!("{} to change", widenings.len())]);
+}
+
+#[test]
+fn an_earlier_export_restores_no_ended_access_and_changes_no_stored_gate() {
+    let node = TestNode::plain();
+    let file = "users: [{name: ann}]\ngates: [{name: new, severity: high}, {name: old, severity: high}]";
+    apply(&node, file, "--yes").expect_success();
+    cli(&node, "gate edit old --bind-pushers false").expect_success();
+    let exported = export(&node);
+    cli(&node, "user disable ann --yes").expect_success();
+    assert_has(&apply(&node, &exported, "--yes").expect_success().stdout(), &["No changes."]);
+
+    // Version 0.6 omitted `bind_pushers` for a gate that exempts pushers.
+    let strict = apply(&node, file, "--strict --yes").expect_success().everything();
+    assert_has(&strict, &["gate old: bind_pushers is not reset"]);
+    let binds = ["new", "old"].map(|name| said(&node, &["gate", "show", name])["bind_pushers"].clone());
+    assert_eq!(binds, [true, false]);
 }
 
 #[test]
@@ -169,8 +219,9 @@ fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
     ];
     assert_has(&apply(&node, file, CHECK).stdout(), &diff);
     apply(&node, file, "--strict --yes --project shop").expect_success();
-    assert_eq!(export(&node), format!("settings:\n  session_timeout: 5\n{before}"));
-    assert_eq!(cli(&node, "export --project shop").stdout(), before);
+    assert_eq!(export(&node), before.replace("session_timeout: 60", "session_timeout: 5"));
+    let of_project = cli(&node, "export --project shop").stdout();
+    assert!(of_project.starts_with("projects:") && before.ends_with(&of_project), "{of_project}");
     apply(&node, file, "--strict --yes").expect_success();
     assert_eq!(export(&node), before);
 

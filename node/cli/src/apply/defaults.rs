@@ -1,4 +1,4 @@
-//! The meaning of an omitted field: `export` leaves defaults out, and a strict `apply` puts them back. Pure.
+//! The meaning of an omitted field: `export` leaves most defaults out, and a strict `apply` puts them back. Pure.
 
 use model::{LOCAL_SOURCE, PRESETS};
 use protocol::record::RecordKind;
@@ -93,6 +93,8 @@ fn risk(kind: Kind, field: &str, settings: &Fields) -> Option<&'static str> {
         }
         (Kind::User, _, "login_at") => Some("send a password hash to more sites"),
         (_, Some(RecordKind::GATE), "mode") => Some("let blocked images pass"),
+        // Only a gate that exempts pushers differs from the default, and a file of version 0.6 omits the field there.
+        (_, Some(RecordKind::GATE), "bind_pushers") => Some("stop builds that pull their own images"),
         (_, _, _) => None,
     }
 }

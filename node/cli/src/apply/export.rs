@@ -8,6 +8,7 @@ use protocol::record::RecordKind;
 use resources::{FieldInput, show_size};
 use serde_json::{Value, json};
 
+use super::access::is_always_exported;
 use super::defaults::default;
 use super::plan::{Desired, EXPIRED, Fields, Key, Kind, SITE_PROJECTS, State};
 use super::{items, node, projects, shape, yaml};
@@ -18,8 +19,8 @@ use crate::transport::{API, absent, raw};
 
 /// Print projects, accounts, rules and settings as a file for `portolan apply`.
 ///
-/// The file is YAML, or JSON with --output json. It has no secrets, and no values that are defaults. Exits with 7 if
-/// the file is partial, because the site holds only some projects.
+/// The file is YAML, or JSON with --output json. It has no secrets, and omits defaults, except in the fields that
+/// govern access. Exits with 7 if the file is partial, because the site holds only some projects.
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     /// Only this project. Repeatable.
@@ -78,8 +79,9 @@ fn leave_out(state: &mut State, settings: &Fields, here: &str) -> Vec<String> {
         fields.retain(|field, value| {
             // Another mesh, or this one later, may have other project defaults.
             let is_inherited = key.kind == Kind::Project && ::projects::defaults::NAMES.contains(&field.as_str());
-            is_inherited && *value != ""
-                || !value.is_null() && default(key, field, &item, settings).as_ref() != Some(value)
+            let is_default = default(key, field, &item, settings).as_ref() == Some(value);
+            let is_needed = is_always_exported(key.kind, field, &item) || is_inherited && *value != "";
+            !value.is_null() && (is_needed || !is_default)
         });
         if key.kind.is(RecordKind::WEBHOOK) && (text("format") == "slack" || may_hold_token(&text("url"))) {
             warnings.push(format!(

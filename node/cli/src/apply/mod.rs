@@ -3,6 +3,7 @@
 //! [`mod@file`] reads the desired state and [`node`] the current one. [`plan`] computes the steps, [`dry_run`] has the node
 //! check them all, and [`node`] executes them. [`import_config`] reads the desired state from another installation.
 
+mod access;
 mod advice;
 mod defaults;
 mod diff;

@@ -79,6 +79,7 @@ pub(super) fn in_file(field: &str, value: &Value) -> (String, Value) {
     let value = match value.as_str().filter(|text| !text.is_empty()) {
         Some(text) if setting.is_list => text.split(',').collect(),
         Some(text) if setting.is_flag => json!(text == "true"),
+        None if setting.is_list && value == "" => json!([]),
         Some(_) | None => value.clone(),
     };
     (format!("{}{}", if setting.is_of_proxy { "proxy." } else { "" }, setting.key), value)
