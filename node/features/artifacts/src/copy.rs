@@ -9,7 +9,7 @@ use base::workers::yield_now;
 use cache::ProxiedRepository;
 use content::{ArtifactError, CopyError, CopyPlan, ImageFetch, MAX_LOOKED, ManifestError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
-use storage::meta::{MountBlob, StoredManifest};
+use storage::meta::{MetaError, MountBlob, StoredManifest};
 use transfer::FetchError;
 
 use crate::Artifacts;
@@ -40,7 +40,8 @@ pub struct CopySource<'a> {
 
 impl Artifacts {
     /// Copies an artifact with its children, their accessories, and its tags. The requested tag is overwritten in `to`;
-    /// the other tags are copied only where they are free. Returns the tags that were not.
+    /// the other tags are copied only where they are free. Returns the tags that were not. As in Harbor, nothing is copied
+    /// if one of the tags is immutable in `to` and names another artifact there.
     ///
     /// # Errors
     /// `ArtifactError::OfAnother`; `ArtifactError::UnknownArtifact`; `ArtifactError::Accessory`; `ArtifactError::TooMany`;
@@ -162,12 +163,16 @@ impl Artifacts {
         let cached = self.images(source.repository).into_iter().find(|image| image.digest == *root);
         let mut tags = cached.map(|image| image.tags).unwrap_or_default();
         tags.extend(pushed.into_iter().map(|tag| tag.name));
+        let immutable = self.projects.immutable_tags(to);
         for tag in tags {
             let reference = Reference::Tag(tag.clone());
             let there = match meta.artifact(to, &reference)? {
                 Some(view) => Some(view.digest),
                 None => meta.absent_manifest(to, &reference)?,
             };
+            if let Some(old) = there {
+                immutable.check((to, &tag), old, Some(*root)).map_err(MetaError::Immutable)?;
+            }
             let is_taken = reference != *source.reference && there.is_some_and(|other| other != *root);
             if is_taken {
                 taken.push(tag)

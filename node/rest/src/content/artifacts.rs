@@ -337,6 +337,7 @@ pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
     let (from, wanted) = parse(from)
         .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
+    req.call.check_as_visitor(&from, wanted.clone().into()).await?;
     let source = req.permit_repository(PULL, &from)?;
     let to = repository(req)?;
     let source = CopySource { permit: &source, repository: &from, reference: &wanted };
@@ -345,8 +346,7 @@ pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
         let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
         let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
         format!(
-            "tags not set, because they name other artifacts in {to}: {}{more}. To move one that is not immutable, \
-             copy by that tag",
+            "tags not set, because they name other artifacts in {to}: {}{more}. To move one, copy by that tag",
             named.join(", ")
         )
     });

@@ -50,6 +50,27 @@ async fn a_copy_names_the_tags_that_it_does_not_move() {
 }
 
 #[tokio::test]
+async fn a_copy_onto_an_immutable_tag_is_refused_and_copies_nothing() {
+    let edge = Edge::start().await;
+    let new = edge.push_image("open/new", Some("v1"), "new").await;
+    edge.push_image("open/new", Some("candidate"), "new").await;
+    edge.push_image("open/live", Some("v1"), "old").await;
+    let rule = json!({ "name": "releases", "tags": ["v*"] });
+    assert_eq!(edge.order("POST", "/projects/open/immutable-rules", rule).await.status, 201);
+    let copy = async |to: &str, from: &str| {
+        let path = format!("/projects/open/repositories/{to}/artifacts?from=open/new{from}");
+        edge.order("POST", &path, Value::Null).await.status
+    };
+    for from in [":v1", ":candidate", &format!("@{new}")] {
+        assert_eq!(copy("live", from).await, 412, "{from}");
+    }
+    let copied = edge.order("GET", &format!("/projects/open/repositories/live/artifacts/{new}"), Value::Null).await;
+    assert_eq!(copied.status, 404);
+    // The second copy finds the immutable tag on the same image.
+    assert_eq!([copy("fresh", ":v1").await, copy("fresh", ":v1").await], [201, 201]);
+}
+
+#[tokio::test]
 async fn a_pause_of_all_queues_names_the_work_that_goes_on() {
     let action = |action: &str| json!({ "action": action });
     let rows = [
