@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::Session;
 use crate::connection::{Connection, decode};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::{Code, Failure};
 use crate::format::{count, table};
 use crate::plain::line;
 use crate::policy_status::{ANSWER, MinSites};
@@ -42,6 +42,8 @@ pub(super) enum Release {
         change: Change,
     },
     /// Move a tag back to its previous version that can be pulled, and withdraw the current one.
+    ///
+    /// During a canary it asks which of the two you mean. A script, or a command with --yes, then needs --at or --to.
     Rollback {
         /// Go back to this version instead.
         #[arg(long, value_name = "TAG|DIGEST", conflicts_with = "at")]
@@ -139,16 +141,21 @@ impl Release {
 }
 
 impl Change {
-    /// During a canary, asks whether a rollback means it, and returns its selector. A script gets a warning.
+    /// During a canary, asks whether a rollback means it, and returns its selector. A script can't be asked, so it
+    /// has to name the version for the whole tag.
     fn meant_canary(&self, session: &mut Session<'_>, mut body: Value) -> Result<Option<String>, Failure> {
         let name = &self.name;
         body["dry_run"] = true.into();
         let plan: Received<TagChange> = session.connection()?.send_for(&path(name, "rollback")?, &body, ANSWER)?;
+        let can_ask = !session.global.yes && std::io::stdin().is_terminal();
+        if let Some(canary) = plan.canaries.first().filter(|_| !can_ask && body["to"].is_null()) {
+            return Err(self.ambiguous_rollback(&plan, canary));
+        }
         for RunningCanary { version, sites, .. } in &plan.canaries {
             let warning = format!("a canary serves {version} at {sites}. A rollback of the whole tag does not end it");
             session.terminal.warn(&line(&warning));
         }
-        if plan.canaries.is_empty() || session.global.yes || !std::io::stdin().is_terminal() {
+        if plan.canaries.is_empty() || !can_ask {
             return Ok(None);
         }
         let [from, to] = [plan.from, plan.to].map(|it| version(&plan.versions, it));
@@ -158,6 +165,19 @@ impl Change {
         let others = count(plan.sites.len() as u64, "other site", "other sites");
         choices.push((format!("Move {name} from {from} back to {to} at {others}"), None));
         session.terminal.choose(choices)
+    }
+
+    /// The refusal of a rollback that could mean a canary or the whole tag, with the command for each.
+    fn ambiguous_rollback(&self, plan: &TagChange, canary: &RunningCanary) -> Failure {
+        let cause = format!(
+            "a canary serves {} at {}, so the rollback needs --at or --to. Nothing was changed",
+            canary.version, canary.sites
+        );
+        let command = format!("portolan tag rollback {}", self.name);
+        let end_canary = canary.at.as_ref().map(|at| format!("`{command} --at '{at}'` to end the canary"));
+        let whole_tag = plan.to.map(|to| format!("`{command} --to {to}` to take the other sites back"));
+        let choices: Vec<_> = end_canary.into_iter().chain(whole_tag).collect();
+        Failure::new(Code::Usage, line(&cause)).next(line(&choices.join(", or ")))
     }
 
     fn run(&self, session: &mut Session<'_>, verb: &str, body: &Value) -> Result<Exit, Failure> {

@@ -42,6 +42,15 @@ impl Model {
         (!self.gone.contains(&version)).then(|| self.images[version].digest.clone())
     }
 
+    /// The command for the whole tag. During a canary, a script has to name the version.
+    fn rollback(&self) -> String {
+        let has_canary = self.at_shop.is_some_and(|(_, is_hold)| !is_hold);
+        match self.previous().filter(|_| has_canary) {
+            Some(place) => format!("rollback --to {}", self.images[self.line[place]].digest),
+            None => "rollback".to_owned(),
+        }
+    }
+
     fn act(&mut self, hub: &TestNode, action: &str, version: usize) {
         let tag = |command: &str, works| {
             let said = cli(hub, &format!("tag {command} {APP}:latest"));
@@ -65,7 +74,7 @@ impl Model {
                 self.at_shop = Some((version, true));
             }
             "end" if !self.gone.contains(&self.line[0]) => _ = tag("rollback --at shop", self.at_shop.take().is_some()),
-            "rollback" if tag("rollback", self.previous().is_some()) => {
+            "rollback" if tag(&self.rollback(), self.previous().is_some()) => {
                 for bad in Vec::from_iter(self.line.drain(..self.previous().unwrap())) {
                     self.withdrawn.push(bad);
                     self.end_canary(bad);

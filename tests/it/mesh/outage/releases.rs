@@ -146,6 +146,21 @@ fn a_site_changes_over_once_it_has_the_version_and_keeps_the_one_before() {
 }
 
 #[test]
+fn a_script_must_say_which_rollback_it_means_during_a_canary() {
+    let Sites { hub, .. } = &Sites::start();
+    let all = versions(hub);
+    tag(hub, "move --to v1");
+    tag(hub, "move --to v2 --at shop --wait");
+    for flags in ["", " --yes", " --wait"] {
+        let refusal = cli(hub, &format!("tag rollback {APP}:latest{flags}")).expect_failure();
+        assert!(refusal.contains("--at 'shop'") && refusal.contains(&format!("--to {}", all[0].digest)), "{refusal}");
+    }
+    assert_eq!(pull(hub, APP).unwrap(), all[1].digest);
+    assert_eq!(tag(hub, "rollback --to v0")["to"], all[0].digest);
+    tag(hub, "rollback --at shop");
+}
+
+#[test]
 fn a_site_that_missed_the_end_of_an_override_does_not_count() {
     let Sites { mut hub, mut shop } = Sites::start();
     versions(&hub);
