@@ -151,3 +151,39 @@ fn whoever_takes_the_name_of_a_project_does_not_get_its_rules() {
     run(&node, "in", "Succeed");
     assert_eq!(named(&eve, "base/app", "1"), Some(secret.digest));
 }
+
+#[test]
+fn two_repositories_never_share_a_name_at_the_destination() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let (admin, far) = (node.admin(), there.admin());
+    add_portolan(&node, "there", &there.registry().address());
+    for project in ["a", "b", "c"] {
+        push::project(&admin, project, false);
+    }
+    let [of_c, of_b, of_a] = ["c/web", "b/web", "a/web"].map(|name| push::image(&admin, name, "v1", name).digest);
+    push::image(&admin, "a/api", "v1", "api");
+
+    // The older repository gets the name, and the others are still copied.
+    replication(&node, "create out --to there --repositories {a,b}/** --namespace all");
+    let (execution, log) = run(&node, "out", "Failed");
+    assert!(log.contains("the rule sends b/web to all/web already"), "{log}");
+    assert_eq!((&execution["succeed"], &execution["failed"]), (&json!(2), &json!(1)));
+    assert_eq!(named(&far, "all/web", "v1").as_ref(), Some(&of_b));
+
+    // It keeps the name when the rule comes to select a still older one, and loses it when it is left out.
+    replication(&node, "edit out --repositories {b,c}/**");
+    run(&node, "out", "Failed");
+    assert_eq!(named(&far, "all/web", "v1").as_ref(), Some(&of_b));
+    replication(&node, "edit out --repositories a/**");
+    run(&node, "out", "Succeed");
+    assert_eq!(named(&far, "all/web", "v1"), Some(of_a));
+
+    // An event concerns one repository, and still does not take the name of another.
+    replication(&node, "create events --to there --repositories {a,c}/** --namespace live --when event");
+    push::image(&admin, "a/web", "v2", "second");
+    let first = wait::until("an execution", SOON, || replication(&node, "executions events").get(0).cloned());
+    let (_, log) = ends(&node, &first["id"], "Failed");
+    assert!(log.contains("the rule sends c/web to live/web already"), "{log}");
+    push::image(&admin, "c/web", "v2", "c/web");
+    assert_eq!(wait::until("the holder's image", SOON, || named(&far, "live/web", "v2")), of_c);
+}

@@ -47,6 +47,8 @@ pub(super) struct StoredTask {
     /// The remaining changes from events; `None`: the whole repository is compared.
     pub(super) changes: Option<Vec<Change>>,
     pub(super) only_deletes: bool,
+    /// The reason that the task fails without copying anything, if the plan has found one.
+    pub(super) refusal: Option<String>,
     pub(super) status: ReplicationStatus,
     pub(super) started: Option<Timestamp>,
     pub(super) ended: Option<Timestamp>,

@@ -8,6 +8,7 @@ mod attachments;
 mod blobs;
 mod concurrency;
 mod deletes;
+mod destinations;
 mod endpoints;
 mod error;
 mod events;

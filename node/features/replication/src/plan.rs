@@ -40,6 +40,7 @@ impl Run<'_> {
             let (id, destination) = (tasks.len() as u64 + 1, self.selection.destination(&source));
             tasks.push(StoredTask { id, source, destination, changes, only_deletes, ..StoredTask::default() });
         }
+        self.refuse_shared_destinations(&mut tasks).await?;
         Ok(tasks)
     }
 
@@ -66,7 +67,7 @@ impl Run<'_> {
     }
 
     /// Lists the local repositories, except in proxy projects, whose content belongs to another registry.
-    async fn repositories_here(&self) -> Result<BTreeSet<String>, TransferError> {
+    pub(super) async fn repositories_here(&self) -> Result<BTreeSet<String>, TransferError> {
         let (mut names, mut all) = (BTreeSet::new(), self.replication.store.meta().walk_repositories(None));
         while let Some(name) = &all.next().await? {
             if self.selection.takes_repository(name.as_str()) && self.replication.cache.proxied(name).is_none() {
