@@ -55,6 +55,12 @@ pub struct RegistryOurs {
     /// The sites that fetch from it for all others, by name or label. Their answers for tags are trusted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fetched_by: Option<Vec<String>>,
+    /// Whether public projects also give visitors the images that only the login opens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_all: Option<bool>,
+    /// The host of the registry whose images it serves, if it is a mirror.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror_of: Option<String>,
 }
 
 /// By what one logs in, without the secret.
@@ -91,6 +97,8 @@ macro_rules! requests {
                 pub requests_per_minute: Option<u32>,
                 pub bytes_per_second: Option<u64>,
                 pub fetched_by: Option<Vec<String>>,
+                pub publish_all: Option<bool>,
+                pub mirror_of: Option<String>,
             }
 
             impl $name {
@@ -104,6 +112,8 @@ macro_rules! requests {
                         requests_per_minute: self.requests_per_minute,
                         bytes_per_second: self.bytes_per_second,
                         fetched_by: self.fetched_by.clone(),
+                        publish_all: self.publish_all,
+                        mirror_of: self.mirror_of.clone(),
                     }
                 }
             }

@@ -37,6 +37,8 @@ struct Parts {
     cause: Option<String>,
     /// Whether an authority could perform the request.
     for_authority: bool,
+    /// Whether the caller has no permit for the repository.
+    is_without_access: bool,
 }
 
 impl Error {
@@ -51,6 +53,7 @@ impl Error {
             challenge: None,
             cause: None,
             for_authority: false,
+            is_without_access: false,
         }))
     }
 
@@ -145,7 +148,13 @@ impl Error {
         for Entry { message, .. } in &mut self.0.entries {
             *message = format!("unauthorized to access repository: {message}").into();
         }
+        self.0.is_without_access = true;
         self
+    }
+
+    /// Whether the caller has no permit for the repository.
+    pub(crate) const fn is_without_access(&self) -> bool {
+        self.0.is_without_access
     }
 
     /// Appends a remark to the message.

@@ -87,6 +87,9 @@ impl Node {
             clock: Arc::clone(&env.clock),
         });
         let cache = open_cache(config, env, (&store, &model, &fetch), &requests).await?;
+        if let Err(error) = cache.restore_audiences(&storage.audit).await {
+            tracing::warn!(%error, "which cached repositories are public can't be read yet: only members can pull them");
+        }
         let migration = pre_join::open(config, env, engines).transpose().map(|earlier| {
             // The mesh has the current data, and serving that is better than not starting.
             let earlier = earlier.map_err(|error| {

@@ -242,6 +242,8 @@ fn of_settings() -> Vec<Row> {
         open,
         limits: UpstreamLimits { connections: Some(2), requests: Some(3), bytes: Some(4) },
         fetched_by: Default::default(),
+        publishes_all: false,
+        mirror_of: String::new(),
         created,
         updated,
     };
@@ -274,6 +276,16 @@ fn of_settings() -> Vec<Row> {
             31,
             Upstream { fetched_by: ["s".into()].into(), ..upstream(false, true) },
             "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02 02 03 01 's",
+        ),
+        row(
+            31,
+            Upstream {
+                fetched_by: ["s".into()].into(),
+                publishes_all: true,
+                mirror_of: "m".into(),
+                ..upstream(false, true)
+            },
+            "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02 02 03 01 's 04 01 01 06 02 'm",
         ),
         row(31, upstream(true, false), "07 'n 'k 'u 'd 01 'c 01 'r 01 00 01 02 01 03 01 04 05 ac 02"),
         row(35, LabelAssignment { at: created }, "05"),

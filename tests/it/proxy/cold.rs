@@ -27,6 +27,8 @@ fn the_head_for_several_ranges_comes_before_the_layer_is_whole() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let edge = Edge::with(Setup::default(), &format!("http://{}", listener.local_addr().unwrap()), None, &[]);
+    // The scripted upstream answers one request, so the cache must not ask whether the repository is public.
+    edge.cli(&["upstream", "edit", "there", "--publish-all"]);
     let layer = format!("first{}last", "-".repeat(2_000_000));
     let (digest, host) =
         (tests::image::digest_of(layer.as_bytes()), edge.node.registry().address().replace("http://", ""));

@@ -44,6 +44,8 @@ impl Edge {
         });
         if let Some((user, password)) = login {
             registry["credential"] = json!({ "type": "basic", "access_key": user, "access_secret": password });
+            // These upstreams give nothing without the login.
+            registry["publish_all"] = json!(true);
         }
         let admin = edge.node.admin();
         admin.post_json("/api/v2.0/registries", &registry).expect(201);
@@ -104,5 +106,8 @@ fn a_registry_with_a_password_is_logged_in_at() {
     let password = edge.node.data().join("../login");
     std::fs::write(&password, LOGIN.1).unwrap();
     edge.cli(&["upstream", "edit", "there", "--login", LOGIN.0, "--secret-file", &password.display().to_string()]);
+    edge.web().get("/v2/hub/library/app/manifests/v1").expect(401);
+    edge.node.admin().get(&format!("/v2/hub/library/app/manifests/{}", image.digest)).expect(200);
+    edge.cli(&["upstream", "edit", "there", "--publish-all"]);
     assert_eq!(edge.pull("hub/library/app", &image.digest), image.digest);
 }

@@ -19,7 +19,8 @@ fn an_image_comes_once_and_is_served_from_here() {
     let layer = format!("/v2/library/app/blobs/{}", tests::image::digest_of(&image.layers[0]));
     upstream.has_given(&layer, 1);
     upstream.has_given("/v2/library/app/manifests/v1", 1);
-    assert_eq!(upstream.gave("HEAD", "/v2/library/app/manifests/v1"), 0, "the tag is fresh for ten minutes");
+    let heads = upstream.gave("HEAD", "/v2/library/app/manifests/v1");
+    assert_eq!(heads, 1, "one shows that the repository is public, and the tag is fresh for ten minutes");
     let metrics = edge.web().get("/metrics").expect(200).text();
     assert!(metrics.contains("portolan_proxy_hits_total"), "{metrics}");
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::ProjectEntry;
-use protocol::Digest;
 use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
 use storage::store::StoreError;
 use transfer::{ContentSource, DownloadReader, FetchBasis, FetchError, WantedContent};
 
@@ -16,6 +16,9 @@ use crate::{CacheError, Inner, ProxiedRepository, ProxyCache};
 
 /// A download of this many bytes leaves partial data behind when the process is killed.
 const LARGE: u64 = 1 << 20;
+
+/// The most repositories of a blob that are searched for a public one. Without one the blob is downloaded again.
+const MAX_HOLDERS: usize = 10_000;
 
 /// A blob that was found.
 #[derive(Clone, Debug)]
@@ -88,11 +91,7 @@ impl ProxyCache {
         }
         let ids = model::kept_upstreams(&proxied.settings.upstreams);
         // A client that only knows a digest shares no download with others, unless their content is public.
-        let is_public = self
-            .0
-            .parts
-            .model
-            .read(|snapshot| snapshot.project_of(&proxied.scope).is_some_and(|it| it.settings.public));
+        let is_public = self.0.is_public(&proxied.repository);
         let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", proxied.repository) };
         let wanted = WantedContent {
             repository: proxied.repository.clone(),
@@ -129,7 +128,8 @@ impl ProxyCache {
     /// digest.
     #[base::boxed]
     async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, CacheError> {
-        if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
+        let holders = self.0.parts.store.meta().blob_repositories(digest, MAX_HOLDERS).map_err(StoreError::from)?;
+        if holders.iter().any(|holder| self.0.is_public(holder)) {
             return Ok(true);
         }
         // Content pushed to a project before it became a proxy did not come from the upstreams.
@@ -156,6 +156,14 @@ impl Inner {
     fn said_of(&self, proxied: &ProxiedRepository, digest: &Digest) -> Option<Named> {
         let index = self.index();
         proxied.repositories().find_map(|name| index.named((proxied.scope, name), digest))
+    }
+
+    /// Whether everybody may read a repository.
+    fn is_public(&self, repository: &RepositoryName) -> bool {
+        self.parts.model.read(|snapshot| {
+            let project = snapshot.project_of_repository(repository);
+            project.is_some_and(|project| snapshot.is_public_in(project, repository) && !snapshot.is_behind(project))
+        })
     }
 
     /// Whether one of the chosen projects holds a blob.

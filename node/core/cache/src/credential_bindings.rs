@@ -49,6 +49,11 @@ impl CredentialBindings {
         self.known.lock().get(&exposure_key(name)).cloned()
     }
 
+    /// Whether a credential file of this name has ever been used.
+    pub(super) fn is_bound(&self, name: &str) -> bool {
+        self.known.lock().contains_key(name)
+    }
+
     fn of(&self, name: &str) -> Option<RemoteOrigin> {
         self.known.lock().get(name)?.parse().ok()
     }

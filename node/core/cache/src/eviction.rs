@@ -44,6 +44,9 @@ impl ProxyCache {
             }
         }
         inner.probe_upstreams();
+        if !last {
+            inner.review_audiences_if_due();
+        }
         inner.make_room().await;
         inner.settle_logins().await;
     }
@@ -261,7 +264,7 @@ impl Inner {
 pub(super) fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
     move |repository, tag| {
         let paths = std::iter::once(repository.path()).chain(model::short_hub_path(repository.path()));
-        let mut names = paths.map(|path| format!("{path}:{tag}"));
+        let mut names = paths.map(|path| format!("{path}:{}", crate::mirrored_tags::plain(tag)));
         names.any(|name| proxied.pins.iter().any(|pattern| matches(pattern, &name)))
     }
 }

@@ -10,6 +10,7 @@
 //! (`Shelf`). The index is written to a file periodically. Entries lost in a crash are added again on their next use,
 //! or the store drops their content a day later.
 
+mod audience;
 mod blobs;
 mod clients;
 mod credential_bindings;
@@ -23,6 +24,7 @@ mod listing;
 mod lists;
 mod manifests;
 mod metrics;
+mod mirrored_tags;
 mod placed;
 mod platforms;
 mod prefetch;
@@ -75,6 +77,7 @@ pub use blobs::CachedBlob;
 pub use clients::LocalUpstreamSettings;
 pub use index::images::Image;
 pub use manifests::{CachedManifest, Served, read};
+pub use mirrored_tags::qualified_tag;
 pub use platforms::{listed_platforms, select_children};
 pub use shared_index::SharedIndex;
 pub use single_flight::SingleFlight;
@@ -214,6 +217,7 @@ struct Inner {
     parts: OpenProxyCache,
     clients: Clients,
     bindings: CredentialBindings,
+    audiences: audience::Audiences,
     asked: Mutex<Asked>,
     /// Tags revalidated in the background, each with the monotonic time until which that is not repeated.
     background: Mutex<BTreeMap<TagKey, Duration>>,
@@ -378,6 +382,7 @@ impl ProxyCache {
             bindings: CredentialBindings::open(&parts.note),
             parts,
             clients: Clients::default(),
+            audiences: audience::Audiences::default(),
             asked: Mutex::default(),
             background: Mutex::default(),
             verified: Verified::default(),

@@ -174,6 +174,9 @@ impl Inner {
         };
         let listed =
             self.route(&proxied, Box::pin(self.upstream_tags(&proxied, after.as_ref(), limit)), Box::pin(sites)).await;
+        if listed.is_ok() {
+            self.recheck_audience(&proxied, None).await;
+        }
         match &listed {
             Ok((tags, more)) => self.record(|index, _| index.set_list(proxied.whose(), &key.2, tags, *more)),
             Err(CacheError::Absent(_)) => self.record(|index, _| index.set_list(proxied.whose(), "", &[], false)),

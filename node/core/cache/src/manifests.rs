@@ -13,6 +13,7 @@ use storage::meta::StoredManifest;
 use storage::store::StoreError;
 use transfer::{SourceGround, SourceReply, TrafficLink, TransferSubject, TransferTrail};
 
+use crate::audience::Obtained;
 use crate::index::{Crowded, Whose};
 use crate::verified::Read;
 use crate::{CacheError, Inner, ProxiedRepository, ProxyCache};
@@ -227,8 +228,12 @@ impl Inner {
                 cache.numbers.uses.miss(&proxied);
                 let sites = cache.manifest_from_sites(&proxied, &reference, known);
                 let fetched = cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
-                if let Err(why) = &fetched {
-                    cache.record_absent(&proxied, &reference, why);
+                match &fetched {
+                    Ok(Brought { digest, manifest: None, is_stale: false }) => {
+                        cache.recheck_audience(&proxied, Some(*digest)).await;
+                    }
+                    Ok(_) => {}
+                    Err(why) => cache.record_absent(&proxied, &reference, why),
                 }
                 fetched
             }
@@ -244,10 +249,13 @@ impl Inner {
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
-        for upstream in &proxied.upstreams {
+        let (upstreams, remote) = proxied.upstreams_for(reference);
+        for upstream in upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.direct_client(upstream, proxied).await {
-                Ok(client) => ask(&client, proxied, reference, known).await,
+            let client = self.direct_client(upstream, proxied).await;
+            let obtained = client.as_ref().map_or(Obtained::Privately, Obtained::through);
+            let said = match client {
+                Ok(client) => ask(&client, proxied, &remote, known).await,
                 Err(error) => Err(error),
             };
             match said {
@@ -268,6 +276,7 @@ impl Inner {
                         TransferClass::Pull,
                         here.bytes.len() as u64,
                     );
+                    self.confirm_audience(proxied, &remote, here.digest, obtained).await;
                     return trail.ended(Ok(self.keep(proxied, reference, here).await));
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
@@ -330,16 +339,20 @@ impl Inner {
     #[base::boxed]
     async fn head(self: &Arc<Self>, proxied: &ProxiedRepository, reference: &Reference) -> Result<Served, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
-        for upstream in &proxied.upstreams {
+        let (upstreams, remote) = proxied.upstreams_for(reference);
+        for upstream in upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.direct_client(upstream, proxied).await {
-                Ok(client) => client.head(&proxied.remote, reference).await,
+            let client = self.direct_client(upstream, proxied).await;
+            let obtained = client.as_ref().map_or(Obtained::Privately, Obtained::through);
+            let said = match client {
+                Ok(client) => client.head(&proxied.remote, &remote).await,
                 Err(error) => Err(error),
             };
             match said {
                 Ok(Some(said)) => {
                     // Only a failure ends the pull here. The download that follows has an entry of its own.
                     trail.forget();
+                    self.confirm_audience(proxied, &remote, said.digest, obtained).await;
                     // Docker and containerd continue by digest, and the next request for the tag should find what they
                     // pulled.
                     if let Reference::Tag(tag) = reference {

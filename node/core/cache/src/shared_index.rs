@@ -36,6 +36,8 @@ impl SharedIndex {
     /// Replaces the index, in memory and in its file.
     pub async fn import(self, bytes: Vec<u8>) -> io::Result<()> {
         let scope = self.0.parts.scope.clone();
+        // A repository closes when new content arrives, which changes the index too.
+        self.0.reload_audiences().await.map_err(io::Error::other)?;
         let replace = move || {
             let index = self.0.parts.decode_index(&bytes);
             *self.0.index() = index;

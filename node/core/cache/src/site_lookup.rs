@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use site::rpc::{CallError, Callers, Message, PeerProtocol, PeerProtocols, Route};
 use storage::meta::{Page, StoredManifest};
 
+use crate::audience::Obtained;
 use crate::lists::index_of;
 use crate::manifests::Brought;
 use crate::route::MAX_ASKED;
@@ -73,15 +74,25 @@ impl ProxyCache {
     /// Adds the protocol.
     pub fn register(&self, protocols: &mut PeerProtocols) {
         protocols.add(&LOOKUP, &self.0, async |cache, peer, lookup| Self(cache).serve(peer, lookup).await);
+        self.register_audience(protocols);
+    }
+
+    /// The repository that another site asks about, if that site may have its content.
+    pub(super) fn proxied_for_site(
+        &self,
+        peer: &NodeKey,
+        scope: ScopeId,
+        repository: &RepositoryName,
+    ) -> Option<ProxiedRepository> {
+        let proxied = self.proxied(repository).filter(|it| it.scope == scope && it.check_included().is_ok())?;
+        let may_serve =
+            !self.0.parts.model.is_behind_on(repository) && self.0.parts.fetch.may_serve(peer, &scope, repository);
+        may_serve.then(|| proxied.for_site())
     }
 
     async fn serve(self, peer: NodeKey, Lookup { scope, repository, query }: Lookup) -> io::Result<Reply> {
-        let proxied = self.proxied(&repository).filter(|it| it.scope == scope && it.check_included().is_ok());
-        let proxied = proxied.filter(|_| !self.0.parts.model.is_behind_on(&repository));
-        let Some(proxied) = proxied.filter(|_| self.0.parts.fetch.may_serve(&peer, &scope, &repository)) else {
-            return Ok(Reply::Unavailable);
-        };
-        Ok(match self.answer(&proxied.for_site(), query).await {
+        let Some(proxied) = self.proxied_for_site(&peer, scope, &repository) else { return Ok(Reply::Unavailable) };
+        Ok(match self.answer(&proxied, query).await {
             Ok(reply) => reply,
             Err(CacheError::Absent(_)) => Reply::Absent,
             Err(CacheError::Upstream(UpstreamError::Denied { .. })) => Reply::Denied,
@@ -91,8 +102,8 @@ impl ProxyCache {
 
     /// A trusted site answers as it would a pull. Any other, and one that pays for its bytes, gives only what it has.
     async fn answer(&self, proxied: &ProxiedRepository, query: Query) -> Result<Reply, CacheError> {
-        let (inner, me) = (&self.0, self.0.parts.store.meta().author());
-        let fetches = inner.is_trusted(proxied, &me) && !inner.parts.fetch.is_metered_here();
+        let inner = &self.0;
+        let fetches = inner.fetches_for_others(proxied);
         let (reference, known) = match query {
             Query::Manifest(digest) if fetches || inner.local(proxied, &digest).await?.is_some() => {
                 (Reference::Digest(digest), None)
@@ -126,6 +137,11 @@ impl ProxyCache {
 }
 
 impl Inner {
+    /// Whether this site asks the upstreams on behalf of other sites.
+    pub(super) fn fetches_for_others(&self, proxied: &ProxiedRepository) -> bool {
+        self.is_trusted(proxied, &self.parts.store.meta().author()) && !self.parts.fetch.is_metered_here()
+    }
+
     async fn call(&self, site: NodeKey, proxied: &ProxiedRepository, query: Query) -> Result<Reply, CallError> {
         let lookup = Lookup { scope: proxied.scope, repository: proxied.repository.clone(), query };
         let reply = self.parts.fetch.site().call(&LOOKUP, site, &lookup).await;
@@ -214,7 +230,11 @@ impl Inner {
         Some(Ok(Brought { digest, manifest, is_stale }))
     }
 
-    async fn manifest_from_holder(&self, proxied: &ProxiedRepository, digest: Digest) -> Option<StoredManifest> {
+    async fn manifest_from_holder(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
+        digest: Digest,
+    ) -> Option<StoredManifest> {
         let mut sites = self.online_sites(proxied).await;
         // A trusted site that is not metered has been asked, or is asking.
         sites.retain(|it| !self.is_trusted(proxied, it) || self.parts.fetch.site().is_metered(it));
@@ -233,7 +253,7 @@ impl Inner {
 
     /// Verifies and caches the bytes of a manifest.
     async fn accept(
-        &self,
+        self: &Arc<Self>,
         proxied: &ProxiedRepository,
         bytes: Vec<u8>,
         expected: Option<Digest>,
@@ -245,6 +265,8 @@ impl Inner {
             Some(StoredManifest { digest, media_type, bytes: Bytes::from(bytes) })
         };
         let manifest = self.parts.scope.run_blocking("verify a site's manifest", verify).await.ok()??;
+        let reference = Reference::Digest(manifest.digest);
+        self.confirm_audience(proxied, &reference, manifest.digest, Obtained::Privately).await;
         self.cache(proxied, &manifest.digest, &manifest.bytes, &manifest.media_type).await;
         Some(manifest)
     }

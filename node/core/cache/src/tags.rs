@@ -18,7 +18,9 @@ use storage::meta::StoredManifest;
 
 use crate::freshness::Known;
 use crate::manifests::Served;
-use crate::{BACKGROUND, CacheError, Checked, Inner, MOST_KNOWN, ProxiedRepository, ProxyCache, freshness};
+use crate::{
+    BACKGROUND, CacheError, Checked, Inner, MOST_KNOWN, ProxiedRepository, ProxyCache, freshness, mirrored_tags,
+};
 
 /// The most tag observations written for all sites in an hour. As many again are reserved for tenants below
 /// [`TOLD_RESERVED`].
@@ -171,7 +173,7 @@ impl Inner {
             None => None,
         };
         let age = last.map_or(Duration::MAX, |last| self.parts.clock.now().since(last.at));
-        let is_immutable = proxied.settings.immutable.iter().any(|pattern| matches(pattern, tag.as_str()));
+        let is_immutable = proxied.settings.immutable.iter().any(|pattern| matches(pattern, mirrored_tags::plain(tag)));
         Ok((Known { is_here: here.is_some(), age, is_immutable }, here))
     }
 

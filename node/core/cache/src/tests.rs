@@ -15,29 +15,32 @@ use transfer::testing::TestSite;
 
 use crate::*;
 
-struct Hub {
-    mirror: ProxyCache,
-    place: ProxiedRepository,
-    site: TestSite,
-    evil: ScriptedUpstream,
+pub(crate) struct Hub {
+    pub(crate) mirror: ProxyCache,
+    pub(crate) place: ProxiedRepository,
+    pub(crate) site: TestSite,
+    pub(crate) evil: ScriptedUpstream,
 }
 
-fn known() -> Digest {
+pub(crate) fn known() -> Digest {
     Digest::sha256(MANIFEST.as_bytes())
 }
 
 /// The response to `HEAD` for [`MANIFEST`].
-fn described() -> Vec<u8> {
+pub(crate) fn described() -> Vec<u8> {
     let (digest, length) = (known().to_string(), MANIFEST.len().to_string());
     head(200, &[("content-type", INDEX), ("content-length", &length), ("docker-content-digest", &digest)])
 }
 
-fn tag() -> Reference {
+pub(crate) fn tag() -> Reference {
     "v1".parse().unwrap()
 }
 
 impl Hub {
-    async fn new(freshness: &str, play: impl Fn(&Asked) -> Vec<scripted::Act> + Send + Sync + 'static) -> Self {
+    pub(crate) async fn new(
+        freshness: &str,
+        play: impl Fn(&Asked) -> Vec<scripted::Act> + Send + Sync + 'static,
+    ) -> Self {
         let set = [("proxy_cache_freshness", freshness)];
         Self::over(transfer::testing::place().await, &set, ScriptedUpstream::new(play).await).await
     }
@@ -75,7 +78,7 @@ impl Hub {
         Self { mirror: cache, place: proxied, site, evil }
     }
 
-    async fn pull(&self) -> Result<Served, CacheError> {
+    pub(crate) async fn pull(&self) -> Result<Served, CacheError> {
         soon(self.mirror.manifest(&self.place, &tag(), false)).await
     }
 
@@ -410,6 +413,8 @@ async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_thro
         let metadata = vec![(UPSTREAMS.to_owned(), Some(hub.place.upstreams[0].id.to_string()))];
         let change = ProjectChange { public: Some(is_public), metadata, ..ProjectChange::default() };
         hub.site.model.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        // The review of audiences opens a repository that has only pushed images.
+        hub.site.model.set_found_public(scope, &pushed, true);
         hub.pull().await.unwrap();
         let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
             Ok(CachedBlob::Linked) => true,

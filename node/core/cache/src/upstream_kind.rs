@@ -58,6 +58,10 @@ const FIELDS: &[FieldSpec] = &[
         Switch,
         "Serve as its mirror for runtimes that do not log in. The project must be public too",
     ),
+    FieldSpec::new("publish_all", Switch, "Let visitors of a public project also pull what only the login opens")
+        .flag("publish-all"),
+    FieldSpec::new("mirror_of", Text("HOST"), "The registry whose images this one serves, such as docker.io")
+        .flag("mirror-of"),
     FieldSpec::new("fetched_by", Set("SITE"), "A site, or KEY=VALUE of sites, that fetches for all others")
         .flag("fetched-by"),
     FieldSpec::new("max_connections", Count, "Maximum open connections; 0 for no limit").flag("max-connections"),
@@ -198,6 +202,8 @@ impl GovernedResource for UpstreamKind {
                 requests_per_minute: upstream.limits.requests,
                 bytes_per_second: upstream.limits.bytes,
                 fetched_by: (!upstream.fetched_by.is_empty()).then(|| upstream.fetched_by.iter().cloned().collect()),
+                publish_all: upstream.publishes_all.then_some(true),
+                mirror_of: (!upstream.mirror_of.is_empty()).then(|| upstream.mirror_of.clone()),
             },
         })
     }
@@ -261,7 +267,11 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelEr
         requests_per_minute,
         bytes_per_second,
         fetched_by,
+        publish_all,
+        mirror_of,
     } = ours;
+    assign(&mut upstream.publishes_all, publish_all);
+    assign(&mut upstream.mirror_of, &mirror_of.as_deref().map(mirrored_registry).transpose()?);
     assign(
         &mut upstream.fetched_by,
         &fetched_by.as_ref().map(|sites| sites.iter().filter(|it| !it.is_empty()).cloned().collect()),
@@ -285,6 +295,16 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelEr
     limits.requests = requests_per_minute.or(limits.requests).filter(|limit| *limit > 0);
     limits.bytes = bytes_per_second.or(limits.bytes).filter(|limit| *limit > 0);
     Ok(())
+}
+
+/// The name that runtimes use for a registry that was typed as a host or a URL. An empty text stays empty.
+fn mirrored_registry(typed: &str) -> Result<String, ModelError> {
+    if typed.is_empty() {
+        return Ok(String::new());
+    }
+    let url = if typed.contains("://") { typed.to_owned() } else { format!("https://{typed}") };
+    let url = origin(&url).map_err(|_| invalid("mirror_of must be the host of a registry, such as docker.io"))?;
+    Ok(model::namespace_of(&url).to_owned())
 }
 
 fn check(

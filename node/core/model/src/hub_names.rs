@@ -5,7 +5,7 @@ use protocol::{ProjectName, RepositoryName};
 use crate::ModelSnapshot;
 
 /// The kind of upstream that has two names, and the prefix of the longer one.
-const DOCKER_HUB: &str = "docker-hub";
+pub(super) const DOCKER_HUB: &str = "docker-hub";
 const LIBRARY: &str = "library/";
 
 /// The path of a repository without `library/`; `None` if Docker Hub has one name for it.

@@ -7,6 +7,7 @@
 
 mod access_keys;
 mod account_details;
+mod admin_variable;
 pub mod cache_policy;
 mod confirmation;
 mod current;
@@ -34,7 +35,10 @@ mod presets;
 mod project_set;
 mod projects;
 pub mod proxied;
+mod public_repositories;
+pub mod publishing;
 pub mod replication_selection;
+mod reserved;
 mod robots;
 pub mod roles;
 mod security;
@@ -87,6 +91,7 @@ pub use presets::{KINDS, PRESETS, PublicRegistry};
 pub use project_set::ProjectSet;
 pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange, WAS_SPARSE};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
+pub use public_repositories::PublicPaths;
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
 pub use snapshot::{Contested, ModelSnapshot, only_alike};
@@ -94,7 +99,7 @@ pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_k
 pub use stored::{ItemsById, StoredItem};
 pub use tag_overrides::TagOverrides;
 pub use text_rules::{TextRules, is_hidden};
-pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
+pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin, registry_of};
 pub use users::{Profile, USER_ADMIN, check_pattern, may_name_a_user};
 pub use verifiers::{Account, VerifierHolder};
 

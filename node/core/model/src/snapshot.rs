@@ -87,6 +87,8 @@ pub struct ModelSnapshot {
     pub(super) logins: Logins,
     pub(super) outside: ExternalIndex,
     upstreams: Upstreams,
+    /// The repositories of each proxy cache that are known to be public. The cache sets them; no record does.
+    pub(super) public_paths: BTreeMap<ScopeId, crate::PublicPaths>,
     security: SecurityEntries,
     tag_overrides: TagOverrides,
     placement: PlacementRules,
@@ -131,6 +133,7 @@ impl ModelSnapshot {
             logins: Logins::default(),
             outside: ExternalIndex::default(),
             upstreams: Upstreams::default(),
+            public_paths: BTreeMap::new(),
             security: SecurityEntries::default(),
             tag_overrides: TagOverrides::default(),
             placement: PlacementRules::default(),

@@ -98,6 +98,18 @@ pub fn namespace_of(url: &str) -> &str {
     if DOCKER_HUBS.contains(&host) { "docker.io" } else { host }
 }
 
+/// Returns the registry whose images an upstream serves, as runtimes name it: the one that it mirrors, or else itself.
+#[must_use]
+pub fn registry_of(upstream: &Upstream) -> &str {
+    if !upstream.mirror_of.is_empty() {
+        &upstream.mirror_of
+    } else if upstream.kind == crate::hub_names::DOCKER_HUB {
+        "docker.io"
+    } else {
+        namespace_of(&upstream.url)
+    }
+}
+
 /// Returns an upstream's API URL, which for Docker Hub differs from its public address.
 #[must_use]
 pub fn answers_at(upstream: &Upstream) -> &str {

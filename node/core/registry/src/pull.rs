@@ -11,6 +11,7 @@ use client::preset::RegistryVendor;
 use content::{Blob, BlobError, ManifestError, PullRefusal, ReadableBlob};
 use model::entry::ProjectEntry;
 use model::proxied::ProxySettings;
+use model::registry_of;
 use projects::IN_PATH;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::json;
@@ -30,9 +31,17 @@ pub struct ProxyProject {
     pub in_path: Option<bool>,
     /// Set for a cache of Docker Hub, where every name is `OWNER/NAME`.
     is_of_docker_hub: bool,
+    /// The upstream that the request names, if the project has other registries too.
+    only_upstream: Option<u32>,
 }
 
 impl ProxyProject {
+    /// The tag of this project that holds the named registry's image for `tag`; `None` if there can be none.
+    #[must_use]
+    pub fn tag_for(&self, tag: &Tag) -> Option<Tag> {
+        self.only_upstream.map_or_else(|| Some(tag.clone()), |upstream| cache::qualified_tag(tag, upstream))
+    }
+
     /// Whether a runtime has already prefixed a name with this project, as with containerd's `override_path`. The
     /// upstream may have an owner with the project's name, so only Docker Hub's names are unambiguous.
     #[must_use]
@@ -145,7 +154,12 @@ impl Registry {
             ranked.sort_unstable_by_key(|(rank, _)| *rank);
             let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
             let is_docker_hub = vendors.any(|vendor| vendor == RegistryVendor::DockerHub);
+            let is_other_registry =
+                |id: &u32| snapshot.upstreams().get(*id).is_some_and(|it| registry_of(it) != registry_of(upstream));
+            let has_other_registries =
+                |project: &ProjectEntry| project.proxied.iter().flat_map(|it| &it.upstreams).any(is_other_registry);
             let to_proxy_project = |project: &ProjectEntry| ProxyProject {
+                only_upstream: has_other_registries(project).then_some(upstream.id),
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
                 in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
@@ -259,7 +273,13 @@ mod tests {
             ("hub/library/nginx", true, Some(false), false),
             ("hubs/library/nginx", true, Some(true), false),
         ] {
-            let project = ProxyProject { project: "hub".parse().unwrap(), open: true, in_path, is_of_docker_hub };
+            let project = ProxyProject {
+                project: "hub".parse().unwrap(),
+                open: true,
+                in_path,
+                is_of_docker_hub,
+                only_upstream: None,
+            };
             assert_eq!(project.is_named_in(&name.parse().unwrap()), is_named, "{name}");
         }
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use client::source_time::SourceTime;
 use content::{Blob, BlobError, Content, MAX_TAGS, ManifestError, SMALL_BLOB};
 use model::ModelError;
+use model::publishing::Audience;
 use projects::NewProject;
 use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::json;
@@ -75,6 +76,8 @@ impl Registry {
             let stored =
                 storage::meta::StoredManifest { digest, media_type: parsed.kind().media_type(), bytes: push.body };
             let dated = Vec::from_iter(tags.iter().map(|tag| (tag.clone(), self.store.now())));
+            // Only an administrator who asks for it can fill a cache.
+            self.cache.prepare_fill(&cache, true, Audience::Private).await?;
             let blobs = self.cache.fill(&cache, &stored, &parsed, &dated).await?;
             if !blobs.is_empty() {
                 return Err(ManifestError::Missing { blobs, children: Vec::new() });

@@ -245,10 +245,14 @@ impl Bundles {
     async fn take_cached(&self, received: &mut Received) -> Result<BTreeSet<RepositoryName>, BundleError> {
         let (statement, mut incomplete) = (received.statement.clone(), BTreeSet::new());
         let carried: BTreeMap<_, _> = statement.manifests.iter().map(|part| (part.digest, part)).collect();
-        for CachedPart { repository: name, digest, tags } in &statement.cached {
+        for CachedPart { repository: name, digest, tags, is_public } in &statement.cached {
             let is_accepted = self.place_for(name, digest, &statement.exporter.key)?.is_ok();
             let Some(cache) = self.cache.proxied(name).filter(|_| is_accepted) else { continue };
             let mut stored = self.content.stored_manifest(name, Some(&cache), digest).await?;
+            if stored.is_none() || *is_public {
+                let source = model::publishing::Audience::public_if(*is_public);
+                self.cache.prepare_fill(&cache, false, source).await.map_err(std::io::Error::other)?;
+            }
             if let (None, Some(part)) = (&stored, carried.get(digest)) {
                 stored = Some(StoredManifest {
                     digest: *digest,

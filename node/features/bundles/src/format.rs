@@ -116,6 +116,9 @@ pub(super) struct CachedPart {
     pub(super) digest: Digest,
     /// Each with the time at which an upstream last confirmed it.
     pub(super) tags: Vec<(protocol::Tag, protocol::Timestamp)>,
+    /// Whether the exporter knows that the upstream gives the repository without a login.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_public: bool,
 }
 
 /// A layer that the receiver rebuilds from bases.

@@ -374,6 +374,7 @@ impl Bundles {
                 repository: name.clone(),
                 digest: it.digest,
                 tags: self.cache.tags_of(cache, &it.digest),
+                is_public: self.cache.is_found_public(cache),
             }));
         }
         if !own().any(|part| image.is_lacking(order, part)) {

@@ -6,6 +6,7 @@
 //!
 //! The tests in `hostile` show how an upstream can misbehave, and the defences.
 
+mod anonymous;
 mod aws_role;
 mod blobs;
 mod catalog;
@@ -53,8 +54,8 @@ mod vendor_api;
 mod writing;
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::cost::Mutex;
@@ -70,6 +71,7 @@ use keyring::Keyring;
 use pool::Pool;
 use tokens::Tokens;
 
+pub use anonymous::ContentSample;
 pub use base::egress::cidr::{AddressBlock, BlockError};
 pub use blobs::UpstreamBlobStream;
 pub use catalog::Catalog;
@@ -117,15 +119,17 @@ struct Inner {
     guards: Guards,
     pool: Arc<Pool>,
     tokens: Tokens,
-    turns: fair_queue::Turns,
+    turns: Arc<fair_queue::Turns>,
     health: Mutex<Health>,
     allowance: Mutex<Option<Allowance>>,
-    requests: Mutex<UpstreamThrottle>,
+    requests: Arc<Mutex<UpstreamThrottle>>,
     bytes: Mutex<UpstreamThrottle>,
     failures: AtomicU64,
     last_error: Mutex<Option<UpstreamError>>,
     layer_failure: Mutex<Option<layer_host::LayerFailure>>,
     login_check: tokio::sync::Mutex<Option<refusals::LoginCheck>>,
+    /// The same upstream without the login, once it was needed.
+    anonymous: OnceLock<Arc<Inner>>,
 }
 
 /// An upstream's health and usage, for metrics and for users.
@@ -162,24 +166,7 @@ impl UpstreamClient {
         let (clock, scope) = (Arc::clone(&io.clock), io.scope.clone());
         let dial = Dial::new(&terms, Arc::clone(&io.network), Arc::clone(&clock), guards)?;
         let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope);
-        let keyring = Keyring::new(&terms, guards, &io);
-        let inner = Inner {
-            turns: fair_queue::Turns::new(&terms.limits),
-            tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),
-            pool,
-            health: Mutex::default(),
-            allowance: Mutex::default(),
-            requests: Mutex::new(UpstreamThrottle::new(terms.limits.requests_per_minute, Duration::from_secs(60))),
-            bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
-            failures: AtomicU64::default(),
-            last_error: Mutex::default(),
-            layer_failure: Mutex::default(),
-            login_check: Default::default(),
-            terms,
-            io,
-            guards,
-        };
-        Ok(Self(Arc::new(inner), Tenant::Operator))
+        Ok(Self(Arc::new(Inner::new(terms, io, guards, pool)), Tenant::Operator))
     }
 
     /// The same upstream, whose requests use the share of `tenant`.
@@ -214,6 +201,30 @@ impl UpstreamClient {
             connections: inner.pool.in_use(),
             waits: inner.pool.waits.load(Ordering::Relaxed),
             waited: Duration::from_millis(inner.pool.waited.load(Ordering::Relaxed)),
+        }
+    }
+}
+
+impl Inner {
+    fn new(terms: UpstreamConfig, io: UpstreamIo, guards: Guards, pool: Arc<Pool>) -> Self {
+        let keyring = Keyring::new(&terms, guards, &io);
+        let requests = UpstreamThrottle::new(terms.limits.requests_per_minute, Duration::from_secs(60));
+        Self {
+            turns: Arc::new(fair_queue::Turns::new(&terms.limits)),
+            tokens: Tokens::new(terms.origin.clone(), keyring, Arc::clone(&io.clock), guards),
+            pool,
+            health: Mutex::default(),
+            allowance: Mutex::default(),
+            requests: Arc::new(Mutex::new(requests)),
+            bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
+            failures: AtomicU64::default(),
+            last_error: Mutex::default(),
+            layer_failure: Mutex::default(),
+            login_check: Default::default(),
+            anonymous: OnceLock::new(),
+            terms,
+            io,
+            guards,
         }
     }
 }

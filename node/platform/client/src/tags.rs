@@ -20,7 +20,7 @@ use crate::request::UpstreamRequest;
 use crate::target::encode;
 
 /// Largest page, in bytes: some registries send all tags at once, and some repositories have a million.
-const MAX_PAGE: u64 = 16 * 1024 * 1024;
+pub(super) const MAX_PAGE: u64 = 16 * 1024 * 1024;
 /// The most pages read for one request: Quay sends a hundred tags at a time.
 const MAX_PAGES: usize = 1000;
 /// Tags asked for at once: many registries refuse more.

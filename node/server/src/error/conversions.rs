@@ -69,7 +69,7 @@ impl Error {
     }
 
     /// Converts an upstream failure; `absent` is the code for content that the upstream does not have.
-    fn mirror(error: CacheError, absent: &'static str) -> Self {
+    pub(crate) fn mirror(error: CacheError, absent: &'static str) -> Self {
         let seconds =
             |wait: Option<Duration>| wait.map_or(10, |wait| u32::try_from(wait.as_secs()).unwrap_or(u32::MAX));
         let message = error.summary();

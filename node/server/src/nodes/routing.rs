@@ -307,6 +307,11 @@ impl NodeRouter {
         }
     }
 
+    /// Returns the leader's answer, or else this node's refusal.
+    pub(crate) async fn ask_leader_or(&self, call: &RequestContext, body: &mut Receiving, refusal: Error) -> Answer {
+        self.leader.forward(call, body, Duration::ZERO).await?.ok_or(refusal)
+    }
+
     /// Asks the leader if it may have what this node lacks. Without a leader such content is unavailable, not absent.
     pub(crate) async fn after_failure(
         &self,

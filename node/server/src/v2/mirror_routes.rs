@@ -9,6 +9,7 @@ use auth::RepositoryAction;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
 use protocol::url::UrlParts;
+use protocol::{Reference, RepositoryName};
 use registry::ProxyProject;
 
 use super::route::Route;
@@ -61,25 +62,56 @@ fn below(call: &RequestContext) -> Option<&str> {
     call.path().strip_prefix("/v2/").filter(|below| !below.is_empty())
 }
 
+/// The place of a mirror request in a proxy project.
+#[derive(Debug)]
+pub(super) struct MirrorRoute {
+    pub(super) route: Route,
+    /// Whether a refusal may be an ordinary challenge, which reveals the project.
+    pub(super) may_challenge: bool,
+}
+
+/// The same route, with the tag under which the project keeps the image of the registry that the request names.
+fn within(project: &ProxyProject, route: Route) -> Option<Route> {
+    let Route::Manifest { name, reference: Reference::Tag(tag) } = route else { return Some(route) };
+    Some(Route::Manifest { name, reference: Reference::Tag(project.tag_for(&tag)?) })
+}
+
 impl Elsewhere {
-    /// Returns the route in a proxy project that the caller may pull from: the one named in the path, or else the
-    /// first. Returns `None` if there is none, without revealing the reason.
-    pub(super) fn route(&self, call: &RequestContext, asked: &Route) -> Option<Route> {
+    /// Returns the route in a proxy project that the caller may pull from, or else in a public one that has yet to ask its
+    /// upstream. Returns `None` if there is none, without revealing the reason.
+    pub(super) fn route(&self, call: &RequestContext, asked: &Route) -> Option<MirrorRoute> {
+        let authorizer = call.authorizer();
+        self.route_where(call, asked, |name| authorizer.allows(&call.principal, RepositoryAction::Pull, name))
+            .or_else(|| self.route_where(call, asked, |name| authorizer.may_visit(&call.principal, name)))
+    }
+
+    /// Returns the route in a project whose repository is accepted: the one named in the path, or else the first.
+    fn route_where(
+        &self,
+        call: &RequestContext,
+        asked: &Route,
+        accepts: impl Fn(&RepositoryName) -> bool,
+    ) -> Option<MirrorRoute> {
         let (below, name) = (below(call)?, asked.repository()?);
         // Clients of the mirror listener can't prefix a repository name.
         let is_mirror = matches!(call.origin.surface, Surface::Mirror(_));
         if let Some(project) = self.projects.iter().find(|project| !is_mirror && project.is_named_in(name)) {
             // A runtime logs in only after a challenge. That reveals a private project, so it requires the `in_path`
             // setting.
-            if project.in_path.is_some() || call.authorizer().allows(&call.principal, RepositoryAction::Pull, name) {
-                return Some(asked.clone());
+            let may_challenge = project.in_path.is_some();
+            if may_challenge || accepts(name) {
+                return Some(MirrorRoute { route: within(project, asked.clone())?, may_challenge });
             }
         }
         self.projects.iter().find_map(|project| {
             let route = Route::parse(&format!("/v2/{}/{below}", project.project)).ok()?;
             let is_open = project.open || !call.principal.is_anonymous();
-            let may = is_open && call.authorizer().allows(&call.principal, RepositoryAction::Pull, route.repository()?);
-            may.then_some(route)
+            if !is_open || !accepts(route.repository()?) {
+                return None;
+            }
+            // An account's token may only lack the scope, and a challenge makes its client get another.
+            let may_challenge = !call.principal.is_anonymous() && !call.principal.is_interactive();
+            Some(MirrorRoute { route: within(project, route)?, may_challenge })
         })
     }
 
@@ -102,10 +134,14 @@ impl Elsewhere {
     }
 }
 
+/// Whether a runtime has said that it can log in at this node, and has not done so yet.
+pub(super) fn offers_login(call: &RequestContext) -> bool {
+    call.principal.is_anonymous() && call.origin.surface == Surface::Main && call.header(LOGIN_HEADER) == Some("true")
+}
+
 /// Returns the response for a caller that can get no content of that registry here.
 pub(super) fn nothing(call: &RequestContext, route: &Route) -> Result<Response, Error> {
-    let can_log_in = call.principal.is_anonymous() && call.origin.surface == Surface::Main;
-    if can_log_in && call.header(LOGIN_HEADER) == Some("true") {
+    if offers_login(call) {
         // The answer is the same for every registry. It asks for a password, since a token's scope would name the project.
         return Err(Error::unauthorized(Challenge::administration(), "log in with an account of this node"));
     }

@@ -14,11 +14,13 @@ mod mirror_routes;
 mod prepared;
 mod probes;
 mod push_check;
+mod push_guards;
 mod ranges;
 mod referrers;
 pub mod route;
 mod tags;
 mod uploads;
+mod visitors;
 
 use std::sync::Arc;
 
@@ -80,32 +82,49 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     {
         return (label, Ok(answer));
     }
-    let route = match mirror.as_ref().map(|mirror| mirror.route(call, &route)) {
-        Some(Some(within)) => within,
+    let (route, may_challenge) = match mirror.as_ref().map(|mirror| mirror.route(call, &route)) {
+        Some(Some(within)) => (within.route, within.may_challenge),
         Some(None) => return (label, mirror_routes::nothing(call, &route)),
-        None => route,
+        None => (route, true),
     };
     if let Some(name) = route.repository()
         && let Err(error) = call.await_records(|| call.authorizer().awaits_records(&call.principal, name)).await
     {
         return (label, Err(error));
     }
-    let follower = call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads());
-    let answer = 'answer: {
-        if let Some(follower) = follower
-            && let Some(answer) = follower.route_pull(call, &route, body).await
-        {
-            break 'answer answer;
+    let closings = call.registry().cache_closings();
+    let mut answer = serve(call, &route, body, action).await;
+    let is_refused = |answer: &Result<Response, Error>| answer.as_ref().is_err_and(Error::is_without_access);
+    if action == RepositoryAction::Pull && (is_refused(&answer) || closings != call.registry().cache_closings()) {
+        let can_log_in = if may_challenge { !call.has_credentials } else { mirror_routes::offers_login(call) };
+        answer = Box::pin(visitors::reconsider(call, &route, body, answer, can_log_in)).await;
+        if !may_challenge && is_refused(&answer) {
+            return (label, mirror_routes::nothing(call, &route));
         }
-        match (handle(call, &route, body).await, follower) {
-            (Err(error), Some(follower)) => Box::pin(follower.after_failure(call, &route, body, (error, false))).await,
-            (answer, _) => answer,
-        }
-    };
+    }
     match (answer, mirror) {
         (Ok(answer), _) if answer.body().is_forwarded() => (crate::nodes::routing::FORWARDED, Ok(answer)),
         (Ok(answer), Some(mirror)) => (label, Ok(mirror.named(answer))),
         (answer, _) => (label, answer),
+    }
+}
+
+/// Answers a request here, or at the site's leader if this follower can't.
+async fn serve(
+    call: &RequestContext,
+    route: &Route,
+    body: &mut Receiving,
+    action: RepositoryAction,
+) -> Result<Response, Error> {
+    let follower = call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads());
+    if let Some(follower) = follower
+        && let Some(answer) = follower.route_pull(call, route, body).await
+    {
+        return answer;
+    }
+    match (handle(call, route, body).await, follower) {
+        (Err(error), Some(follower)) => Box::pin(follower.after_failure(call, route, body, (error, false))).await,
+        (answer, _) => answer,
     }
 }
 

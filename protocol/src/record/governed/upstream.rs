@@ -41,11 +41,19 @@ pub struct Upstream {
     /// The sites that fetch for all others, by name or label. Empty: each fetches for itself, as older sites always do.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fetched_by: BTreeSet<String>,
+    /// Whether a public cache also serves visitors the content that only the login opens.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publishes_all: bool,
+    /// The host of the registry whose images it serves. Empty if it is an origin itself.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mirror_of: String,
 }
 
 layout!(Upstream {
     base: [id, name, kind, url, description, insecure, certificates, realms, private, open, limits, created, updated];
     1 => fetched_by, level 2, optional;
+    2 => publishes_all, level 2, optional;
+    3 => mirror_of, level 2, optional;
 });
 
 impl KindValue for Upstream {
@@ -60,6 +68,7 @@ impl KindValue for Upstream {
 
     fn strictest(self) -> Self {
         Self {
+            publishes_all: false,
             insecure: false,
             private: false,
             open: false,

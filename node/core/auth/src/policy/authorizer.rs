@@ -168,6 +168,15 @@ impl Authorizer {
         self.model.read(|snapshot| allows(snapshot, principal, action, repository))
     }
 
+    /// Whether a repository is in a public cache, where `principal` may pull it if the upstream gives it to everybody.
+    #[must_use]
+    pub fn may_visit(&self, principal: &Principal, repository: &RepositoryName) -> bool {
+        self.model.read(|snapshot| {
+            let scope = || snapshot.project_of_repository(repository).map(|project| project.scope);
+            rights::is_in_public_cache(snapshot, repository) && principal.key_allows(RepositoryAction::Pull, scope)
+        })
+    }
+
     /// Whether the account behind `principal` has a permission, regardless of the credential presented.
     #[must_use]
     pub fn may(&self, principal: &Principal, permission: Permission, on: AccessTarget<'_>) -> bool {
@@ -198,7 +207,10 @@ impl Authorizer {
             match scope {
                 TokenScope::Catalog => granted.extend(self.permit_catalog(principal).ok().map(|_| TokenScope::Catalog)),
                 TokenScope::Repository { name, actions } => {
-                    let allowed = actions.iter().copied().filter(|action| self.allows(principal, *action, name));
+                    // A cache asks its upstream only when the pull arrives, and the permit for that pull decides.
+                    let is_left_open = |action| action == RepositoryAction::Pull && self.may_visit(principal, name);
+                    let is_granted = |action| self.allows(principal, action, name) || is_left_open(action);
+                    let allowed = actions.iter().copied().filter(|action| is_granted(*action));
                     // Even with no action left: the token then shows that this was requested and refused.
                     granted.push(TokenScope::Repository { name: name.clone(), actions: allowed.collect() });
                 }

@@ -1,8 +1,9 @@
 //! The access rules, evaluated on the snapshot alone.
 //!
-//! An account may do what one of its memberships allows, or what everyone may do in a public project. A membership
-//! allows what **each** of its roles does; one that is limited to some repositories does not apply to the project
-//! itself. A robot has its listed permissions, and a project's robot has none outside it.
+//! An account may do what one of its memberships allows, or what everyone may do in a public project. In a public cache
+//! that covers only the repositories that are public at their upstream. A membership allows what **each** of its roles
+//! does; one that is limited to some repositories does not apply to the project itself. A robot has its listed
+//! permissions, and a project's robot has none outside it.
 
 use std::sync::Arc;
 
@@ -86,8 +87,8 @@ pub fn because(
     if is_administrator(snapshot, who) {
         return Some(if who == PrincipalKind::Operator { Because::Operator } else { Because::Administrator });
     }
-    let public =
-        on.project_in(snapshot).filter(|project| is_open_to_all(project, permission) && !snapshot.is_behind(project));
+    let is_open = |project: &&Arc<ProjectEntry>| is_open_to_all(snapshot, project, permission, on);
+    let public = on.project_in(snapshot).filter(is_open);
     public.map(|_| Because::Public).or_else(|| own(snapshot, who, permission, on))
 }
 
@@ -134,7 +135,7 @@ pub fn own(
 }
 
 /// Whether the account is missing or locked out.
-fn is_shut_out(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
+pub(super) fn is_shut_out(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::User(id) => snapshot.user_by_id(id).is_none_or(|user| snapshot.is_shut_out(&user.is)),
         PrincipalKind::Robot(id) => snapshot.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
@@ -195,8 +196,32 @@ pub fn views_fleet(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     allows(snapshot, who, VIEW_FLEET, AccessTarget::System) || matches!(who, PrincipalKind::User(id) if by_role(id))
 }
 
-fn is_open_to_all(project: &ProjectEntry, permission: Permission) -> bool {
-    project.settings.public && PUBLIC_PROJECT.contains(&permission)
+fn is_open_to_all(
+    snapshot: &ModelSnapshot,
+    project: &ProjectEntry,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> bool {
+    if !project.settings.public || !PUBLIC_PROJECT.contains(&permission) || snapshot.is_behind(project) {
+        return false;
+    }
+    match on {
+        _ if !is_of_content(permission) => true,
+        AccessTarget::Repository(name) => snapshot.is_public_in(project, name),
+        AccessTarget::Project(_) | AccessTarget::System => !snapshot.is_partly_public(project),
+    }
+}
+
+/// Whether everybody has a permission in those repositories of a cache that are public at their upstream.
+#[must_use]
+pub fn is_open_in_part(snapshot: &ModelSnapshot, project: &ProjectEntry, permission: Permission) -> bool {
+    snapshot.is_partly_public(project) && PUBLIC_PROJECT.contains(&permission) && !snapshot.is_behind(project)
+}
+
+/// Whether a repository is in a public cache, so that everybody may pull from it if its upstream gives it to everybody.
+#[must_use]
+pub fn is_in_public_cache(snapshot: &ModelSnapshot, repository: &RepositoryName) -> bool {
+    snapshot.project_of_repository(repository).is_some_and(|project| is_open_in_part(snapshot, project, super::PULL))
 }
 
 fn by_membership(

@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use model::permission::{Permission, Resource, Verb};
-use model::{ModelSnapshot, ProjectEntry};
+use model::{ModelSnapshot, ProjectEntry, PublicPaths};
 use protocol::{ProjectName, RepositoryName};
 use storage::meta::RepositoryFilter;
 
@@ -58,7 +58,9 @@ impl Visibility {
     /// enough.
     #[must_use]
     pub fn sees_whole(&self, snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
-        match (rights::because(snapshot, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
+        // The totals of a public cache include the repositories that only its members see.
+        let reason = if snapshot.is_partly_public(project) { rights::own } else { rights::because };
+        match (reason(snapshot, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
             (None, _) => false,
             (Some(Because::Member(_)), PrincipalKind::User(id)) => snapshot
                 .memberships(&project.scope, id)
@@ -84,10 +86,12 @@ impl Visibility {
                 Part::Whole
             } else {
                 let patterns = patterns(snapshot, self.holder, permission, name);
-                if patterns.is_empty() || snapshot.project(name).is_some_and(|it| snapshot.is_behind(it)) {
+                let public = public_paths(snapshot, self.holder, permission, name);
+                let is_behind = snapshot.project(name).is_some_and(|it| snapshot.is_behind(it));
+                if (patterns.is_empty() && public.is_none()) || is_behind {
                     return;
                 }
-                Part::Matching { patterns, has_two_names: snapshot.is_only_hub(name) }
+                Part::Matching { patterns, has_two_names: snapshot.is_only_hub(name), public }
             };
             parts.insert(name.clone(), part);
         };
@@ -122,6 +126,8 @@ enum Part {
     Matching {
         patterns: Vec<String>,
         has_two_names: bool,
+        /// In a public cache, the repositories that everybody sees besides those.
+        public: Option<PublicPaths>,
     },
 }
 
@@ -169,7 +175,8 @@ impl Parts {
     fn has(&self, repository: &RepositoryName) -> bool {
         self.0.get(&repository.project()).is_some_and(|part| match part {
             Part::Whole => true,
-            Part::Matching { patterns, has_two_names } => {
+            Part::Matching { public: Some(public), .. } if public.contains(repository.path()) => true,
+            Part::Matching { patterns, has_two_names, .. } => {
                 let short = model::short_hub_path(repository.path()).filter(|_| *has_two_names);
                 let mut paths = std::iter::once(repository.path()).chain(short);
                 paths.any(|path| patterns.iter().any(|pattern| rights::matches(pattern, path)))
@@ -186,6 +193,17 @@ impl RepositoryFilter for VisibleRepositories {
             Self::Everything => true,
         }
     }
+}
+
+/// The repositories of a public cache in which everybody has a permission. `None` for any other project.
+fn public_paths(
+    snapshot: &ModelSnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    name: &ProjectName,
+) -> Option<PublicPaths> {
+    let project = snapshot.project(name).filter(|it| rights::is_open_in_part(snapshot, it, permission))?;
+    (!rights::is_shut_out(snapshot, who)).then(|| snapshot.public_paths(&project.scope))
 }
 
 /// The parts of a project in which a user has a permission.

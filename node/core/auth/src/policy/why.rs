@@ -229,7 +229,15 @@ fn report_project(
     (permission, on): (Permission, AccessTarget<'_>),
     tell: &mut impl FnMut(&'static str, String),
 ) {
-    let public = if entry.settings.public { "public: everyone may read it" } else { "private" };
+    let public = if !entry.settings.public {
+        "private"
+    } else if matches!(on, AccessTarget::Repository(repository) if !snapshot.is_public_in(entry, repository)) {
+        "a public cache, but its upstream is not known to give this repository without a login"
+    } else if snapshot.is_partly_public(entry) {
+        "a public cache: everyone may read what its upstream gives without a login"
+    } else {
+        "public: everyone may read it"
+    };
     tell("project", format!("{name} is {public}"));
     let PrincipalKind::User(id) = who else { return };
     let mut memberships = snapshot.memberships(&entry.scope, id).peekable();

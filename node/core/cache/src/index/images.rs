@@ -143,6 +143,11 @@ impl CacheIndex {
         rack.into_iter().flat_map(|rack| rack.by_repository.keys().cloned()).collect()
     }
 
+    /// Whether a repository has any manifest or blob.
+    pub(crate) fn has_repository(&self, (project, repository): Whose<'_>) -> bool {
+        self.0.get(&project).is_some_and(|rack| rack.by_repository.contains_key(repository))
+    }
+
     /// Returns the items to remove with an image, the image last. Without an image, returns the whole repository.
     pub(crate) fn going(&self, (project, repository): Whose<'_>, image: Option<&Digest>) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };

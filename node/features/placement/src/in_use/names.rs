@@ -62,31 +62,42 @@ pub(super) fn own_hosts(config: &Config) -> Vec<String> {
 }
 
 impl Placement {
-    /// Finds the repository of a name, or else gives the reason. One that the reporter may not pull from looks absent.
+    /// Finds the repository and the version that serve a name, or else gives the reason. A repository that the reporter may
+    /// not pull from looks absent.
     pub(super) fn repository_of(
         &self,
-        ValidName { host, path, .. }: &ValidName,
+        ValidName { host, path, version }: &ValidName,
         report: &ImageSetReq,
         reporter: PrincipalKind,
-    ) -> Result<(ScopeId, RepositoryName), String> {
+    ) -> Result<(ScopeId, RepositoryName, Version), String> {
         let find = |name: &str| {
             let name: RepositoryName = name.parse().ok()?;
+            // A public cache learns from the first download whether a repository is public.
+            let is_new_to_cache = || self.cache.proxied(&name).is_some_and(|it| !self.cache.is_for_members(&it));
             let scope = self.model.read(|snapshot| {
-                rights::because_of_any_name(snapshot, reporter, PULL, AccessTarget::Repository(&name))?;
-                Some(snapshot.project(&name.project())?.scope)
+                let may_pull = rights::because_of_any_name(snapshot, reporter, PULL, AccessTarget::Repository(&name));
+                let may_keep = may_pull.is_some() || rights::is_in_public_cache(snapshot, &name) && is_new_to_cache();
+                Some(snapshot.project(&name.project()).filter(|_| may_keep)?.scope)
             })?;
             Some((scope, self.gates.recorded_name(&name)))
         };
         let limit = if reporter == PrincipalKind::Operator { "" } else { " that the reporter may pull from" };
         if self.in_use.own_hosts.iter().chain(&report.hosts).any(|own| own.eq_ignore_ascii_case(host)) {
-            return find(path).ok_or_else(|| format!("this site has no such project{limit}"));
+            let (scope, repository) = find(path).ok_or_else(|| format!("this site has no such project{limit}"))?;
+            return Ok((scope, repository, version.clone()));
         }
         let mut caches = self.registry.proxy_projects_for(host);
         // A runtime first asks without credentials.
         caches.sort_by_key(|cache| !cache.open);
         let logs_in = report.private_registries.iter().any(|it| it.eq_ignore_ascii_case(host));
-        match caches.iter().find_map(|cache| Some((cache.open, find(&format!("{}/{path}", cache.project))?))) {
-            Some((is_open, found)) if is_open || logs_in => Ok(found),
+        match caches.iter().find_map(|cache| Some((cache, find(&format!("{}/{path}", cache.project))?))) {
+            Some((cache, (scope, repository))) if cache.open || logs_in => {
+                let version = match version {
+                    Version::Tag(tag) => Version::Tag(cache.tag_for(tag).ok_or("the tag is too long for this cache")?),
+                    Version::Digest(_) => version.clone(),
+                };
+                Ok((scope, repository, version))
+            }
             Some(_) => Err(format!("the cache of {host} is private, and the report does not name it with --private")),
             None => Err(format!("{host} is no alias of this site, and has no proxy cache{limit}")),
         }

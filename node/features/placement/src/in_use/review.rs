@@ -132,9 +132,9 @@ impl Placement {
             return Err("the robot that reported this set was deleted: delete the set, or report it again".into());
         }
         let name = ValidName::parse(image).ok_or("this is not a valid name of an image")?;
-        let (scope, repository) = self.repository_of(&name, &set.report, set.rights())?;
+        let (scope, repository, version) = self.repository_of(&name, &set.report, set.rights())?;
         let platforms = set.report.platforms.iter().cloned().collect();
-        Ok(Target { scope, repository, version: name.version, platforms })
+        Ok(Target { scope, repository, version, platforms })
     }
 
     /// Adds the versions of one name to the set and to `in_use`. Returns its state, with the reason and a warning.

@@ -71,6 +71,10 @@
           <dd>{upstream.credential?.access_key || t.anonymous}</dd>
           <dt>{t.mirrorFact}</dt>
           <dd>{upstream.public ? common.yes : common.no}</dd>
+          <dt>{t.visitorsGet}</dt>
+          <dd>{upstream.publish_all ? t.allImages : t.publicImages}</dd>
+          {#if upstream.mirror_of}<dt>{t.mirrorOf}</dt>
+            <dd>{upstream.mirror_of}</dd>{/if}
           <dt>{t.fetchedBy}</dt>
           <dd>{upstream.fetched_by?.join(', ') || t.everySite}</dd>
           <dt>{t.limits}</dt>

@@ -19,6 +19,8 @@
     url: old?.url ?? '',
     description: old?.description ?? '',
     public: old?.public ?? false,
+    publish_all: old?.publish_all ?? false,
+    mirror_of: old?.mirror_of ?? '',
     insecure: old?.insecure ?? false,
     private_address: old?.private_address ?? false,
     ca_certificate: old?.ca_certificate ?? '',
@@ -105,6 +107,7 @@
     />
   {/if}
   <Check label={t.mirror} hint={t.mirrorHint} bind:checked={form.public} />
+  <Check label={t.publishAll} hint={t.publishAllHint} bind:checked={form.publish_all} />
   <Field label={t.fetchedBy} hint={t.fetchedByHint} bind:value={form.fetched_by} />
   <details>
     <summary>{t.more}</summary>
@@ -117,6 +120,7 @@
       <Field label={t.connections} hint={t.zeroHint} type="number" min="0" bind:value={form.max_connections} />
       <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" bind:value={form.requests_per_minute} />
       <Field label={t.perSecond} hint={t.zeroHint} type="number" min="0" bind:value={form.bytes_per_second} />
+      <Field label={t.mirrorOf} hint={t.mirrorOfHint} bind:value={form.mirror_of} />
       <Field label={t.realms} bind:value={form.realms} />
       <Field label={t.certificates} rows={3} bind:value={form.ca_certificate} />
       <Check label={t.insecure} bind:checked={form.insecure} />

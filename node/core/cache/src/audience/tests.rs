@@ -1,0 +1,92 @@
+//! The rules of audiences, against a scripted upstream whose login opens everything.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use client::ContentSample;
+use client::scripted::{Act, Asked, MANIFEST, answer, index};
+use client::test_support::{soon, until};
+use model::ProjectChange;
+
+use super::*;
+use crate::tests::{Hub, described, known, tag};
+
+/// A public cache with a login. Without the login, manifests get the status in the returned cell, and tags are listed.
+async fn cache_with_login(status: u16) -> (Hub, Arc<AtomicU16>) {
+    let anonymous = Arc::new(AtomicU16::new(status));
+    let current = Arc::clone(&anonymous);
+    let has_challenged = std::sync::atomic::AtomicBool::new(false);
+    let play = move |asked: &Asked| {
+        let has_login = asked.header("authorization").is_some();
+        let needs_challenge = !has_login && !has_challenged.swap(true, Ordering::Relaxed);
+        let status = if has_login { 200 } else { current.load(Ordering::Relaxed) };
+        match status {
+            _ if needs_challenge || status == 401 => answer(401, &[("www-authenticate", "Basic realm=\"r\"")], ""),
+            _ if asked.is("/tags/list") && status != 503 => answer(200, &[], r#"{"tags":["v1"]}"#),
+            200 if asked.is("HEAD ") => vec![Act::Say(described())],
+            200 => index(MANIFEST),
+            _ => answer(status, &[("docker-distribution-api-version", "registry/2.0"), ("retry-after", "600")], ""),
+        }
+    };
+    let hub = Hub::new("upstream-first", play).await;
+    let logins = hub.site.test_disk.dir.path("operators");
+    std::fs::create_dir_all(&logins).unwrap();
+    std::fs::write(logins.join("there"), "alice:secret").unwrap();
+    let change = ProjectChange { public: Some(true), ..ProjectChange::default() };
+    let model = &hub.site.model;
+    let project = hub.place.repository.project();
+    model.change(&model.own_context("test"), |draft| draft.change_project(&project, &change)).await.unwrap();
+    (hub, anonymous)
+}
+
+async fn visit(hub: &Hub) -> bool {
+    soon(hub.mirror.check_for_visitor(&hub.place, ContentSample::from(tag()), false)).await.unwrap();
+    hub.mirror.is_found_public(&hub.place)
+}
+
+#[tokio::test]
+async fn a_pull_with_the_login_opens_a_repository_only_if_the_image_needs_none() {
+    // With 429 the login lifts a limit. With 404 the registry hides an image in a repository that it lists.
+    for (status, is_public) in [(200, true), (429, true), (401, false), (403, false), (404, false)] {
+        let (hub, _) = cache_with_login(status).await;
+        hub.pull().await.unwrap();
+        assert_eq!(hub.mirror.is_found_public(&hub.place), is_public, "{status}");
+        assert_eq!(visit(&hub).await, is_public, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_repository_is_for_members_while_the_upstream_gives_no_answer() {
+    let (hub, _) = cache_with_login(503).await;
+    hub.pull().await.unwrap();
+    assert_eq!(hub.mirror.0.access(&hub.place).unwrap(), None);
+    assert!(hub.mirror.is_for_members(&hub.place));
+}
+
+#[tokio::test]
+async fn the_review_settles_content_that_was_cached_without_a_row() {
+    for (status, expected) in [(200, Access::Public), (401, Access::MembersOnly { witness: None })] {
+        let (hub, anonymous) = cache_with_login(200).await;
+        hub.pull().await.unwrap();
+        hub.mirror.0.change_access(&hub.place, |_| None).await.unwrap();
+        anonymous.store(status, Ordering::Relaxed);
+        assert!(!hub.mirror.is_found_public(&hub.place));
+        soon(hub.mirror.0.review_audiences()).await.unwrap();
+        assert_eq!(hub.mirror.0.access(&hub.place).unwrap(), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_repository_that_turns_private_closes_at_a_later_revalidation_and_can_open_again() {
+    let (hub, anonymous) = cache_with_login(200).await;
+    hub.pull().await.unwrap();
+    anonymous.store(401, Ordering::Relaxed);
+    hub.evil.clock.advance(RECHECK_AFTER);
+    hub.pull().await.unwrap();
+    let closed = Some(Access::MembersOnly { witness: Some(known()) });
+    until(|| hub.mirror.0.access(&hub.place).unwrap() == closed).await;
+    assert_eq!(hub.mirror.closings(), 1);
+    anonymous.store(200, Ordering::Relaxed);
+    hub.evil.clock.advance(crate::ABSENT);
+    assert!(visit(&hub).await);
+}
