@@ -58,11 +58,11 @@ const PROTOCOL_TREE: [&str; 47] = [
     "zmij",
 ];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ stands in the workspace").to_owned()
 }
 
-fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
+pub(crate) fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).expect("a source folder") {
         let path = entry.expect("an entry").path();
         if path.is_dir() && !path.ends_with("node/ui") {

@@ -63,6 +63,10 @@ pub(super) struct Answer {
     pub(super) body: Bytes,
 }
 
+/// The extension of a request that is sent without credentials.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AsVisitor;
+
 impl Connection {
     /// Connects to the node of this data directory.
     ///
@@ -296,7 +300,8 @@ impl Connection {
             }
             request = request.header("portolan-site", site);
         }
-        if let Some(authorization) = &self.authorization {
+        let is_visitor = request.extensions_ref().is_some_and(|all| all.get::<AsVisitor>().is_some());
+        if let Some(authorization) = self.authorization.as_ref().filter(|_| !is_visitor) {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(body).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;

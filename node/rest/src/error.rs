@@ -173,6 +173,7 @@ impl From<RecordsError> for Error {
             | RecordsError::ManifestGone(_)
             | RecordsError::BytesGone
             | RecordsError::ProjectDeleted(_)
+            | RecordsError::WouldPublish(_)
             | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
             RecordsError::Internal(fault) => fault.into(),
         }

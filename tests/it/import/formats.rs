@@ -97,7 +97,7 @@ fn a_partial_index_is_partial_at_every_site_until_the_rest_comes() {
     let index = push::index(&[&one, &other]).to_string().into_bytes();
     let bring = |more: &[&[u8]]| {
         let path = archive(&first, &layout("", &[(&index, json!({ NAME: "library/app:1" }))], more));
-        first.cli(&["import", "oci-layout", &path]).expect_success();
+        first.cli(&["import", "oci-layout", &path, "--publish", "library"]).expect_success();
     };
     let status = |reference: &str| second.admin().get(&format!("/v2/library/app/manifests/{reference}")).status;
     let arrives = |reference: &str| wait::until(reference, SOON, || (status(reference) == 200).then_some(()));

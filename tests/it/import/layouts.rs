@@ -29,7 +29,7 @@ fn a_layout_of_skopeo_comes_over_as_a_directory_and_as_an_archive() {
     assert_eq!((exit, &done["failed"], &done["images"]), (Some(0), &0.into(), &2.into()), "{done}");
     assert_whole(&here, "shop/boat", "v1", &multi.manifest());
     assert_whole(&here, "shop/boat", "v2", &single.manifest());
-    let (exit, done) = import(&node, &["oci-layout", &archive]);
+    let (exit, done) = import(&node, &["oci-layout", &archive, "--publish", "library"]);
     assert_eq!((exit, &done["bytes"], &done["blobs"]["sent"]), (Some(0), &0.into(), &0.into()), "it was here: {done}");
     assert_whole(&here, "library/boat", "v3", &single.manifest());
 }

@@ -48,7 +48,7 @@ fn a_registry_comes_over_as_it_is_and_later_only_what_is_new() {
     let here = node.admin();
 
     let (exit, planned) = run(&["--dry-run"]);
-    assert_eq!((exit, &planned["failures"][0]["what"]), (Some(7), &json!("pause")), "{planned}");
+    assert_eq!((exit, &planned["failures"][0]["what"]), (Some(7), &json!("library/pause")), "{planned}");
     node.cli(&["project", "edit", "library", "--public", "false"]).expect_success();
     let (exit, planned) = run(&["--dry-run"]);
     assert_eq!((exit, &planned["images"], &planned["tags"]["sent"]), (Some(0), &json!(6), &json!(7)), "{planned}");

@@ -13,16 +13,17 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client::{RemoteName, SourceTime};
+use model::publishing::Audience;
 use protocol::io::Clock;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
-use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag, Timestamp};
+use protocol::{Descriptor, Digest, Manifest, ProjectName, RepositoryName, Tag, Timestamp};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::job::JobReporter;
 use super::names::{PushTimes, Roots};
 use super::source::{Blob, Source};
 use super::tally::{Count, Tally, Trouble};
-use super::target::{Begun, Target, Upload};
+use super::target::{Begun, TagState, Target, Upload};
 use crate::failure::Failure;
 use crate::format;
 use crate::format::bytes as size;
@@ -133,7 +134,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Writes a line to the terminal and to the job's log.
-    fn print_line(&self, line: &str) {
+    pub(super) fn print_line(&self, line: &str) {
         self.terminal.borrow_mut().progress(line);
         self.job.log(line);
     }
@@ -141,6 +142,11 @@ impl<'a> Copier<'a> {
     /// Checks that the node accepts this process's credentials.
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         self.target.greet().await
+    }
+
+    /// The audience of a project at the node.
+    pub(super) async fn audience_of(&self, project: &ProjectName) -> Result<Audience, Trouble> {
+        self.target.audience_of(project).await
     }
 
     /// Records an item that could not be copied.
@@ -230,11 +236,13 @@ impl<'a> Copier<'a> {
     ) -> Result<(), Trouble> {
         let mut missing = Vec::new();
         for tag in tags {
-            let named = self.target.manifest(copy.to, &Reference::Tag(tag.clone())).await?;
-            if named.is_some_and(|(named, _)| named == digest) {
-                self.tally.borrow_mut().tags.here += 1;
-            } else {
-                missing.push(tag.clone());
+            match self.target.tag_state(copy.to, tag, &digest).await? {
+                TagState::Set => self.tally.borrow_mut().tags.here += 1,
+                TagState::Free => missing.push(tag.clone()),
+                TagState::Pushed => {
+                    let cause = "the tag was pushed here with another image, and stays (--override moves it)";
+                    self.missed(format!("{}:{tag}", copy.to), Trouble::One(cause.into())).map_err(Trouble::All)?;
+                }
             }
         }
         let pushed = copy.pushed.get(&digest).and_then(|time| time.timestamp());
@@ -262,12 +270,12 @@ impl<'a> Copier<'a> {
             if depth > DEEPEST {
                 return Err(Trouble::One(format!("it is nested deeper than {DEEPEST} manifests")));
             }
-            let here = self.target.manifest(copy.to, &Reference::Digest(digest)).await?;
+            let here = self.target.media_type(copy.to, &digest).await?;
             if here.is_none() {
                 copy.lacked.borrow_mut().insert(digest);
             }
             // The node never confirms an image without its blobs, but an index may lack children.
-            let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
+            let whole = here.as_ref().is_some_and(|kind| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
             let (mut found, mut absent, mut has_grown) = (None, 0, false);
             if !whole || !tags.is_empty() {
                 found = self.source.manifest(copy.from, &digest).await?;

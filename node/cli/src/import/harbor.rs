@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use api_types::Time;
 use clap::Args;
 use client::UpstreamClient;
+use model::publishing::{Audience, WayIn};
 use protocol::{Digest, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,6 +20,7 @@ use super::directory::DirectoryImport;
 use super::job::JobReporter;
 use super::names::{PushTimes, Which};
 use super::registry::repository;
+use super::safeguards::Safeguards;
 use super::schedules::ScheduleImport;
 use super::source::{Registry, Source};
 use super::tag_rules::ImportedTagRules;
@@ -50,6 +52,8 @@ pub(crate) struct FromHarbor {
     no_content: bool,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    safeguards: Safeguards,
     #[command(flatten)]
     how: How,
 }
@@ -191,18 +195,28 @@ impl FromHarbor {
     ) -> (Tally, Result<(), Failure>) {
         let clock = &*session.host.clock;
         let registry = Registry { upstream, clock };
-        let target = Target::new(node, clock);
+        let target = Target::new(node, clock, self.safeguards.overrides);
         let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, job, self.how.parts());
         let mut projects = takeover.projects.iter();
-        let ended = copy
-            .run(copy.greet())
-            .and_then(|()| projects.try_for_each(|project| copy_project(theirs, &copy, registry, project)));
+        let ended = copy.run(copy.greet()).and_then(|()| {
+            projects.try_for_each(|project| copy_project(theirs, &copy, registry, &self.safeguards, project))
+        });
         (copy.tally.into_inner(), ended)
     }
 }
 
 /// Copies all images of one project.
-fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, project: &str) -> Result<(), Failure> {
+fn copy_project(
+    theirs: &Connection,
+    copy: &Copier<'_>,
+    registry: Registry<'_>,
+    safeguards: &Safeguards,
+    project: &str,
+) -> Result<(), Failure> {
+    let source = match theirs.get::<Value>(&transport::project(project)) {
+        Ok(found) => Audience::public_if(found["metadata"]["public"] == "true"),
+        Err(failure) => return copy.missed(project.to_owned(), one(failure)),
+    };
     let repositories: Vec<Listed> = match theirs.list_of(&format!("{}/repositories", transport::project(project))) {
         Ok(repositories) => repositories,
         Err(failure) => return copy.missed(project.to_owned(), one(failure)),
@@ -224,7 +238,12 @@ fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, 
         };
         let pushed: PushTimes = artifacts.iter().map(|artifact| (artifact.digest, artifact.pushed())).collect();
         let roots = artifacts.into_iter().map(Artifact::root).collect();
-        copy.run(repository(copy, registry, (&from, &to), &Which::default(), roots, pushed))?;
+        copy.run(async {
+            if safeguards.admit(copy, WayIn::HarborImport, &to, false, async { Ok(source) }).await? {
+                repository(copy, registry, (&from, &to), &Which::default(), roots, pushed).await?;
+            }
+            Ok(())
+        })?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ mod job;
 mod layout;
 mod names;
 mod registry;
+mod safeguards;
 mod schedules;
 mod source;
 mod tag_rules;
@@ -23,6 +24,8 @@ mod webhooks;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use model::publishing::{Audience, WayIn};
+use protocol::RepositoryName;
 
 use super::Session;
 use super::connection::Connection;
@@ -31,6 +34,7 @@ use super::failure::{Code, Failure};
 use copy::{Copier, RepositoryCopy};
 use job::JobReporter;
 use layout::Layout;
+use safeguards::Safeguards;
 use source::Source;
 use tally::{Tally, Trouble};
 use target::Target;
@@ -79,13 +83,23 @@ pub(super) struct FromLayout {
     #[arg(long, value_name = "PROJECT/REPOSITORY[:TAG]")]
     to: Option<String>,
     /// The repository for images that have no name in the file. Default: they are left out.
-    #[arg(long, value_name = "PROJECT/REPOSITORY", conflicts_with = "to")]
-    unnamed_to: Option<protocol::RepositoryName>,
+    #[arg(long, value_name = "PROJECT/REPOSITORY", conflicts_with = "to", value_parser = with_project)]
+    unnamed_to: Option<RepositoryName>,
     /// Put each image into the proxy cache of its registry. Needs a system administrator.
     #[arg(long, conflicts_with = "to")]
     cache: bool,
     #[command(flatten)]
+    safeguards: Safeguards,
+    #[command(flatten)]
     how: How,
+}
+
+/// Parses a repository whose project is spelled out.
+fn with_project(text: &str) -> Result<RepositoryName, String> {
+    if !text.contains('/') {
+        return Err("the name has no project: write PROJECT/REPOSITORY".into());
+    }
+    text.parse::<RepositoryName>().map_err(|error| error.to_string())
 }
 
 impl Import {
@@ -104,6 +118,15 @@ impl Import {
 }
 
 impl FromLayout {
+    /// Whether a flag, and not a name in the file, has chosen a repository's project.
+    fn names(&self, to: &RepositoryName) -> bool {
+        let is_for_unnamed =
+            |unnamed: &RepositoryName| to == unnamed || to.as_str().starts_with(&format!("{unnamed}/"));
+        self.cache
+            || self.to.as_ref().is_some_and(|typed| typed.contains('/'))
+            || self.unnamed_to.as_ref().is_some_and(is_for_unnamed)
+    }
+
     fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
         let mut layout = Layout::open(&self.path)?;
         let mut listed = layout.images()?;
@@ -112,13 +135,10 @@ impl FromLayout {
         }
         let (places, left_out) =
             names::places(&listed, self.to.as_deref(), self.unnamed_to.as_ref(), |it| layout.children(it))?;
-        if self.to.is_none()
-            && places.keys().any(|to| to.project_str() == "library")
-            && registry::may_library_be_public(node)
-        {
-            session.terminal.warn("short names such as app:1 go to the project library, from which anybody can pull");
+        for warning in self.safeguards.check_owners(node, places.keys().filter(|to| !self.names(to)))? {
+            session.terminal.warn(&warning);
         }
-        let mut target = Target::new(node, &*session.host.clock);
+        let mut target = Target::new(node, &*session.host.clock, self.safeguards.overrides);
         target.may_fill = self.cache || self.to.is_some();
         let job = JobReporter::begin(
             node,
@@ -138,6 +158,11 @@ impl FromLayout {
             for (to, roots) in places {
                 // Layouts have no repositories, so any source name works.
                 let from = to.as_str().parse().map_err(|error| Failure::new(Code::Usage, format!("{to}: {error}")))?;
+                // A file does not say who may read its images.
+                let source = async { Ok(Audience::Private) };
+                if !self.safeguards.admit(&copy, WayIn::FileImport, &to, self.names(&to), source).await? {
+                    continue;
+                }
                 copy.tally.borrow_mut().repositories += 1;
                 copy.images(&RepositoryCopy::new(&from, &to), roots).await?;
             }

@@ -56,13 +56,15 @@ impl Which {
         self.tag.is_empty() || self.tag.iter().any(|pattern| matches(pattern, tag.as_str()))
     }
 
-    /// Returns a repository's name at the target. `would_publish`: the source needs a login, and `library` does not.
-    pub(super) fn here(&self, repository: &RemoteName, would_publish: bool) -> Result<RepositoryName, String> {
+    /// Whether a flag has chosen the project at the target.
+    pub(super) const fn names_project(&self) -> bool {
+        self.to.is_some()
+    }
+
+    /// Returns a repository's name at the target.
+    pub(super) fn here(&self, repository: &RemoteName) -> Result<RepositoryName, String> {
         let name = match &self.to {
             Some(to) => format!("{}/{repository}", to.trim_end_matches('/')),
-            None if would_publish && !repository.as_str().contains('/') => {
-                return Err("left out, as it has no project and `library` is public (--to PROJECT)".into());
-            }
             None => repository.to_string(),
         };
         name.parse().map_err(|error| format!("{name} is not a valid repository name: {error}"))
@@ -276,14 +278,11 @@ mod tests {
         assert!(
             which(&[], None).has_tag(&"v1.2".parse().unwrap()) && !which(&[], None).has_tag(&"v2".parse().unwrap())
         );
-        let here = |from: &str, to| which(&[], to).here(&from.parse().unwrap(), false).unwrap().to_string();
+        let here = |from: &str, to| which(&[], to).here(&from.parse().unwrap()).unwrap().to_string();
         assert_eq!(here("team/app", None), "team/app");
         assert_eq!(here("pause", None), "library/pause");
         assert_eq!(here("pause", Some("mirror/k8s/")), "mirror/k8s/pause");
-        assert!(which(&[], Some("No")).here(&name, false).is_err());
-        for (from, to, is_placed) in [("pause", None, false), ("pause", Some("library"), true), ("a/b", None, true)] {
-            assert_eq!(which(&[], to).here(&from.parse().unwrap(), true).is_ok(), is_placed, "{from} {to:?}");
-        }
+        assert!(which(&[], Some("No")).here(&name).is_err());
     }
 
     #[test]

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use client::RemoteName;
+use client::{ContentSample, RemoteName};
+use model::publishing::{Audience, WayIn};
 use protocol::{Digest, RepositoryName, Tag};
 
 use super::access::Access;
 use super::copy::{Copier, RepositoryCopy};
 use super::job::JobReporter;
 use super::names::{PushTimes, Roots, Which};
+use super::safeguards::Safeguards;
 use super::source::{Registry, Source};
 use super::tally::Trouble;
 use super::target::Target;
@@ -18,7 +20,6 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use crate::transport::API;
 
 /// The page size for tags.
 const PAGE: usize = 10_000;
@@ -36,6 +37,8 @@ pub(crate) struct FromRegistry {
     #[command(flatten)]
     access: Access,
     #[command(flatten)]
+    safeguards: Safeguards,
+    #[command(flatten)]
     how: How,
 }
 
@@ -43,34 +46,57 @@ impl FromRegistry {
     pub(super) fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
         let login = self.access.login()?;
         let upstream = self.access.upstream(&self.url, login.as_ref(), session, node)?;
-        let would_publish = login.is_some() && may_library_be_public(node);
         let clock = &*session.host.clock;
         let registry = Registry { upstream: &upstream, clock };
-        let target = Target::new(node, clock);
+        let target = Target::new(node, clock, self.safeguards.overrides);
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, &job, self.how.parts());
-        let ended = copy.run(async {
-            copy.greet().await?;
-            registry.greet().await?;
-            self.copy(&copy, registry, would_publish).await
-        });
+        let ended = self.copy(node, &copy, registry);
         let tally = copy.tally.into_inner();
         job.end(&tally, 0, &ended);
         finish(session, &tally, ended)
     }
 
-    async fn copy(&self, copy: &Copier<'_>, registry: Registry<'_>, would_publish: bool) -> Result<(), Failure> {
+    fn copy(&self, node: &Connection, copy: &Copier<'_>, registry: Registry<'_>) -> Result<(), Failure> {
+        let mut places = Vec::new();
+        copy.run(async {
+            copy.greet().await?;
+            registry.greet().await?;
+            places = self.places(copy, registry).await?;
+            Ok(())
+        })?;
+        let is_named = self.which.names_project();
+        for warning in self.safeguards.check_owners(node, places.iter().map(|(_, to)| to).filter(|_| !is_named))? {
+            copy.print_line(&warning);
+        }
+        copy.run(async {
+            for (from, to) in &places {
+                if self.safeguards.admit(copy, WayIn::RegistryImport, to, is_named, audience(registry, from)).await? {
+                    repository(copy, registry, (from, to), &self.which, Roots::new(), PushTimes::new()).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the selected repositories, each with its name at the node.
+    async fn places(
+        &self,
+        copy: &Copier<'_>,
+        registry: Registry<'_>,
+    ) -> Result<Vec<(RemoteName, RepositoryName)>, Failure> {
         let names = match self.which.named()? {
             Some(names) => names,
             None => self.listed(copy, registry).await?,
         };
+        let mut places = Vec::new();
         for from in names {
-            match self.which.here(&from, would_publish) {
-                Ok(to) => repository(copy, registry, (&from, &to), &self.which, Roots::new(), PushTimes::new()).await?,
+            match self.which.here(&from) {
+                Ok(to) => places.push((from, to)),
                 Err(cause) => copy.missed(from.to_string(), Trouble::One(cause))?,
             }
         }
-        Ok(())
+        Ok(places)
     }
 
     /// Returns the selected repositories from the registry's catalog.
@@ -95,12 +121,15 @@ impl FromRegistry {
     }
 }
 
-/// Everybody may read a public project, so one that is hidden is not public.
-pub(super) fn may_library_be_public(node: &Connection) -> bool {
-    match node.get::<serde_json::Value>(&format!("{API}/projects/library")) {
-        Ok(project) => project["metadata"]["public"] != "false",
-        Err(failure) => failure.code != Code::NotFound,
+/// The audience of a repository at the source. Without a login the import gets only what everybody does.
+async fn audience(registry: Registry<'_>, from: &RemoteName) -> Result<Audience, Trouble> {
+    if !registry.upstream.has_login() {
+        return Ok(Audience::Public);
     }
+    // A registry may list tags to everybody and still refuse their images.
+    let first = registry.patiently(|upstream| upstream.tags(from, None, 1)).await?;
+    let sample = first.and_then(|page| page.tags.into_iter().next()).map_or(ContentSample::TagList, ContentSample::Tag);
+    Ok(Audience::public_if(registry.patiently(|upstream| upstream.is_public(from, &sample)).await?))
 }
 
 /// Copies one repository: the images of `roots`, those of all selected tags, and their cosign artifacts.

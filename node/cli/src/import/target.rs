@@ -1,7 +1,7 @@
 //! The target node of an import. It uses the ordinary push API, so all push checks apply, with the importing user's
 //! rights.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use bytes::Bytes;
 use client::SourceTime;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
+use model::publishing::Audience;
 use protocol::io::Clock;
-use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag};
 use serde_json::Value;
 
 use super::tally::Trouble;
-use crate::connection::{Answer, Connection};
+use crate::connection::{Answer, AsVisitor, Connection};
 use crate::failure::{Code, Failure};
 use crate::transport::{self, API};
 
@@ -38,6 +39,20 @@ pub(super) struct Target<'a> {
     pub(super) may_fill: bool,
     /// Whether the current repository belongs to a proxy cache.
     is_cache: Cell<bool>,
+    /// Whether tags that were pushed at the node are moved too.
+    overrides: bool,
+    audiences: RefCell<BTreeMap<ProjectName, Audience>>,
+}
+
+/// The state of a tag at the node, for the image that the source has under it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TagState {
+    /// It names that image.
+    Set,
+    /// It is absent, or the import may move it.
+    Free,
+    /// Somebody has pushed another image to it.
+    Pushed,
 }
 
 /// The result of starting a blob upload.
@@ -69,8 +84,43 @@ pub(super) fn caches(node: &Connection) -> Result<BTreeMap<String, BTreeSet<Stri
 }
 
 impl<'a> Target<'a> {
-    pub(super) const fn new(node: &'a Connection, clock: &'a dyn Clock) -> Self {
-        Self { node, clock, may_fill: false, is_cache: Cell::new(false) }
+    pub(super) fn new(node: &'a Connection, clock: &'a dyn Clock, overrides: bool) -> Self {
+        Self { node, clock, may_fill: false, is_cache: Cell::new(false), overrides, audiences: RefCell::default() }
+    }
+
+    /// The audience of a project. A push creates a missing one as private.
+    pub(super) async fn audience_of(&self, project: &ProjectName) -> Result<Audience, Trouble> {
+        if let Some(known) = self.audiences.borrow().get(project) {
+            return Ok(*known);
+        }
+        let path = transport::project(project.as_str());
+        let (name, value) = flag("x-is-resource-name");
+        let by_name = HeaderMap::from_iter([(name.clone(), value.clone())]);
+        let mut answer = self.ask(Method::GET, &path, &by_name, &Bytes::new()).await?;
+        if answer.status() == StatusCode::UNAUTHORIZED {
+            // An access key may be limited to pushes. Everybody may read a public project.
+            let request = Request::get(&path).header(name, value).extension(AsVisitor);
+            answer = self.node.exchange(request, Bytes::new(), PATIENCE).await.map_err(Trouble::All)?;
+        }
+        let audience = match answer.status() {
+            StatusCode::OK => {
+                let found = serde_json::from_slice::<Value>(answer.body()).unwrap_or_default();
+                Audience::public_if(found["metadata"]["public"] != "false")
+            }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => Audience::Private,
+            _ => return Err(self.refused(&answer)),
+        };
+        self.audiences.borrow_mut().insert(project.clone(), audience);
+        Ok(audience)
+    }
+
+    /// The headers that mark a request as an import's. With a digest, the node refuses to move pushed tags to it.
+    fn import_headers(&self, digest: Option<&Digest>) -> HeaderMap {
+        let mut headers = HeaderMap::from_iter([flag("portolan-import")]);
+        let digest =
+            digest.filter(|_| !self.overrides && !self.is_cache.get()).and_then(|it| it.to_string().parse().ok());
+        headers.extend(digest.map(|digest| (http::HeaderName::from_static("portolan-import-digest"), digest)));
+        headers
     }
 
     /// Makes a repository the current one. A project that the caller can't read counts as an ordinary one.
@@ -142,36 +192,48 @@ impl<'a> Target<'a> {
         }
     }
 
-    async fn head(&self, path: &str) -> Result<Option<Response<Bytes>>, Trouble> {
-        // A cache would ask its upstream.
+    /// Sends a `HEAD`, to which the node confirms only what it stores whole. `None` for a cache, which would ask its
+    /// upstream. If the caller may not push, the push itself reports that.
+    async fn head(&self, path: &str, digest: Option<&Digest>) -> Result<Option<Response<Bytes>>, Trouble> {
         if self.is_cache.get() {
             return Ok(None);
         }
-        let mut headers = HeaderMap::new();
-        // The node then confirms only what it stores whole.
-        headers.insert("portolan-import", http::HeaderValue::from_static("true"));
-        let answer = self.ask(Method::HEAD, path, &headers, &Bytes::new()).await?;
-        // If the caller may not push, the push itself reports that.
-        Ok((answer.status() == StatusCode::OK).then_some(answer))
+        self.ask(Method::HEAD, path, &self.import_headers(digest), &Bytes::new()).await.map(Some)
     }
 
     /// Whether a repository has this blob.
     pub(super) async fn has(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, Trouble> {
-        Ok(self.head(&format!("/v2/{repository}/blobs/{digest}")).await?.is_some())
+        let answer = self.head(&format!("/v2/{repository}/blobs/{digest}"), None).await?;
+        Ok(answer.is_some_and(|answer| answer.status() == StatusCode::OK))
     }
 
-    /// Returns the digest and media type that a reference resolves to in a repository.
-    pub(super) async fn manifest(
+    /// Returns the media type of a manifest, if the repository has it.
+    pub(super) async fn media_type(
         &self,
         repository: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Option<(Digest, MediaType)>, Trouble> {
-        let Some(answer) = self.head(&format!("/v2/{repository}/manifests/{reference}")).await? else {
-            return Ok(None);
+        digest: &Digest,
+    ) -> Result<Option<MediaType>, Trouble> {
+        let answer = self.head(&format!("/v2/{repository}/manifests/{digest}"), None).await?;
+        let answer = answer.filter(|answer| answer.status() == StatusCode::OK);
+        Ok(answer.and_then(|answer| MediaType::from_header(text(&answer, CONTENT_TYPE.as_str())?).ok()))
+    }
+
+    /// Returns the state of a tag that should name `digest`.
+    pub(super) async fn tag_state(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<TagState, Trouble> {
+        let Some(answer) = self.head(&format!("/v2/{repository}/manifests/{tag}"), Some(digest)).await? else {
+            return Ok(TagState::Free);
         };
-        let digest = text(&answer, "docker-content-digest").and_then(|text| text.parse().ok());
-        let media_type = text(&answer, CONTENT_TYPE.as_str()).and_then(|text| MediaType::from_header(text).ok());
-        Ok(digest.zip(media_type))
+        let named: Option<Digest> = text(&answer, "docker-content-digest").and_then(|text| text.parse().ok());
+        Ok(match answer.status() {
+            StatusCode::OK if named == Some(*digest) => TagState::Set,
+            StatusCode::CONFLICT => TagState::Pushed,
+            _ => TagState::Free,
+        })
     }
 
     /// Mounts a blob from another repository of the node, or starts an upload.
@@ -239,7 +301,8 @@ impl<'a> Target<'a> {
         time: Option<SourceTime>,
         is_partial: bool,
     ) -> Result<(), Trouble> {
-        let mut headers = HeaderMap::from_iter(time.and_then(SourceTime::header));
+        let mut headers = self.import_headers(Some(digest));
+        headers.extend(time.and_then(SourceTime::header));
         headers.extend(media_type.as_str().parse().ok().map(|kind| (CONTENT_TYPE, kind)));
         headers.extend(is_partial.then(|| flag("portolan-partial-index")));
         let mut rest = tags;

@@ -16,7 +16,7 @@ pub const FIRST_HAND: &str = "; first-hand";
 const LENGTH: usize = 12;
 
 /// A longer name gets no mark, so that it still fits into a record.
-const MAX_MARKED: usize = 160;
+pub(crate) const MAX_MARKED: usize = 160;
 
 /// A replicated change was first made in this mesh.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use auth::policy::{AdminPermit, recheck_admin_permit};
 use base::cost::Mutex;
 use base::workers::report;
+use model::publishing::{Arrival, Audience, WayIn};
 use model::{BUILT_IN, MERGE, Model, ModelError, ModelSnapshot, ProjectChange, ProjectEntry};
 use protocol::identity::NodeSecret;
 use protocol::io::Clock;
@@ -248,12 +249,14 @@ fn withheld(
     meant: &ProjectEntry,
     later: &ScopeId,
     settings: &ProjectSettings,
-) -> Option<&'static str> {
+) -> Option<String> {
+    let target = Audience::public_if(meant.settings.public);
+    let arrival = Arrival { way: WayIn::Merge, project: meant.name.clone(), target, is_named: is_merged(meant) };
+    if let Err(refusal) = arrival.check(Audience::public_if(settings.public)) {
+        return Some(refusal.to_string());
+    }
     if settings.public || is_merged(meant) {
         return None;
-    }
-    if meant.settings.public {
-        return Some("the later project is private and the earlier one is public");
     }
     let pulls = |member: &Member| {
         let may = |role: &u32| {
@@ -267,7 +270,7 @@ fn withheld(
         members.any(|(key, member)| key.entity == entity && key.repositories.is_none() && pulls(member))
     };
     has_others(snapshot, &meant.scope, could)
-        .then_some("the earlier project has members or robots that could not see the later one")
+        .then(|| "the earlier project has members or robots that could not see the later one".to_owned())
 }
 
 /// Whether a project has robots of its own, or members other than the expected ones and system administrators.

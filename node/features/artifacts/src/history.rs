@@ -54,6 +54,9 @@ pub enum RecordsError {
     /// There is no project to copy an image into.
     #[error("the project {0} is deleted: restore it (`portolan project restore {0}`), or create it again")]
     ProjectDeleted(ProjectName),
+    /// The copy would publish a private image.
+    #[error(transparent)]
+    WouldPublish(#[from] model::publishing::WouldPublish),
     /// Content that the manifest needs is no longer here.
     #[error("that manifest can't be restored: {0}")]
     Refused(ManifestError),

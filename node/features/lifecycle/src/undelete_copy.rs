@@ -5,11 +5,13 @@ use std::sync::Arc;
 use artifacts::RecordsError;
 use auth::policy::AdminPermit;
 use content::{CopyError, CopyPlan, ManifestError};
-use protocol::record::ScopeId;
-use protocol::record::value::ManifestValue;
+use model::publishing::{Arrival, Audience, WayIn};
+use protocol::record::value::{ManifestValue, ProjectLife, ProjectValue, Value};
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::meta::{AuditContext, PublishManifest, TagVersion};
+use storage::meta::closed::ClosedProject;
+use storage::meta::{AuditContext, MetaError, PublishManifest, TagVersion};
 
 use crate::Lifecycle;
 use crate::undelete::push_of;
@@ -79,9 +81,34 @@ impl Lifecycle {
         act: AuditContext,
     ) -> Result<SameNameProjects<'a>, RecordsError> {
         let name = repository.project();
-        let from = self.deleted_project(&name, id)?.ok_or(RecordsError::Unknown)?.scope;
-        let into = self.store.meta().scope(&name)?.ok_or(RecordsError::ProjectDeleted(name))?;
-        Ok(SameNameProjects { repository, from, into, act })
+        let deleted = self.deleted_project(&name, id)?.ok_or(RecordsError::Unknown)?;
+        let into = self.store.meta().scope(&name)?.ok_or_else(|| RecordsError::ProjectDeleted(name.clone()))?;
+        let is_public = self.store.meta().project(&name)?.is_some_and(|project| project.public);
+        // The name in the request is the one that the image had, not a choice of the new project.
+        let target = Audience::public_if(is_public);
+        let arrival = Arrival { way: WayIn::Restore, project: name, target, is_named: false };
+        arrival.check(self.last_audience(&deleted)?)?;
+        Ok(SameNameProjects { repository, from: deleted.scope, into, act })
+    }
+
+    /// The audience that a project had when it was deleted.
+    fn last_audience(&self, deleted: &ClosedProject) -> Result<Audience, MetaError> {
+        /// A delete that was confirmed follows the first one.
+        const GENERATIONS: usize = 4;
+        let meta = self.store.meta();
+        let mut versions = meta.held_records(deleted.closings.clone())?;
+        for _ in 0..GENERATIONS {
+            let earlier = versions.iter().filter_map(|held| held.record.body()).flat_map(|body| &body.prev);
+            versions = meta.held_records(earlier.copied().collect())?;
+            let is_public = |held: &StoredRecord| match Value::read(RecordKind::PROJECT, held.value.as_deref()?) {
+                Ok(Value::Project(ProjectValue { life: ProjectLife::Open(settings), .. })) => Some(settings.public),
+                _ => None,
+            };
+            if let Some(was_public) = versions.iter().filter_map(is_public).reduce(|one, other| one && other) {
+                return Ok(Audience::public_if(was_public));
+            }
+        }
+        Ok(Audience::Private)
     }
 
     async fn plan_rescue(&self, place: &SameNameProjects<'_>, reference: Reference) -> Result<Rescue, RecordsError> {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use auth::Actor;
 use auth::policy::{Authorizer, Permit, RepositoryRight};
 use cache::CachedManifest;
-use client::{ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
+use client::{ContentSample, ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
+use model::publishing::{Arrival, Audience, WayIn};
 use model::{MADE_BY_ROBOT, ModelError};
 use projects::NewProject;
 use protocol::media_type::OCI_INDEX;
@@ -181,6 +182,22 @@ impl Attempt<'_> {
                 return Ok(Some(tags));
             }
         }
+    }
+
+    /// Refuses to pull an image that only the login opens into a public project that the rule does not name.
+    pub(super) async fn check_publishing(&self, tag: &Tag, digest: Digest) -> Result<(), TransferError> {
+        let run = self.of.run;
+        let project = self.of.here.project();
+        let is_public = run.replication.model.read(|it| it.project(&project).is_some_and(|it| it.settings.public));
+        let is_named = !run.rule.namespace.is_empty() || run.upstream.publishes_all;
+        let arrival = Arrival { way: WayIn::PullRule, project, target: Audience::public_if(is_public), is_named };
+        let is_decided = !run.rule.pulls || !arrival.depends_on_source() || !self.client.has_login();
+        if is_decided || self.digest_here(&Reference::Digest(digest))?.is_some() {
+            return Ok(());
+        }
+        let sample = ContentSample::Existing(digest, Some(tag.clone()));
+        let source = Audience::public_if(self.client.is_public(&self.of.there, &sample).await?);
+        arrival.check(source).map_err(TransferError::lasting)
     }
 
     /// Creates the destination's project as a private one, here or at a Harbor.

@@ -79,6 +79,9 @@ impl<'a> Transfer<'a> {
     pub(super) fn open(run: &'a Run<'a>, task: &'a Mutex<StoredTask>) -> Result<Self, TransferError> {
         let (source, destination) = {
             let task = task.lock();
+            if let Some(why) = &task.refusal {
+                return Err(TransferError::lasting(why));
+            }
             (task.source.clone(), task.destination.clone())
         };
         let (here, there) = if run.rule.pulls { (destination, source) } else { (source, destination) };
@@ -240,6 +243,7 @@ impl<'a> Transfer<'a> {
             self.record(&format!("{tag}: left out, because the rule selects only images"));
             return Ok(());
         }
+        attempt.check_publishing(&tag, digest).await?;
         attempt.copy_tag(&tag, digest, 0).await?;
         let deferred = attempt.deferred.lock().take();
         deferred.map_or(Ok(()), Err)

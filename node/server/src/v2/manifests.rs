@@ -13,7 +13,7 @@ use registry::{CopiesError, ManifestError, PushedManifest};
 use transfer::FetchError;
 
 use super::push_check::{self, Intent};
-use super::{bare, location, matches_if_none_match, not_modified, prepared, set, set_digest};
+use super::{bare, location, matches_if_none_match, not_modified, prepared, push_guards, set, set_digest};
 use crate::body::{Body, Receiving};
 use crate::context::RequestContext;
 use crate::error::Error;
@@ -127,6 +127,7 @@ async fn head_before_push(
             Err(push_check::challenge(permit.repository(), RepositoryAction::Pull))
         };
     }
+    push_guards::check_imported_tags(call, permit.repository(), reference, &[])?;
     let manifest = push_check::skippable(call, permit, reference).await?;
     if matches_if_none_match(call, &manifest.digest) {
         return Ok(Some(not_modified(&manifest.digest, CACHE)));
@@ -175,6 +176,7 @@ pub(super) async fn put(
 ) -> Result<Response, Error> {
     call.permit::<PushRight>(name)?;
     call.projects().check_region(name)?;
+    push_guards::check_short_name(call, name, push_guards::tag_of(reference))?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let (media_type, source_time) = (content_type(call)?, source_time(call)?);
     let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));
@@ -228,6 +230,8 @@ async fn publish(
     push: registry::ManifestPush,
 ) -> Result<(Permit<PushRight>, PushedManifest), Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
+    push_guards::check_imported_tags(call, name, &push.reference, &push.tags)?;
+    let permit = push_guards::mark_import(call, permit);
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok((permit, pushed))
 }

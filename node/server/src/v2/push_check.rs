@@ -11,6 +11,7 @@ use protocol::{Digest, Reference, RepositoryName};
 use registry::{ManifestError, PullRefusal};
 use storage::meta::StoredManifest;
 
+use super::push_guards::IMPORT;
 use crate::Surface;
 use crate::challenge::Challenge;
 use crate::context::RequestContext;
@@ -18,9 +19,6 @@ use crate::error::Error;
 
 /// Clients built on containerd or ORAS, by a part of their `User-Agent`. They log in only after a challenge.
 const LAZY_CLIENTS: [&str; 6] = ["containerd", "buildkit", "buildx", "oras", "notation", "Helm"];
-
-/// Sent by `portolan import`, which has no token to show its intent.
-const IMPORT: &str = "portolan-import";
 
 /// The purpose of a request, as far as the client shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -37,6 +37,7 @@ pub(super) async fn post(
         let help = Challenge::repository(name, RepositoryAction::Push);
         from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
     })?;
+    super::push_guards::check_short_name(call, name, None)?;
     if let Some(text) = query.one("mount")? {
         let digest: Digest = text.parse()?;
         if query.one("from")?.is_none_or(str::is_empty) {

@@ -19,6 +19,7 @@ use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use base::workers;
 use base::workers::TaskScope;
+use model::publishing::{Arrival, Audience, WayIn};
 use model::{Model, ModelBeforeJoin, ModelError, ProjectEntry, TakeoverReport};
 use protocol::ProjectName;
 use protocol::identity::NodeSecret;
@@ -234,18 +235,18 @@ impl Migration {
         if new.proxied.is_some() {
             return Way::Waits("in the mesh it is a cache of another registry, which accepts no pushes".into());
         }
-        if !old.settings.public && !made.contains(&new.scope) && !is_merged(&new) {
-            let is_seen = if new.settings.public {
-                Some("is public in the mesh")
-            } else {
-                let has_others = self.parts.model.read(|snapshot| has_others(snapshot, &new.scope, |_| false));
-                has_others.then_some("has members or robots in the mesh")
-            };
-            if let Some(how) = is_seen {
-                return Way::Waits(format!(
-                    "it was private here and {how}. To share its images anyway: portolan project merge {name}"
-                ));
-            }
+        let is_meant = made.contains(&new.scope) || is_merged(&new);
+        let target = Audience::public_if(new.settings.public);
+        let arrival = Arrival { way: WayIn::Join, project: name.clone(), target, is_named: is_meant };
+        if let Err(refusal) = arrival.check(Audience::public_if(old.settings.public)) {
+            return Way::Waits(refusal.to_string());
+        }
+        let has_others = || self.parts.model.read(|snapshot| has_others(snapshot, &new.scope, |_| false));
+        if !old.settings.public && !is_meant && has_others() {
+            return Way::Waits(format!(
+                "it was private here and has members or robots in the mesh. To share its images anyway: portolan \
+                 project merge {name}"
+            ));
         }
         let meta = self.parts.store.meta();
         let (trust, grant) = (meta.trust(), meta.membership().grant);

@@ -137,10 +137,14 @@ pub const VIA_MARK: &str = " via:";
 /// In an actor, begins the note of the registry where a replicated change was first made.
 pub const REPLICATED_MARK: &str = " (replicated from ";
 
-/// Returns an actor's account name, without the replication note. The sender writes that note, so it must not hide an
-/// entry from a search.
+/// In an actor, the note that an import made the change.
+pub const IMPORT_MARK: &str = " (import)";
+
+/// Returns an actor's account name, without the note of a replication or an import. The sender causes that note, so it
+/// must not hide an entry from a search.
 #[must_use]
 pub fn account_name(actor: &str) -> &str {
+    let actor = actor.strip_suffix(IMPORT_MARK).unwrap_or(actor);
     actor.rsplit_once(REPLICATED_MARK).map_or(actor, |(name, _)| name)
 }
 
