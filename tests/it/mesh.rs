@@ -17,6 +17,7 @@ mod limits;
 mod messages;
 mod migration;
 mod monitoring;
+mod named_projects;
 mod names;
 mod offline_sites;
 mod on_demand;

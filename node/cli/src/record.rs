@@ -234,7 +234,12 @@ fn rows(versions: &[HistoryEntry]) -> String {
 fn contested(all: &[OpenConflict]) -> String {
     let side = |conflict: &OpenConflict, said: &HistoryEntry, at: usize| {
         let what = match at {
-            0 => format!("{} {}", conflict.kind, conflict.what),
+            0 => {
+                let subject = if conflict.subject.is_empty() { &conflict.what } else { &conflict.subject };
+                let project = conflict.project.as_ref().filter(|_| said.digest.is_none());
+                let place = project.map(|project| format!(" in {project}")).unwrap_or_default();
+                format!("{} {subject}{place}", conflict.kind)
+            }
             1 if conflict.sides > conflict.heads.len() as u64 => format!("({} sides)", conflict.sides),
             _ => String::new(),
         };
@@ -243,12 +248,16 @@ fn contested(all: &[OpenConflict]) -> String {
             // Show the record ID, by which the user chooses.
             cells[1] = format!("record {}", said.record);
         }
-        [vec![what], cells].concat()
+        let differences = said.differences.iter().map(|field| format!("{}: {}", field.name, field.value));
+        [vec![what], cells, vec![said.site.clone(), Vec::from_iter(differences).join("; ")]].concat()
     };
     let sides = |conflict: &OpenConflict| -> Vec<Vec<String>> {
         conflict.heads.iter().enumerate().map(|(at, said)| side(conflict, said, at)).collect()
     };
-    table(&["CONFLICT", "TIME", "VERSION", "USER"], &all.iter().flat_map(sides).collect::<Vec<_>>())
+    table(
+        &["CONFLICT", "TIME", "VERSION", "USER", "SITE", "DIFFERENCES"],
+        &all.iter().flat_map(sides).collect::<Vec<_>>(),
+    )
 }
 
 #[cfg(test)]

@@ -82,7 +82,9 @@ pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response
         }
         VersionReq { repository: None, tag: None, digest: None, record: Some(record) } => {
             let record: RecordId = record.parse().map_err(|error| error::bad_request(format!("record: {error}")))?;
-            call.services().artifacts.choose_head(permit, record, &call.id).await?;
+            if !call.services().admin.choose_version(permit, record, &call.id).await? {
+                call.services().artifacts.choose_head(permit, record, &call.id).await?;
+            }
             ApiRequest::json(&ConflictResolution::Record(ChosenRecord { record: record.to_string() }))
         }
         VersionReq { .. } => Err(error::bad_request("set either repository, tag and digest, or only record")),

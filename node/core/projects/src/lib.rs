@@ -9,6 +9,7 @@ mod immutable;
 mod immutable_rule_kind;
 mod manage;
 pub mod metadata;
+mod names_for_sites;
 mod quota_kind;
 mod residency;
 mod retention_schedule;
@@ -50,8 +51,10 @@ impl Projects {
     /// Creates the service.
     #[must_use]
     pub fn new(node: &Handles) -> Arc<Self> {
-        Arc::new(wiring::service! {
+        let projects: Arc<Self> = Arc::new(wiring::service! {
             ..node { store, model, site, transfers, audit, clock, entropy },
-        })
+        });
+        node.site.reserves_names_with(Arc::<Self>::downgrade(&projects));
+        projects
     }
 }

@@ -74,7 +74,7 @@ impl Projects {
         let asked = model::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
         let make = self.model.change(act, |draft| {
             has_room(draft.snapshot, owner)?;
-            draft.create_project(&asked)
+            self.add_project(draft, &asked)
         });
         make.await?;
         let made = self.model.read(|snapshot| snapshot.project(&name).cloned());

@@ -172,6 +172,16 @@ impl ProjectQuota {
         }
     }
 
+    /// Adds a project's new quota to a change.
+    pub(crate) fn save(
+        draft: &mut model::ModelTransaction<'_>,
+        project: &ProjectEntry,
+        set: Option<Quota>,
+    ) -> Result<(), ModelError> {
+        let old = Self::of(draft.snapshot, project);
+        draft.save_item(None, Some(&old), Self { set, ..Self::of(draft.snapshot, project) }).map(drop)
+    }
+
     fn updated(&self) -> Timestamp {
         self.set.map_or(self.created, |set| set.updated)
     }

@@ -167,6 +167,9 @@ impl VerifierExchange {
                         break;
                     }
                 };
+                // Until a conflict is merged, a user's record may name the old password, whose verifier would replace
+                // the only copy of the new one.
+                self.site.merge_concurrent_changes().await?;
                 let taken = self.model.take_verifiers(&received).await?;
                 if taken < received.len() {
                     tracing::warn!(

@@ -53,6 +53,7 @@ pub use membership::editing::{BUILT_IN_LABELS, SiteEdit};
 pub use membership::enrolment::NewEnrolmentKey;
 pub use membership::history::HistoryStatus;
 pub use membership::line::SiteLimits;
+pub use membership::named_projects::NameReserver;
 pub use membership::overview::{before, period, some, taken_out, was_removed};
 pub use membership::projects::simplified_projects;
 pub use membership::renewal::Labels;

@@ -25,6 +25,8 @@ mod level;
 mod limits;
 pub(crate) mod line;
 pub mod links;
+mod merging;
+pub mod named_projects;
 pub mod names;
 pub mod overview;
 pub mod ping;
@@ -54,7 +56,7 @@ use protocol::identity::NodeKey;
 use protocol::io::{Clock, Entropy};
 use protocol::record::{GrantAction, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _};
 use protocol::trust::Renewal;
-use protocol::trust::{Grant, MeshTrust, RightExtent};
+use protocol::trust::{Grant, MeshTrust};
 use protocol::view::Topic;
 use serde_json::{Value, json};
 use storage::Store;
@@ -206,6 +208,10 @@ pub struct Site {
     link_reports: links::LinkReports,
     /// The last count of open conflicts.
     conflict_count: tokio::sync::Mutex<Option<conflicts::CountedConflicts>>,
+    /// The progress of merging concurrent changes.
+    merging: merging::Merging,
+    /// The service that reserves the names of projects.
+    name_reserver: OnceLock<Weak<dyn named_projects::NameReserver>>,
 }
 
 impl Site {
@@ -247,6 +253,8 @@ impl Site {
             catching_up: AtomicBool::default(),
             link_reports: links::LinkReports::default(),
             conflict_count: tokio::sync::Mutex::default(),
+            merging: merging::Merging::default(),
+            name_reserver: OnceLock::new(),
         })
     }
 
@@ -388,16 +396,6 @@ impl Site {
             )));
         }
         there.pop().or_else(|| gone.into_iter().next()).ok_or_else(|| MeshError::NoSite(site.into()))
-    }
-
-    /// Replaces the names of private projects in a grant by their opaque scopes, because all sites read grants,
-    /// including sites without access to those projects.
-    fn veiled(&self, over: &[RightExtent]) -> Vec<RightExtent> {
-        let veil = |one: &RightExtent| match one {
-            RightExtent::Projects(name) => self.records.private(name).map_or_else(|| one.clone(), RightExtent::Scope),
-            RightExtent::Everything | RightExtent::Scope(_) => one.clone(),
-        };
-        over.iter().map(veil).collect()
     }
 
     /// Writes a grant, or the renewal that has the same effect, and the audit event.

@@ -12,10 +12,9 @@ use base::cost::Mutex;
 use base::workers::report;
 use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
 use model::{Model, ProjectSet};
-use protocol::ProjectName;
 use protocol::broadcast::EncodedRecord;
 use protocol::io::Clock;
-use protocol::record::{RecordId, ScopeId, StoredRecord};
+use protocol::record::{RecordId, StoredRecord};
 use protocol::roster::Roster;
 use protocol::trust::{MeshTrust, RightExtent};
 use storage::Store;
@@ -185,14 +184,6 @@ impl SiteRecords {
         let mut present = self.roster.lock();
         self.follow_withdrawals(&roster);
         *present = Arc::new(roster);
-    }
-
-    /// Returns the scope of the project with this name, if it is private.
-    #[must_use]
-    pub fn private(&self, name: &str) -> Option<ScopeId> {
-        let name: ProjectName = name.parse().ok()?;
-        self.model
-            .read(|snapshot| snapshot.project(&name).filter(|project| !project.settings.public).map(|one| one.scope))
     }
 
     /// The mesh's trust state.

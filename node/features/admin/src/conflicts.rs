@@ -3,6 +3,7 @@
 //! Only fields listed here are shown, so a new field of a record can't leak a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::history::{DifferingField, HistoryEntry, OpenConflict};
@@ -12,8 +13,10 @@ use auth::policy::roles::role_name;
 use model::ModelSnapshot;
 use protocol::record::governed::{AccountDetailsKey, Entity, MemberKey};
 use protocol::record::value::{ProjectLife, TagMode, Value};
-use protocol::record::{RecordKind, StoredRecord};
-use protocol::trust::MeshTrust;
+use protocol::record::{GrantAction, RecordId, RecordKind, StoredRecord};
+use protocol::trust::{MeshTrust, RightExtent};
+use serde::Serialize;
+use site::MeshError;
 use storage::error::InternalError;
 use storage::meta::{Conflict, Topic, called};
 
@@ -57,6 +60,22 @@ impl Fields {
         self
     }
 
+    /// Adds the fields of a value that have these names, which are separated by spaces.
+    fn named(&mut self, value: &impl Serialize, names: &str) -> &mut Self {
+        let value = serde_json::to_value(value).unwrap_or_default();
+        for name in names.split(' ') {
+            let (shown, field) = (name.replace('_', " "), &value[name]);
+            match field {
+                serde_json::Value::Null => continue,
+                serde_json::Value::Bool(is_set) => self.flag(&shown, *is_set),
+                serde_json::Value::String(text) => self.text(name, Some(text)),
+                serde_json::Value::Array(all) => self.each(&shown, all.iter().filter_map(serde_json::Value::as_str)),
+                serde_json::Value::Number(_) | serde_json::Value::Object(_) => self.text(name, Some(field)),
+            };
+        }
+        self
+    }
+
     fn hidden(&mut self, name: &str, bytes: &[u8]) -> &mut Self {
         self.0.insert(name.to_owned(), Held::Hidden(bytes.to_vec()));
         self
@@ -70,7 +89,40 @@ fn user_name(snapshot: &ModelSnapshot, id: u32) -> String {
 /// Returns the fields of the kinds that users edit; none for other kinds.
 fn fields(snapshot: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
     let mut all = Fields::default();
-    if let Value::Label(it) = value {
+    if let Value::Grant(it) = value {
+        let project = |extent| match extent {
+            RightExtent::Everything => Some("*".to_owned()),
+            RightExtent::Projects(pattern) => Some(pattern),
+            RightExtent::Scope(scope) => snapshot.project_of(&scope).map(|project| project.name.to_string()),
+        };
+        all.text("name", Some(&it.site)).each("project", it.carried().into_iter().filter_map(project));
+        all.flag("may delete", it.rights.iter().any(|right| right.action == GrantAction::Delete));
+        all.each("label", it.labels.iter().map(|(name, value)| format!("{name}={value}")));
+    } else if let Value::PullGate(it) = value {
+        all.named(it, "name description mode repositories signed severity fixable grace allow_unknown");
+        all.named(it, "wait max_age scanned_at hold bind_pushers");
+    } else if let Value::GateException(it) = value {
+        all.named(it, "name rule cve package repository digest reason floor");
+        all.text("until", Some(api_types::Time::at(Duration::from_millis(it.until.0))));
+    } else if let Value::TrustEntry(it) = value {
+        all.named(it, "name description kind identity issuer purposes revoked").hidden("keys", it.material.as_bytes());
+    } else if let Value::Webhook(it) = value {
+        all.named(it, "name description event_types insecure disabled site").hidden("address", it.url.as_bytes());
+    } else if let Value::ScannerAdapter(it) = value {
+        all.named(it, "name description disabled site").hidden("address", it.url.as_bytes());
+    } else if let Value::LdapDirectory(it) = value {
+        all.named(it, "name description disabled servers plain insecure bind_dn base_dn filter");
+        all.named(it, "group_base_dn group_filter admin_groups");
+    } else if let Value::OidcProvider(it) = value {
+        all.named(it, "name description disabled issuer client_id insecure user_claim groups_claim group_filter");
+        all.named(it, "admin_groups");
+    } else if let Value::WorkloadTrust(it) = value {
+        all.named(it, "name description disabled issuer audience claims robot").hidden("keys", it.keys.as_bytes());
+    } else if let Value::Placement(it) = value {
+        all.named(it, "name description disabled projects repositories tags sites allowed_regions");
+    } else if let Value::Denial(it) = value {
+        all.flag("blocked", it.denied).text("reason", Some(&it.reason));
+    } else if let Value::Label(it) = value {
         all.text("name", Some(&it.name)).text("description", Some(&it.description)).text("colour", Some(&it.color));
     } else if let Value::User(it) = value {
         all.flag("administrator", it.administrator).flag("disabled", it.disabled);
@@ -108,11 +160,14 @@ fn fields(snapshot: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
         all.text("description", Some(&it.description)).hidden("certificates", it.certificates.as_bytes());
         all.flag("insecure", it.insecure).flag("private", it.private).flag("open", it.open).each("realm", &it.realms);
         all.text("limit of connections", it.limits.connections).text("limit of requests", it.limits.requests);
-        all.text("limit of bytes", it.limits.bytes);
+        all.text("limit of bytes", it.limits.bytes).named(it, "publishes_all mirror_of");
     } else if let Value::Configured(it) = value {
         // The node also stores internal values under this kind.
         let is_setting = configuration_items().any(|name| name.as_bytes() == topic.key.as_bytes());
         all.text("value", is_setting.then_some(&it.value));
+        if topic.key.as_bytes().starts_with(b"login_at/") {
+            all.named(&serde_json::from_str::<serde_json::Value>(&it.value).unwrap_or_default(), "sites");
+        }
     } else if let Value::Project(project) = value
         && let ProjectLife::Open(it) = &project.life
     {
@@ -152,12 +207,10 @@ impl Version {
 /// Returns the name of a conflict's subject, and its project.
 pub(super) fn subject(snapshot: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
     let own_name = versions.iter().filter_map(Version::value).find_map(|value| {
-        if let Value::Label(it) = value {
-            Some(it.name.clone())
-        } else if let Value::Upstream(it) = value {
-            Some(it.name.clone())
-        } else if let Value::Project(it) = value {
+        if let Value::Project(it) = value {
             Some(it.name.to_string())
+        } else if let Some(Held::Text(name)) = fields(snapshot, topic, value).0.remove("name") {
+            Some(name)
         } else {
             None
         }
@@ -229,11 +282,21 @@ fn open_conflict(trust: &MeshTrust, snapshot: &ModelSnapshot, conflict: &Conflic
 impl Admin {
     /// Lists unresolved conflicts.
     pub fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalError> {
-        let (conflicts, trust) = (self.store.meta().conflicts(MOST)?, self.store.meta().trust());
+        let (conflicts, trust) = (self.site.conflicts(MOST)?, self.store.meta().trust());
         Ok(conflicts
             .iter()
             .map(|conflict| self.model.read(|snapshot| open_conflict(&trust, snapshot, conflict)))
             .collect())
+    }
+
+    /// Resolves a merged conflict, or one about a site, by one of its versions. Returns `false` for any other record.
+    pub async fn choose_version(
+        &self,
+        permit: &AdminPermit,
+        record: RecordId,
+        request: &Arc<str>,
+    ) -> Result<bool, MeshError> {
+        self.site.choose_version(record, self.audit.act(permit.actor(), request)).await
     }
 }
 

@@ -191,6 +191,7 @@ impl Admin {
         }
         node.worker("projects that were made twice", &self.duplicates, DuplicateProjects::follow);
         node.worker("changes requested by stolen sites", self, async |this| this.follow_compromised_sites().await);
+        node.worker("concurrent changes", &self.site, async |site| site.keep_merging().await);
         node.worker("problems", self, async |this| this.watch_problems().await);
         node.worker("history of problems", self, async |this| this.record_history().await);
         node.periodic("problem report", overview::report::PERIOD, self, async |this| {

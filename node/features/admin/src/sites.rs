@@ -223,7 +223,7 @@ impl Admin {
     pub fn unknown_projects(&self, _permit: &AdminPermit, change: &SiteProjectsReq) -> Option<String> {
         let named = [&change.projects, &change.add].into_iter().flatten().flatten();
         let is_unknown =
-            |name: &&String| name.parse().is_ok_and(|name| self.model.read(|it| it.project(&name).is_none()));
+            |name: &&String| name.parse().is_ok_and(|name| self.projects.is_awaited(&name).unwrap_or(false));
         let unknown = Vec::from_iter(named.filter(is_unknown).map(String::as_str));
         (!unknown.is_empty()).then(|| format!("there is no project {} yet", unknown.join(", ")))
     }

@@ -2,6 +2,7 @@
 //! that table. The submodules have the tests that belong to no other subject.
 
 mod collisions;
+mod ended_access;
 pub(super) mod kit;
 mod membership;
 

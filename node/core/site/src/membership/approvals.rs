@@ -168,6 +168,9 @@ impl Site {
         }
         let names = (&taken(&self.records.trust()), &reserved);
         let batch = approvals.add(own, machines, now.plus(good_for).min(own.expires), names)?;
+        for approval in approvals.open.values_mut() {
+            approval.over = self.pinned(&approval.over).await?;
+        }
         // The key's unused rows are written anew, and those of former keys go.
         let (kept, stale): (Vec<_>, Vec<_>) = APPROVALS.keys(meta, "")?.into_iter().partition(|row| {
             let (of, machine) = row.split_once(' ').unwrap_or_default();

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use protocol::Timestamp;
-use storage::meta::{MetaError, called};
+use storage::meta::MetaError;
 
 use super::Site;
 
@@ -42,12 +42,12 @@ impl Site {
         if let Some(last) = last.as_ref().filter(|last| last.commit == commit || start < last.rests_until) {
             return Ok(last.summary.clone());
         }
-        let conflicts = self.store.meta().conflicts(MAX_COUNTED)?;
+        let conflicts = self.conflicts(MAX_COUNTED)?;
         let dated = conflicts.iter().map(|one| (one.heads.iter().map(|head| head.record.time().moment()).max(), one));
         let summary = dated.min_by_key(|(since, _)| *since).map(|(since, oldest)| ConflictSummary {
             count: conflicts.len(),
             more: conflicts.len() == MAX_COUNTED,
-            oldest: called(&oldest.topic),
+            oldest: self.conflict_subject(&oldest.topic),
             since,
         });
         let rests_until = start + self.clock.monotonic().saturating_sub(start) * REST;

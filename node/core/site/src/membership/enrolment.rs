@@ -49,8 +49,7 @@ pub struct NewEnrolmentKey {
 fn token(name: String, expires: Timestamp, labels: BTreeMap<String, String>, over: &[RightExtent]) -> OpenToken {
     let project = |extent: &RightExtent| match extent {
         RightExtent::Projects(pattern) => Some(pattern.clone()),
-        RightExtent::Scope(scope) => Some(scope.to_string()),
-        RightExtent::Everything => None,
+        RightExtent::Scope(_) | RightExtent::Everything => None,
     };
     OpenToken { name, expires: expires.0, labels, projects: over.iter().filter_map(project).collect() }
 }
@@ -100,7 +99,7 @@ impl Site {
         let key = Key {
             name: enrol.name,
             labels: enrol.labels,
-            over,
+            over: self.pinned(&over).await?,
             may_delete: enrol.may_delete,
             secret: secret.hash(),
             expires,
@@ -168,7 +167,7 @@ impl Site {
         APPROVALS.put(self.store.meta(), row, &approval).await?;
         let ids = self.ids_for(&self.records.trust(), false)?;
         let Approval { site, labels, over, may_delete, .. } = approval;
-        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), false, ids, now);
+        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over).await?, false, ids, now);
         self.write_first_grant(grant, may_delete, reads).await
     }
 

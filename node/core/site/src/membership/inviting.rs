@@ -74,7 +74,7 @@ impl Site {
         let _turn = self.turn.lock().await;
         let mut adding = self.adding().await?;
         let token = self.add(&mut adding, invite)?;
-        self.keep(&adding.invitations).await?;
+        self.keep_added(adding, 1).await?;
         Ok(token)
     }
 
@@ -100,8 +100,16 @@ impl Site {
         if !wrong.is_empty() {
             return Err(MeshError::Several(wrong.join("; ")));
         }
-        self.keep(&adding.invitations).await?;
+        self.keep_added(adding, tokens.len()).await?;
         Ok(tokens)
+    }
+
+    /// Stores the invitations, of which the last `count` are new.
+    async fn keep_added(&self, mut adding: Adding, count: usize) -> Result<(), MeshError> {
+        for invitation in adding.invitations.iter_mut().rev().take(count) {
+            invitation.over = self.pinned(&invitation.over).await?;
+        }
+        self.keep(&adding.invitations).await
     }
 
     /// A revoked authority is not notified; it only notices that the others refuse it.

@@ -34,7 +34,7 @@ const ALL: &str = "*";
 const MAX_RIGHTS: usize = 256;
 
 /// Whether a pattern includes a name, or another pattern.
-fn includes(pattern: &str, other: &str) -> bool {
+pub(super) fn includes(pattern: &str, other: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == other, |prefix| other.starts_with(prefix))
 }
 
@@ -118,7 +118,7 @@ impl Site {
             });
             for name in projects.iter().filter(|name| !present.contains(name)) {
                 let extent = if name == ALL { RightExtent::Everything } else { RightExtent::Projects(name.clone()) };
-                carried.extend(self.veiled(&[extent]));
+                carried.extend(self.veiled(&[extent]).await?);
                 // The site has to learn that an earlier project of this name was deleted.
                 let had = |it: &_| {
                     trust.grants_of(&node).any(|id| trust.allows(&id, GrantAction::Hold, it, roster.name_of(it)))
@@ -145,7 +145,7 @@ impl Site {
     }
 
     /// Writes a grant with other rights, in a new epoch if it loses any.
-    async fn write_rights(
+    pub(super) async fn write_rights(
         &self,
         trust: &MeshTrust,
         old: &Grant,

@@ -129,7 +129,7 @@ impl Site {
         let trust = self.records.trust();
         let ids = self.ids_for(&trust, invitation.authority)?;
         let Invitation { site, labels, over, authority, .. } = invitation.clone();
-        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), authority, ids, now);
+        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over).await?, authority, ids, now);
         self.write_first_grant(grant, invitation.may_delete, reads).await
     }
 

@@ -78,7 +78,8 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     let (_dir, config) = place();
     sites::take_up(&config, &first.env, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
     first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
-    eventually("the project is private", async || shop.node.handles.site.records().private("app").is_some()).await;
+    let app = || shop.node.handles.model.read(|snapshot| snapshot.project(&"app".parse().unwrap()).cloned());
+    eventually("the project is private", async || app().is_some_and(|app| !app.settings.public)).await;
     assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::PROJECT)))));
     shop.stop().await;
     first.stop().await;

@@ -1,0 +1,146 @@
+//! Two authorities change who has access while they can't reach each other.
+
+use serde_json::{Value, json};
+use tests::node::{Setup, TestNode};
+use tests::{push, wait};
+
+use super::kit::{agree, apart, authority, pulls, put, typed};
+use crate::mesh::prune::run;
+use crate::mesh::site_projects::until_handed_over;
+use crate::mesh::{SOON, has_project, invite, setup, site, until_administered};
+use crate::mesh_accounts::{PILOT, enrol, until_let_in};
+use crate::released::previous;
+
+fn join(first: &TestNode, name: &str, terms: &[&str], base: Setup) -> TestNode {
+    let mut node = TestNode::with(Setup { program: base.program, ..setup(Some(invite(first, name, terms))) });
+    node.setup_mut().environment.clear();
+    until_administered(&node);
+    node
+}
+
+/// A first site, and a shop that carries `library` and two private projects.
+fn office_and_shop(shop: Setup) -> (TestNode, TestNode) {
+    let hq = TestNode::with(setup(None));
+    for command in ["project create payroll", "project create prices", "user login-at admin tier=store"] {
+        run(&hq, command);
+    }
+    let terms = ["--label", "tier=store", "--project", "library", "--project", "payroll", "--project", "prices"];
+    let shop = join(&hq, "shop", &terms, shop);
+    (hq, shop)
+}
+
+fn until_carries(node: &TestNode, name: &str, projects: &[&str]) {
+    let carries = || site(node, name).filter(|site| site["projects"] == json!(projects));
+    wait::within(SOON, carries).unwrap_or_else(|| panic!("not {projects:?}: {:?}\n{}", site(node, name), node.log()));
+}
+
+fn conflict(node: &TestNode, kind: &str) -> Option<Value> {
+    run(node, "conflicts list").as_array()?.iter().find(|conflict| conflict["kind"] == kind).cloned()
+}
+
+/// Takes one project from the shop at each authority, and checks that it ends up with neither.
+fn each_takes_a_project(hq: &mut TestNode, dc: &mut TestNode, shop: &mut TestNode) {
+    shop.stop();
+    let take =
+        |project: &'static str| move |node: &TestNode| run(node, &format!("mesh edit shop --remove-project {project}"));
+    apart(hq, take("payroll"), dc, take("prices"));
+    shop.restart();
+    for node in [&*hq, &*dc] {
+        until_carries(node, "shop", &["library"]);
+    }
+    until_handed_over(hq, "shop", shop);
+    for project in ["payroll", "prices"] {
+        put(hq, &format!("{project}/data:later"), project);
+    }
+    pulls(shop, "library/app:later", &put(hq, "library/app:later", "later"));
+    for project in ["payroll", "prices"] {
+        wait::until("the end of the project at the shop", SOON, || (!has_project(shop, project)).then_some(()));
+        assert_ne!(shop.admin().get(&format!("/v2/{project}/data/manifests/later")).status, 200);
+    }
+}
+
+#[test]
+fn a_site_loses_what_either_authority_took_until_somebody_chooses() {
+    let (mut hq, mut shop) = office_and_shop(Setup::default());
+    let mut dc = authority(&hq, "dc", 0);
+    each_takes_a_project(&mut hq, &mut dc, &mut shop);
+
+    // The conflict outlasts the hand-over, and a restart.
+    hq.stop();
+    hq.restart();
+    let listed = wait::until("the conflict", SOON, || conflict(&hq, "grant").filter(|it| it["sides"] == 3));
+    let text = typed(&hq, "conflicts list", &[]);
+    for words in ["grant shop", "project payroll: no; project prices: no", "project payroll: yes; project prices: no"] {
+        assert!(text.contains(words), "{text}");
+    }
+    let of_dc = listed["heads"].as_array().unwrap()[1..].iter().find(|head| head["site"] == "dc").unwrap();
+    typed(&hq, "conflicts resolve --record ID", &[of_dc["record"].as_str().unwrap()]);
+    for node in [&hq, &dc] {
+        until_carries(node, "shop", &["library", "payroll"]);
+        wait::until("no conflict", SOON, || conflict(node, "grant").is_none().then_some(()));
+    }
+}
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn sites_of_the_previous_version_follow_a_merge() {
+    let old = || Setup { program: Some(previous()), ..Setup::default() };
+    let (mut hq, mut shop) = office_and_shop(old());
+    let mut dc = join(&hq, "dc", &["--authority"], old());
+    each_takes_a_project(&mut hq, &mut dc, &mut shop);
+}
+
+#[test]
+fn a_removal_outlasts_a_later_addition_label_and_name() {
+    let (mut hq, mut shop) = office_and_shop(Setup::default());
+    let mut dc = authority(&hq, "dc", 0);
+    shop.stop();
+    let removal = |node: &TestNode| run(node, "mesh edit shop --remove-project payroll");
+    let other_changes = |node: &TestNode| {
+        for command in ["edit shop --add-project pay*,kiosk*", "label shop wave=1", "rename shop van --force"] {
+            run(node, &format!("mesh {command}"));
+        }
+    };
+    apart(&mut hq, removal, &mut dc, other_changes);
+    for node in [&hq, &dc] {
+        until_carries(node, "van", &["kiosk*", "library", "prices"]);
+        assert_eq!(site(node, "van").unwrap()["labels"]["wave"], "1");
+    }
+}
+
+#[test]
+fn a_password_and_a_place_in_a_group_stay_ended_after_later_edits() {
+    const NEW: &str = "Another-Pilot-42";
+    let mut hq = TestNode::with(setup(None));
+    let mut dc = authority(&hq, "dc", 0);
+    let ann = enrol(&hq.admin(), "ann");
+    enrol(&hq.admin(), "ben");
+    push::project(&hq.admin(), "team", false);
+    for command in ["group create crew", "group members add crew ann", "group create gone"] {
+        run(&hq, command);
+    }
+    until_let_in(&dc, "ann", PILOT);
+    let endings = |node: &TestNode| {
+        let body = json!({ "new_password": NEW }).to_string();
+        let path = format!("/api/v2.0/users/{ann}/password");
+        node.admin().send("PUT", &path, &[("Content-Type", "application/json")], body.as_bytes()).expect(200);
+        run(node, "group members remove crew ann");
+        run(node, "group delete gone");
+    };
+    let edits = |node: &TestNode| {
+        for command in ["user edit ann --ignore-pulls", "group members add crew ben", "group members add gone ben"] {
+            run(node, command);
+        }
+    };
+    apart(&mut hq, endings, &mut dc, edits);
+    for node in [&hq, &dc] {
+        until_let_in(node, "ann", NEW);
+        node.web().signed_in("ann", PILOT).get("/v2/").expect(401);
+        wait::until("the deleted group", SOON, || (!node.cli(&["group", "show", "gone"]).succeeded()).then_some(()));
+        let crew = || run(node, "group show crew").to_string();
+        wait::until("the group", SOON, || Some(crew()).filter(|it| it.contains("\"ben\"") && !it.contains("\"ann\"")));
+    }
+    agree(&hq, &dc);
+    let text = typed(&hq, "conflicts list", &[]);
+    assert!(text.contains("group crew") && text.contains("member ann: yes"), "{text}");
+}
