@@ -87,6 +87,11 @@ impl NodeStorage {
             }
             cluster.start(store.meta().clone()).await?;
         }
+        if cluster.is_some() {
+            base::workers::report("the journal can't be removed", store.meta().remove_journal());
+        } else if store.meta().resume_journal(store.due()).await? {
+            store.early_snapshot.notify_one();
+        }
         let has_replaced_log = AtomicBool::new(earlier_log.is_some() && earlier_log != log());
         store.set_instance(&cluster.as_ref().map_or_else(|| data_directory::instance(data), Cluster::instance));
         let audit = Audit::new(AuditParts {

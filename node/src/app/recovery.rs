@@ -1,5 +1,5 @@
-//! Rebuilds the metadata from the newest good snapshot and the blobs: by `portolan rebuild-index`, or at the start of a
-//! site that finds it damaged.
+//! Rebuilds the metadata from the newest good snapshot, the journal and the blobs: by `portolan rebuild-index`, or at the
+//! start of a site that finds it damaged.
 
 use site::membership::leaving::has_left;
 use storage::meta::redb::{FileState, MetadataSnapshot, Progress, SnapshotFolder, mark_as_copy};
@@ -105,7 +105,7 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     let state = examine(config, env, u64::MAX)?.filter(|state| !matches!(state, FileState::Damaged(_)));
     let origin = start_from_newest(config, env, state).await?;
     let is_sound = origin.is_none();
-    let origin = origin.unwrap_or_else(|| {
+    let mut origin = origin.unwrap_or_else(|| {
         format!("{METADATA} is intact, and was kept. To start from an older snapshot, move it away first")
     });
     if is_unattended {
@@ -120,6 +120,14 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     })?;
     let is_replaced = fs.file_len(&mark).map_err(unusable)?.is_some();
     let (store, meta) = (&opened.store, opened.store.meta());
+    if !is_replaced {
+        meta.resume_journal(store.due()).await?;
+    } else if meta.replay_journal(env.clock.now(), store.due()).await? {
+        origin += "\nall changes of projects, accounts, rules and blocks are back from the journal";
+    } else {
+        origin += "\nthe journal is incomplete, so access that was ended may work again: repeat the last changes that \
+                   `portolan audit list` shows, unless another site has them";
+    }
     if is_unattended && has_left(meta)? {
         return Err(MetaError::Damaged("this site has left its mesh, so only its snapshot is left".into()).into());
     }
@@ -136,11 +144,27 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     if is_in_mesh && is_replaced {
         store.set_recovery(Recovery { at: env.clock.now(), is_pending: true, is_restore: false }).await?;
     }
-    if meta.membership().is_founder() && !is_unattended {
-        Model::open(Arc::clone(store), scope.clone())?.make_library(&*env.entropy).await?;
+    if is_replaced {
+        let log = Audit::new(AuditParts {
+            log: opened.audit,
+            fs: Arc::clone(&env.fs),
+            dir: data.join("audit"),
+            sync: config.storage.sync == config::Sync::On,
+            store: Arc::clone(store),
+            clock: Arc::clone(&env.clock),
+            scope: scope.clone(),
+        });
+        if let Err(error) = registry::undone_deletes::find(meta, &log).await {
+            origin += &format!("\ndeleted images may be back, and the audit log can't name them: {error}");
+        }
     }
-    let rebuild =
-        Rebuild::new(Arc::clone(store), scope.clone()).map_err(|error| MetaError::Engine(error.to_string()))?;
+    let model = Model::open(Arc::clone(store), scope.clone())?;
+    if meta.membership().is_founder() && !is_unattended {
+        model.make_library(&*env.entropy).await?;
+    }
+    let project = model.read(model::ModelSnapshot::project_for_recovery).ok_or(ModelError::Absent("project"))?;
+    let rebuild = Rebuild::new(Arc::clone(store), scope.clone(), &project);
+    let rebuild = rebuild.map_err(|error| MetaError::Engine(error.to_string()))?;
     // Other sites may know the newer manifests, and the project lost-found.
     let report = if is_unattended { rebuild.rows_only().await? } else { rebuild.run().await? };
     scope.stop(WORKERS_END).await;
@@ -148,7 +172,7 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     if is_replaced {
         fs.remove_file(&mark).map_err(unusable)?;
     }
-    Ok(if is_unattended { origin } else { format!("{report}\n{origin}") })
+    Ok(if is_unattended { origin } else { format!("{}\n{origin}", report.describe(&project)) })
 }
 
 /// Sets the metadata aside and puts the newest good snapshot, if there is one, in its place. The copy is whole and
@@ -180,9 +204,9 @@ async fn start_from_newest(
     fs.open(&data.join(HEALING), Access::Create).and_then(|_| fs.sync_dir(data)).map_err(unusable)?;
 
     let mut done = String::from(if snapshot.is_some() {
-        "the metadata comes from the newest snapshot: later blocks, deletes and changes of accounts return only from other sites"
+        "the metadata comes from the newest snapshot: later tags and deletes of images return only from other sites"
     } else {
-        "there is no snapshot, so projects, tags and accounts return only from other sites"
+        "there is no snapshot, so tags, and all that is older than the journal, return only from other sites"
     });
     if let Some(aside) = set_aside(config, env).map_err(unusable)? {
         done += &format!("; the former file is now {}", aside.display());

@@ -79,7 +79,7 @@ impl PlacementRules {
     pub fn of_project<'a>(&'a self, project: &ProjectEntry) -> Vec<&'a PlacementRule> {
         let is_cache = project.proxied.is_some();
         let own = self.in_scope(Some(project.scope)).filter(|it| !is_cache || cache_policy::check(it.policy()).is_ok());
-        let is_recovered = storage::rebuild::REPOSITORY.split('/').next() == Some(project.name.as_str());
+        let is_recovered = crate::reserved::is_for_recovery(&project.name);
         let applies = |it: &&PlacementRule| {
             !is_recovered
                 || it.policy().projects.contains(project.name.as_str())

@@ -11,7 +11,7 @@ use storage::meta::{GovernedKind, Write};
 
 use crate::draft::{IdOf, ModelTransaction, Told};
 use crate::entry::ProjectEntry;
-use crate::{ModelError, proxied};
+use crate::{ModelError, proxied, reserved};
 
 /// Harbor's id of the project administrator role.
 const PROJECT_ADMIN: u32 = 1;
@@ -71,7 +71,7 @@ impl ModelTransaction<'_> {
     /// Creates a project, and returns its id.
     ///
     /// # Errors
-    /// [`ModelError::Exists`], [`ModelError::Invalid`].
+    /// [`ModelError::Exists`], [`ModelError::Invalid`], and [`ModelError::Refused`] for a reserved name.
     pub fn create_project(&mut self, new: &NewProjectEntry) -> Result<u32, ModelError> {
         if self.snapshot.project(&new.name).is_some() {
             return Err(ModelError::Exists(format!("project {}", new.name)));
@@ -79,6 +79,13 @@ impl ModelTransaction<'_> {
         check_metadata(&new.metadata)?;
         proxied::check(self.snapshot, None, &new.metadata)?;
         let owner = new.owner.and_then(|id| self.snapshot.user_by_id(id));
+        let is_by_administrator = new.owner.is_none() || owner.is_some_and(|owner| owner.is.administrator);
+        if reserved::is_reserved(&new.name) && (!is_by_administrator || new.metadata.contains_key(MADE_BY_ROBOT)) {
+            return Err(ModelError::Refused(format!(
+                "Portolan itself uses the project {}, so only a system administrator may create it: choose another name",
+                new.name
+            )));
+        }
         let id = self.id(IdOf::Project)?;
         let settings = ProjectSettings {
             id,

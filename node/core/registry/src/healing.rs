@@ -89,14 +89,14 @@ struct Logged {
 
 /// A change to a repository.
 #[derive(Debug)]
-enum Change {
+pub(crate) enum Change {
     Push(Digest, Vec<Tag>),
     /// Without a reference: of the whole repository.
     Delete(Option<Reference>),
 }
 
 impl Change {
-    fn of(told: &AuditEvent) -> Option<(RepositoryName, Self)> {
+    pub(crate) fn of(told: &AuditEvent) -> Option<(RepositoryName, Self)> {
         use AuditResource::{Artifact, Repository};
         let (name, reference) = told.resource.split_once(':').unwrap_or((&told.resource, ""));
         let change = match (told.operation, told.kind) {
@@ -180,7 +180,8 @@ impl Registry {
         Ok(HEALING.put(self.store.meta(), "", &state).await?)
     }
 
-    /// Repeats that change if the project is one of `projects`, and its settings are older.
+    /// Repeats that change if the project is one of `projects`, and its settings are older. They are older only if the
+    /// journal had a gap, and the pushes that are put back must not become public then.
     async fn make_private_again(
         &self,
         scope: ScopeId,

@@ -5,7 +5,8 @@
 //! restored from there, or the row counts as absent.
 //!
 //! Then every file without a row that parses as a manifest and matches its digest is published untagged in
-//! `lost-found/recovered`, after its blobs were verified and linked there. Images come before their indexes. Nothing is
+//! `lost-found/recovered`, after its blobs were verified and linked there. The caller chooses another project if that one
+//! is open to anybody but administrators. Images come before their indexes. Nothing is
 //! removed: damaged and unreferenced files stay for the next scrub. Each publish is an ordinary push, with records of
 //! this node that follow those of the snapshot, if any. Finally all rows are checked against all records.
 //!
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use base::workers::TaskScope;
 use bytes::Bytes;
-use protocol::{Descriptor, Digest, Manifest, ManifestKind, RepositoryName, manifest};
+use protocol::{Descriptor, Digest, Manifest, ManifestKind, ProjectName, RepositoryName, manifest};
 use serde::{Deserialize, Serialize};
 
 use super::blobs::{BlobStoreError, Listed};
@@ -24,8 +25,8 @@ use super::meta::{AuditContext, BlobRow, LinkBlob, PublishManifest, PublishOutco
 use super::store::{Damage, SmallBlobRead, Store, StoreError};
 use super::verify::{Found, Reading};
 
-/// The repository for recovered manifests.
-pub const REPOSITORY: &str = "lost-found/recovered";
+/// The repository for recovered manifests, within its project.
+const REPOSITORY: &str = "recovered";
 
 /// The result of a rebuild.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +45,7 @@ pub struct RebuildReport {
     pub manifests: u64,
     /// Manifests not published because something they name is not here, damaged, or of another length.
     pub incomplete: u64,
-    /// Manifests not published because this site may not create the project of [`REPOSITORY`].
+    /// Manifests not published because this site may not create the project for them.
     pub without_project: u64,
     /// Rows older than a collection, whose bytes came back from the trash.
     pub revived: u64,
@@ -56,11 +57,12 @@ pub struct RebuildReport {
     pub missing: u64,
 }
 
-impl std::fmt::Display for RebuildReport {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{} files: {} known already, {} damaged; {} manifests recovered into {REPOSITORY} with {} blobs ({} \
+impl RebuildReport {
+    /// Describes a rebuild that recovered into `project`.
+    #[must_use]
+    pub fn describe(&self, project: &ProjectName) -> String {
+        let mut text = format!(
+            "{} files: {} known already, {} damaged; {} manifests recovered into {project}/{REPOSITORY} with {} blobs ({} \
              bytes), {} left out because content they refer to is missing; of the known blobs, {} came back from \
              the trash and {} are missing until they are pushed again; {} records, from which the index differs in \
              {} places",
@@ -75,18 +77,17 @@ impl std::fmt::Display for RebuildReport {
             self.missing,
             self.records,
             self.differences
-        )?;
+        );
         if self.without_project > 0 {
-            write!(
-                f,
+            text += &format!(
                 "\n{} newer manifests were not recovered, because only an authority can create the project \
-                 lost-found. Those that other sites know return from there. To recover the rest, whose files stay \
-                 for 30 days: create lost-found at an authority, run this node until it lists the project, stop it, \
+                 {project}. Those that other sites know return from there. To recover the rest, whose files stay \
+                 for 30 days: create {project} at an authority, run this node until it lists the project, stop it, \
                  and rebuild again",
                 self.without_project
-            )?;
+            );
         }
-        Ok(())
+        text
     }
 }
 
@@ -100,12 +101,13 @@ pub struct Rebuild {
 }
 
 impl Rebuild {
-    /// A rebuild of `store`, whose work runs in `scope`.
+    /// A rebuild of `store`, whose work runs in `scope`. It recovers into `project`, and creates that as private.
     ///
     /// # Errors
-    /// Never: [`REPOSITORY`] is a repository name.
-    pub fn new(store: Arc<Store>, scope: TaskScope) -> Result<Self, protocol::name::NameError> {
-        Ok(Self { store, scope, repository: REPOSITORY.parse()?, report: RebuildReport::default() })
+    /// If the project's name is too long for a repository in it.
+    pub fn new(store: Arc<Store>, scope: TaskScope, project: &ProjectName) -> Result<Self, protocol::name::NameError> {
+        let repository = format!("{project}/{REPOSITORY}").parse()?;
+        Ok(Self { store, scope, repository, report: RebuildReport::default() })
     }
 
     /// Examines every file.
@@ -344,13 +346,17 @@ mod tests {
         }
 
         async fn rebuild(&self) -> RebuildReport {
-            Rebuild::new(Arc::clone(&self.store), self.scope.clone()).unwrap().run().await.unwrap()
+            Rebuild::new(Arc::clone(&self.store), self.scope.clone(), &project()).unwrap().run().await.unwrap()
         }
 
         fn holds(&self, digest: &Digest) -> bool {
-            let repository = REPOSITORY.parse().unwrap();
+            let repository = "lost-found/recovered".parse().unwrap();
             self.store.meta().manifest(&repository, &Reference::Digest(*digest)).unwrap().is_some()
         }
+    }
+
+    fn project() -> ProjectName {
+        "lost-found".parse().unwrap()
     }
 
     fn named(kind: &str, digest: &Digest, size: usize) -> String {
@@ -461,7 +467,8 @@ mod tests {
         for digest in [bad_layer, Digest::sha256(unreadable.as_bytes())] {
             test_disk.disk.fail(Call::Read, &digest.hex(), 0, std::io::ErrorKind::Other);
         }
-        let report = Rebuild::new(Arc::clone(&store), test_disk.scope.clone()).unwrap().run().await.unwrap();
+        let report =
+            Rebuild::new(Arc::clone(&store), test_disk.scope.clone(), &project()).unwrap().run().await.unwrap();
         assert_eq!((report.files, report.damaged, report.incomplete, report.manifests), (6, 2, 1, 1));
         assert!(store.meta().held(&Digest::sha256(kept.as_bytes())).unwrap().is_some());
     }

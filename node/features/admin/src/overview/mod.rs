@@ -14,6 +14,7 @@ mod leaves;
 mod missing;
 mod newest;
 mod problem;
+mod recovered;
 pub(crate) mod report;
 mod sites;
 #[cfg(test)]
@@ -141,6 +142,10 @@ impl Admin {
             Vec::from_iter(behind.map(|project| here::behind(site, project.name.as_str())))
         }));
         local.extend(here::lost_pushes(site, self.registry.healing()?));
+        // Any other site gets all changes of access back from the authorities.
+        let gap = self.store.meta().journal_gap()?.filter(|_| self.model.may_govern());
+        local.extend(gap.and_then(|gap| recovered::lost_access_changes(site, gap, now)));
+        local.extend(recovered::undone_deletes(site, &self.registry.undone_deletes()?));
         local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
         local.extend(self.last_backups()?.failed.map(|failure| work::backup(site, failure)));
         local.extend(self.accounts.source_states().iter().filter_map(|it| work::identity_source(site, it)));

@@ -94,6 +94,7 @@ impl Writing<'_> {
             self.emit_in(scope, &amend.act, what.clone())?;
         }
         self.put_locals(&amend.local)?;
+        self.journaled.locals.extend_from_slice(&amend.local);
         Ok(AmendOutcome::Done)
     }
 

@@ -330,6 +330,7 @@ impl Writing<'_> {
 
     /// Writes the rows of a record, or rewrites the existing ones if only its value is new.
     pub(super) fn keep(&mut self, record: &Record, value: Option<&[u8]>) -> Result<(), Failure> {
+        self.journaled.add(record, value);
         let id = record.id();
         let known: Option<NumberRow> = self.tables.numbers.get(&id.0)?;
         let number = known.map_or_else(|| next(&mut self.totals.numbers), |row| row.number);

@@ -29,6 +29,7 @@ mod holds;
 mod image_reads;
 mod ingest;
 mod intents;
+mod journal;
 #[cfg(test)]
 mod kept_tests;
 mod list_index;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::backend::{End, Fate, Frozen, OnDisk};
 use super::failure::{Failure, is_damage};
+use super::journal::Journal;
 use super::replica::{Replica, StartAs};
 use super::row_cache::RowCache;
 use super::tables::View;
@@ -48,6 +49,8 @@ pub(super) struct Shared {
     pub(super) generation: AtomicU64,
     pub(super) tag_index: TagIndex,
     pub(super) replica: Replica,
+    /// `None` until the node begins to journal.
+    pub(super) journal: base::cost::Mutex<Option<Journal>>,
 }
 
 #[derive(Debug)]
@@ -106,6 +109,7 @@ impl Shared {
             generation: AtomicU64::new(0),
             tag_index: TagIndex::default(),
             replica: Replica::new(start, position),
+            journal: Default::default(),
         })
     }
 

@@ -56,7 +56,9 @@ impl MetaStore {
         let folder = SnapshotFolder::read(fs, dir)?;
         folder.remove_parts()?;
         let (chain, is_intact) = folder.newest_chain();
+        let mut journaled = 0;
         if !is_intact || !compare(&self.shared.begin_read()?, &chain, |_, _| Ok(false))? {
+            journaled = self.shared.journaled_commits();
             let (parents, merged) = chain.split_at(files_to_keep(&chain));
             let expected = if chain.is_empty() {
                 self.shared.file_len().map_err(disk)? / SHRINKS_BY
@@ -72,6 +74,7 @@ impl MetaStore {
         if self.sync {
             fs.sync_dir(dir).map_err(|error| opening(dir, &error))?;
         }
+        self.shared.trim_journal(journaled, keep);
         SnapshotFolder::read(fs, dir)?.prune(keep)
     }
 

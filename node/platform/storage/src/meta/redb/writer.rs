@@ -229,11 +229,14 @@ impl Writer {
                 }
             }
             let Some((at, failure)) = bad else {
-                let ended = writing.end()?;
+                let mut ended = writing.end()?;
                 if let Some(log) = log {
                     return self.shared.commit_through(log, transaction, ended);
                 }
-                return self.commit_alone(transaction, ended, sync);
+                let journaled = std::mem::take(&mut ended.journaled);
+                self.commit_alone(transaction, ended, sync)?;
+                self.shared.journal_commit(journaled);
+                return Ok(());
             };
             drop(writing);
             transaction.abort()?;

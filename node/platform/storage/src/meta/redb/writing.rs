@@ -13,6 +13,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use redb::{ReadableTable, WriteTransaction};
 
 use super::failure::Failure;
+use super::journal::Commit;
 use super::row_cache::{ChangedKeys, PullTable};
 use super::tables::{CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable};
 use super::{records, tables};
@@ -53,6 +54,8 @@ pub(super) struct Writing<'t> {
     pub(super) listings: crate::meta::ImageChanges,
     /// The durability of the intent that is being applied.
     pub(super) sync: SyncMode,
+    /// The changes that the journal gets.
+    pub(super) journaled: Commit,
     before: (Totals, Option<AuthorState>),
 }
 
@@ -66,6 +69,7 @@ pub(super) struct Ended {
     pub(super) changed_keys: Vec<(PullTable, ChangedKeys)>,
     pub(super) images: crate::meta::ImageChanges,
     pub(super) listings: crate::meta::ImageChanges,
+    pub(super) journaled: Commit,
     /// The new trust state.
     pub(super) trust: Arc<MeshTrust>,
 }
@@ -96,6 +100,7 @@ impl<'t> Writing<'t> {
             images: Default::default(),
             listings: Default::default(),
             sync: SyncMode::default(),
+            journaled: Commit::default(),
             before: (totals, before),
         })
     }
@@ -110,6 +115,8 @@ impl<'t> Writing<'t> {
             self.tables.author.put(PEN, &self.author_state)?;
             self.tables.author.put(CLOCK, &self.author_state.last)?;
         }
+        self.journaled.before = self.before.0.entries;
+        self.journaled.after = self.totals.entries;
         let changed_keys = self.tables.take_changed_keys();
         let captured = self.tables.take_captured();
         Ok(Ended {
@@ -118,6 +125,7 @@ impl<'t> Writing<'t> {
             changed_keys,
             images: self.images,
             listings: self.listings,
+            journaled: self.journaled,
             trust: self.trust,
         })
     }
