@@ -36,7 +36,8 @@ siteKey:
   existingSecret: ""
   key: site.key
 
-# The Secret with the password of the user admin, which the site that founded the mesh sets at every start.
+# The Secret with the password of the user admin, which the site that founded the mesh sets at its first start, and at a
+# start after the Secret has changed. A password that is changed in Portolan stays, and the Secret then has an old one.
 # A site that joins a mesh needs none.
 admin:
   # Empty: the chart makes NAME-admin, with a random password.

@@ -8,7 +8,7 @@ use auth::policy::{AccessDenial, Authorizer, CatalogPermit, Permit, PushRight, R
 use auth::{AuthError, Authenticator, CheckedCaller, ClientCredentials, ClientSecret, Principal};
 use base::workers::slots::client_network;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, COOKIE, HOST, IF_NONE_MATCH};
+use http::header::{ACCEPT, AUTHORIZATION, COOKIE, HOST, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, Method, request};
 use model::Model;
 use projects::Projects;
@@ -131,10 +131,21 @@ impl RequestContext {
             | ClientCredentials::Vouched(_) => Error::authentication(error, help()),
         };
         let principal = outcome.map_err(refused)?;
+        if let ClientCredentials::Session(id) = &credentials
+            && !self.is_in_background()
+        {
+            self.authenticator().use_session(id);
+        }
         let through = self.through();
         self.principal = principal.from(self.client.address).forwarded_by(through.map(|through| &through.caller.node));
         self.has_credentials = !matches!(credentials, ClientCredentials::None | ClientCredentials::Session(_));
         Ok(())
+    }
+
+    /// Whether a page has sent the request by itself, so that it must not keep a session open. A browser can add no
+    /// header to the request for an event stream.
+    fn is_in_background(&self) -> bool {
+        self.head.headers.contains_key("portolan-background") || self.accepts(ACCEPT, "text/event-stream")
     }
 
     /// Rejects a caller whose password, key or session has ended since [`RequestContext::identify`]. Call it after every wait

@@ -60,6 +60,27 @@ test('a page outlasts its node and its session', async ({ page, nodes }) => {
   await expect(page.getByRole('link', { name: 'library' })).toBeVisible();
 });
 
+test('a session ends without a person, also while its page polls', async ({ browser, nodes }) => {
+  test.setTimeout(180_000);
+  const site = await nodes.first();
+  await site.api('PUT', '/configurations', { session_timeout: 1 });
+  await pushImage(site, 'secret/plans:1');
+  const [used, streaming, polling] = await Promise.all([0, 1, 2].map(() => browser.newPage()));
+  await polling.route('**/mesh/events*', (route) => route.abort());
+  // The session in use is the oldest, so without its use it would end first.
+  for (const page of [used, streaming, polling]) await open(page, site, '/images/secret/plans');
+
+  await expect(async () => {
+    await used.keyboard.press('Shift');
+    for (const page of [streaming, polling])
+      await expect(page.getByText('Your session has ended')).toBeVisible({ timeout: 1_000 });
+  }).toPass({ timeout: 120_000 });
+  await expect(streaming.getByRole('main')).not.toContainText('plans');
+  await used.reload();
+  await expect(used.getByRole('link', { name: '1', exact: true })).toBeVisible();
+  await Promise.all([used, streaming, polling].map((page) => page.close()));
+});
+
 test('changes arrive by polling where a proxy blocks the stream', async ({ page, sample }) => {
   await page.route('**/mesh/events*', (route) => route.abort());
   await open(page, sample.office, '/projects');

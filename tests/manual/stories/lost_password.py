@@ -40,6 +40,6 @@ def resets(world: World) -> None:
     node.type_quoted("portolan user enable bob")
     node.type("why denied")
 
-    # The service has the first password in PORTOLAN_ADMIN_PASSWORD.
+    # The service has the first password in PORTOLAN_ADMIN_PASSWORD, which a restart does not bring back.
     nodes.serve(node, node.read("/etc/portolan/node.toml"))
-    changed("admin", "Third-4711", PASSWORD)
+    changed("admin", PASSWORD, "Third-4711")

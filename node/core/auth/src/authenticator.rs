@@ -4,6 +4,7 @@
 //! State: the token key is a store setting, read once at start. The cache of checked passwords (`checked`), the guess
 //! counts and the sessions are in memory and bounded.
 
+mod built_in;
 mod by_password;
 mod carried;
 mod clustered;
@@ -17,26 +18,26 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::TaskScope;
-use model::{Model, ModelError, ModelSnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
+use model::{Model, ModelError, ModelSnapshot, RobotEntry, USER_ADMIN, UserEntry};
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::io::{Clock, Entropy};
 use sha2::{Digest as _, Sha256};
 use storage::Store;
-use storage::meta::{ActorOrigin, AuditContext, Credential, MetaError};
+use storage::meta::{ActorOrigin, Credential, MetaError};
 use storage::sealed::Sealer;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::backoff::Backoff;
 use crate::checked::Checked;
 use crate::delegation::Delegation;
-use crate::password::{Verifier, WeakPassword};
+use crate::password::Verifier;
 use crate::queue::{Full, Line};
 use crate::scanner_pass::ScannerPasses;
 use crate::session::Sessions;
 use crate::token::{Claims, Key, Reader};
 use crate::workload::UnknownIssuerKeys;
-use crate::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope, password, scanner_pass};
+use crate::{ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope, password, scanner_pass};
 
 pub use lasting::CheckedCaller;
 
@@ -132,8 +133,8 @@ pub struct Authenticator {
 
 impl Authenticator {
     /// Reads or creates the token key, and ensures that there is an administrator. `password` comes from the operator's
-    /// environment. If it differs from the administrator's password it replaces that, which ends all earlier tokens and
-    /// sessions. Returns the password if one was generated; it is shown once and not stored.
+    /// environment. If it has changed since the last start, it replaces the administrator's password, which ends all earlier
+    /// tokens and sessions. Returns the password if one was generated; it is shown once and not stored.
     ///
     /// # Errors
     /// [`AuthError::Meta`], [`AuthError::Directory`].
@@ -167,47 +168,6 @@ impl Authenticator {
             unknown_keys: UnknownIssuerKeys::default(),
             parts,
         })
-    }
-
-    async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
-        let model = &self.parts.model;
-        let admin = model.read(|snapshot| snapshot.user_by_id(USER_ADMIN).cloned());
-        if !self.parts.store.meta().membership().is_founder() || admin.is_none() && self.parts.store.is_recovering() {
-            // The mesh has its own administrators, and the local operator has the socket.
-            return Ok(None);
-        }
-        let stored = self.verifier_of(admin.as_ref())?;
-        let is_there = admin.is_some();
-        let (password, made_up) = match (set, &stored) {
-            (Some(set), Some(verifier)) if is_there && self.verify(verifier.clone(), &set, None).await? => {
-                return Ok(None);
-            }
-            (Some(set), _) => (set, None),
-            (None, Some(_)) if is_there => return Ok(None),
-            (None, _) => {
-                let random = password::random(&*self.parts.entropy);
-                (random.clone(), Some(random))
-            }
-        };
-        if made_up.is_none() && password::check_rules(&password).is_err() {
-            // An existing account does not block the start: a password that was accepted before is still accepted.
-            if !is_there {
-                let why = format!("PORTOLAN_ADMIN_PASSWORD is refused: {WeakPassword}");
-                return Err(ModelError::Invalid(why).into());
-            }
-            tracing::warn!("the administrator's password is too easy: {}", WeakPassword);
-        }
-        let verifier = self.new_verifier(&password, None).await?;
-        let (actor, request) = (Arc::from("portolan"), Arc::from("start"));
-        let act = AuditContext { actor, at: self.parts.clock.now(), request, via: ActorOrigin::default() };
-        let profile = Profile { real_name: "Administrator".into(), ..Profile::default() };
-        model
-            .change(&act, |draft| match draft.snapshot.user_by_id(USER_ADMIN) {
-                Some(_) => draft.set_verifier(USER_ADMIN, verifier.clone()),
-                None => draft.create_user(ADMIN, &profile, true, verifier.clone()).map(drop),
-            })
-            .await?;
-        Ok(made_up)
     }
 
     async fn open_token_key(parts: &OpenAuth) -> Result<Key, AuthError> {
@@ -431,6 +391,11 @@ impl Authenticator {
             return None;
         }
         Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.session_time()))
+    }
+
+    /// Records that a person has used a session, which restarts its idle time. Authentication alone does not.
+    pub fn use_session(&self, id: &ClientSecret) {
+        self.sessions.mark_used(&carried::session_name(id), self.session_timeout(), self.session_time());
     }
 
     /// Ends a session.

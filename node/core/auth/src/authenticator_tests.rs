@@ -1,20 +1,20 @@
 //! Tests of the authenticator: accepted credentials, their lifetime, and their revocation.
 
 use base::os::RealEntropy;
-use model::{ModelTransaction, NewProjectEntry, NewRobotEntry, RobotChange};
+use model::{ModelTransaction, NewProjectEntry, NewRobotEntry, Profile, RobotChange};
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, MemberKey, Robot, User};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::MetaStore;
+use storage::meta::{AuditContext, MetaStore};
 use storage::uploads::testing::TestDisk;
 
 use super::*;
-use crate::RepositoryAction;
 use crate::checked::{Known, Marks};
 use crate::policy::{Authorizer, Permission, rights, roles};
+use crate::{ADMIN, RepositoryAction};
 
 const PASSWORD: &str = "Correct horse 1";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -283,6 +283,38 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
 }
 
 #[tokio::test]
+async fn the_variable_applies_only_when_its_own_value_has_changed() {
+    // The first start has the value `a`. `start -` has no variable, and `forget` leaves data as version 0.6.0 has it.
+    for (steps, expected) in [
+        ("change p, start a", "p"),
+        ("change p, start b", "b"),
+        ("start b, change p, start b", "p"),
+        ("start b, start a", "a"),
+        ("change p, start -, start a", "p"),
+        ("change p, start p, change q, start p", "q"),
+        ("forget -, start b", "b"),
+        ("forget -, change p, start a, start a", "p"),
+        ("forget -, change p, start a, start b", "b"),
+        ("forget -, change p, start -, start b", "b"),
+    ] {
+        let house = House::new().await;
+        let secret = |name| ClientSecret::new(if name == "a" { PASSWORD.into() } else { format!("Password-1{name}") });
+        for (step, name) in steps.split(", ").filter_map(|step| step.split_once(' ')) {
+            let parts = &house.auth.parts;
+            match step {
+                "start" => drop(house.auth.open_admin((name != "-").then(|| secret(name))).await.unwrap()),
+                "forget" => parts.store.meta().put_locals(vec![("admin-variable".into(), None)]).await.unwrap(),
+                _ => {
+                    let verifier = house.auth.new_verifier(&secret(name), None).await.unwrap();
+                    house.change(|draft| draft.set_verifier(USER_ADMIN, verifier.clone())).await;
+                }
+            }
+        }
+        assert!(house.auth.is_password(USER_ADMIN, &secret(expected), None).await.unwrap(), "{steps}");
+    }
+}
+
+#[tokio::test]
 async fn a_verified_password_is_remembered_for_a_while_and_no_longer() {
     let house = House::new().await;
     let (auth, password) = (&house.auth, ClientSecret::new(PASSWORD));
@@ -390,6 +422,7 @@ async fn a_session_ends_when_it_is_ended_or_unused() {
     for _ in 0..3 {
         house.test_disk.clock.step(minutes(59));
         assert!(house.lets_in(&ClientCredentials::Session(two.clone())).await);
+        house.auth.use_session(&two);
     }
     house.change(|draft| draft.configure(&[("session_timeout".to_owned(), "5".to_owned())].into())).await;
     house.test_disk.clock.step(minutes(5));

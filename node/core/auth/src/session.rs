@@ -88,19 +88,25 @@ impl Sessions {
         id
     }
 
-    /// Returns a session's user and the account's generation at its start, unless it has expired. Marks it as used.
+    /// Returns a session's user and the account's generation at its start, unless it has expired.
     pub(super) fn find(&self, id: &ClientSecret, idle: Duration, now: Duration) -> Option<(u32, u64)> {
         let (name, mut table) = (name_of(id), self.table());
-        let session = table.get_mut(&name)?;
+        let session = *table.get(&name)?;
         if session.is_over(idle, now) {
             table.remove(&name);
             return None;
         }
-        session.used = now;
         Some((session.user, session.generation))
     }
 
-    /// Whether a session is still valid. This does not count as a use.
+    /// Restarts the idle time of a session, unless it has expired.
+    pub(super) fn mark_used(&self, id: &ClientSecret, idle: Duration, now: Duration) {
+        if let Some(session) = self.table().get_mut(&name_of(id)).filter(|session| !session.is_over(idle, now)) {
+            session.used = now;
+        }
+    }
+
+    /// Whether a session is still valid.
     pub(super) fn is_open(&self, id: &ClientSecret, idle: Duration, now: Duration) -> bool {
         self.table().get(&name_of(id)).is_some_and(|session| !session.is_over(idle, now))
     }
@@ -153,8 +159,10 @@ mod tests {
     fn a_session_lives_while_it_is_used_and_no_longer_than_a_day() {
         let sessions = Sessions::new(Key::new(&[1; 32]).unwrap());
         let id = sessions.begin(7, 3, &RealEntropy, at(0));
-        assert_eq!(sessions.find(&id, IDLE, at(59)), Some((7, 3)));
-        assert_eq!(sessions.find(&id, IDLE, at(118)), Some((7, 3)));
+        sessions.mark_used(&id, IDLE, at(59));
+        sessions.mark_used(&id, IDLE, at(118));
+        assert_eq!(sessions.find(&id, IDLE, at(170)), Some((7, 3)));
+        sessions.mark_used(&id, IDLE, at(178));
         assert!(sessions.is_open(&id, IDLE, at(177)) && !sessions.is_open(&id, IDLE, at(178)));
         assert_eq!(sessions.find(&id, IDLE, at(178)), None, "unused for a minute");
         assert_eq!(sessions.find(&ClientSecret::new("guess"), IDLE, at(0)), None);

@@ -28,6 +28,13 @@ export const observers = {
 };
 
 let csrfToken = '';
+/** Whether a person has done something that no request has reported. Loading the page is such an act. */
+let hasUnreportedUse = true;
+
+/** Lets the next request keep the session open. Polls and reloads by themselves do not. */
+export function noteUse() {
+  hasUnreportedUse = true;
+}
 
 /** Sends a request with the headers that the node expects of the console. */
 export async function send(request: Request): Promise<Response> {
@@ -36,6 +43,8 @@ export async function send(request: Request): Promise<Response> {
   // A project may be called "2024".
   if (!request.headers.has('X-Is-Resource-Name')) request.headers.set('X-Is-Resource-Name', 'true');
   if (changes) request.headers.set(CSRF, csrfToken);
+  else if (!hasUnreportedUse) request.headers.set('Portolan-Background', 'true');
+  hasUnreportedUse = false;
   const response = await fetch(request).catch(() => {
     throw new ApiError(0, changes ? t.noAnswerToChange : t.noAnswer);
   });

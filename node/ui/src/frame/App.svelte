@@ -3,6 +3,7 @@
   import { untrack } from 'svelte';
   import { observers } from '@/api/client';
   import t from '@text/frame';
+  import { watchActivity } from './activity';
   import { applyAppearance } from './appearance.svelte';
   import Banners from './Banners.svelte';
   import CurrentPage from './CurrentPage.svelte';
@@ -27,6 +28,7 @@
   observers.changed = () => live.reloadAll();
 
   $effect.pre(applyAppearance);
+  $effect(() => watchActivity(() => session.user && sessionState.reload()));
 
   // Hidden tabs give their stream up: a browser has only six connections to a host.
   const isKnown = $derived(!!session.info || !!sessionState.error);
