@@ -72,6 +72,7 @@ mod service;
 mod settings;
 pub mod setup;
 mod status;
+mod strangers;
 mod support;
 pub mod terminal;
 mod transport;

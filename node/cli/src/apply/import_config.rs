@@ -77,6 +77,7 @@ impl Takeover {
         }
         let state = node::current(theirs, &asked)?;
         let wanted = Desired { things: takeover.taken_over(state), ..Desired::default() };
+        takeover.left.extend(node::check_owners(here, &wanted, &[])?);
         let missing = |step: &Step| matches!(step.act, Act::Create(_));
         takeover.steps =
             plan::plan(&node::current(here, &wanted)?, &wanted, false).into_iter().filter(missing).collect();

@@ -171,6 +171,7 @@ impl Apply {
             let defaults_stay = self.deletes() && !self.project.is_empty() && items::has_default_retention(node)?;
             skipped.extend(advice::keep_protective_rules(&mut steps, &current, defaults_stay));
         }
+        let unchecked_owners = node::check_owners(node, desired, &steps)?;
         let check = dry_run::Check { desired, current: &current, warnings: &session.warnings };
         let checked = if is_empty(&steps) { Some(Vec::new()) } else { check.run(node, &mut steps)? };
         let is_checked = checked.is_some();
@@ -179,6 +180,7 @@ impl Apply {
             return Err(Failure::new(Code::Refused, cause).next("portolan mesh sites"));
         }
         let mut warnings = checked.unwrap_or_else(|| vec![UNCHECKED.to_owned()]);
+        warnings.extend(unchecked_owners);
         warnings.extend(steps.iter().filter_map(advice::missing_secret));
         if !advice::selectors(desired).is_empty() {
             match mesh::sites(node) {

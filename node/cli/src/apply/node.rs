@@ -1,5 +1,7 @@
 //! Reads a node's [`State`], and executes the steps of a plan on it.
 
+use std::collections::BTreeMap;
+
 use api_types::users::{RobotCreate, RobotReq};
 use model::LOCAL_SOURCE;
 use serde_json::{Value, json};
@@ -11,6 +13,7 @@ use crate::failure::{Code, Failure};
 use crate::identity::link::link_group;
 use crate::identity::means_source;
 use crate::login::Secret;
+use crate::strangers::{self, Expected};
 use crate::transport::{API, number, project, raw};
 use crate::{group, member, robot, settings, user};
 
@@ -121,6 +124,26 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
         fields.extend(same.map(|typed| ("role".to_owned(), json!(typed))));
     }
     Ok(state)
+}
+
+/// Refuses to adopt a project that a stranger has taken first. Returns a warning for each that can't be checked.
+pub(super) fn check_owners(node: &Connection, desired: &Desired, steps: &[Step]) -> Result<Vec<String>, Failure> {
+    let holder = |key: &Key| format!("{} {}", key.kind.word(), key.name);
+    let mut projects = BTreeMap::<String, Expected>::new();
+    for (key, fields) in &desired.things {
+        if key.kind == Kind::Project {
+            let visitors = fields.contains_key("public").then(|| strangers::VISITORS.to_owned());
+            projects.entry(key.name.clone()).or_default().named.extend(visitors);
+        } else if let Some(project) = &key.project {
+            projects.entry(project.clone()).or_default().named.insert(holder(key));
+        }
+    }
+    for step in steps.iter().filter(|step| step.act == Act::Delete) {
+        if let Some(expected) = step.key.project.as_ref().and_then(|project| projects.get_mut(project)) {
+            expected.removed.insert(holder(&step.key));
+        }
+    }
+    strangers::check(node, &projects)
 }
 
 fn of<const N: usize>(object: &Value, texts: &[&str], more: [(&str, Value); N]) -> Fields {

@@ -25,6 +25,7 @@ use base::os::outbound::Destination;
 use base::workers::TaskScope;
 use content::Content;
 use gates::EvidenceSource;
+use model::Model;
 use placement::Placement;
 use protocol::io::Clock;
 use protocol::record::FormatLevel;
@@ -100,6 +101,7 @@ pub fn limit_level(programs: &Programs, meta: &MetaStore) {
 pub struct Upgrade {
     config: Arc<Config>,
     store: Arc<Store>,
+    model: Arc<Model>,
     site: Arc<Site>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
@@ -124,7 +126,7 @@ impl Upgrade {
         state.adopt(running);
         let trial = state.trial.as_ref().map(|it| it.program.image);
         let this = wiring::service! {
-            ..node { config, store, site, clock, scope },
+            ..node { config, store, model, site, clock, scope },
             ..core { content, registry },
             placement: Arc::clone(placement),
             programs,
@@ -253,6 +255,18 @@ impl Upgrade {
         }
     }
 
+    /// Refuses a tag that an ordinary account controls because it took the project's name before that was reserved.
+    fn check_owner(&self, name: &RepositoryName) -> Result<(), Obstacle> {
+        let owner = self.model.read(|snapshot| snapshot.foreign_owner(snapshot.project_of_repository(name)?).cloned());
+        let Some(owner) = owner else { return Ok(()) };
+        Err(Obstacle::failed(format!(
+            "the project {} was created by {}, who is no administrator: remove its members and robots, or delete it and \
+             create it again",
+            name.project_str(),
+            owner.name
+        )))
+    }
+
     /// Returns `Ok` if the node runs the image's version, and not at all once it restarts for it.
     async fn attempt(
         &self,
@@ -264,6 +278,7 @@ impl Upgrade {
             return Ok(());
         }
         loop {
+            self.check_owner(name)?;
             let release = self.verify(name, image, keys).await?;
             if !self.is_due(&release)? {
                 return Ok(());
