@@ -1,6 +1,6 @@
 // Signing in, losing the session or the node, live updates, and the keyboard.
 import type { Locator, Page } from '@playwright/test';
-import { expect, follow, open, settled, signIn, test } from './kit';
+import { expect, follow, open, separatePage, settled, signIn, test } from './kit';
 import { pushImage } from './kit/images';
 import { PASSWORD } from './kit/site';
 
@@ -65,7 +65,7 @@ test('a session ends without a person, also while its page polls', async ({ brow
   const site = await nodes.first();
   await site.api('PUT', '/configurations', { session_timeout: 1 });
   await pushImage(site, 'secret/plans:1');
-  const [used, streaming, polling] = await Promise.all([0, 1, 2].map(() => browser.newPage()));
+  const [used, streaming, polling] = await Promise.all([0, 1, 2].map(() => separatePage(browser)));
   await polling.route('**/mesh/events*', (route) => route.abort());
   // The session in use is the oldest, so without its use it would end first.
   for (const page of [used, streaming, polling]) await open(page, site, '/images/secret/plans');

@@ -1,5 +1,5 @@
 // What every browser test gets: real nodes, and a page that fails the test on a script error or a policy violation.
-import { test as base, expect, type BrowserContext, type Page } from '@playwright/test';
+import { test as base, expect, type Browser, type BrowserContext, type Page } from '@playwright/test';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -74,6 +74,13 @@ async function watched(context: BrowserContext, use: () => Promise<void>) {
   if (process.env.CONSOLE_FILES) await serveFrom(process.env.CONSOLE_FILES, context);
   await use();
   expect(complaints).toEqual([]);
+}
+
+/** Opens a page with cookies of its own. The test closes it. */
+export async function separatePage(browser: Browser): Promise<Page> {
+  const page = await browser.newPage();
+  if (process.env.CONSOLE_FILES) await serveFrom(process.env.CONSOLE_FILES, page.context());
+  return page;
 }
 
 /** Takes the console from a folder that `vite build` wrote, so that trying a change needs no new binary. */
