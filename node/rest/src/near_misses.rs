@@ -69,10 +69,11 @@ mod tests {
 
     use super::*;
 
-    /// All words that stand before a colon in Harbor's specification, which include the keys of all its bodies.
+    /// All words that stand before a colon in the definitions of Harbor's specification, which include the keys of all its bodies.
     fn harbors_keys() -> BTreeSet<&'static str> {
         let specification = include_str!("../../../tests/harbor/harbor-api-part-1.yaml");
-        specification.lines().filter_map(|line| line.trim().strip_suffix(':')).collect()
+        let (_, definitions) = specification.split_once("\ndefinitions:\n").unwrap();
+        definitions.lines().filter_map(|line| line.trim().strip_suffix(':')).collect()
     }
 
     #[test]

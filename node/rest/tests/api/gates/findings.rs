@@ -50,7 +50,10 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
         "{refusal}"
     );
     assert!(edge.get_as(&till(), "shop/app", "new").await.header("warning").unwrap().contains("the grace ends at"));
-    for (who, allowed, rule) in [("till", false, "refused"), ("dev", true, "exempt")] {
+    for (who, bind_pushers, allowed, rule) in
+        [("till", false, false, "refused"), ("dev", false, true, "exempt"), ("dev", true, false, "refused")]
+    {
+        edge.amend(&gate, json!({ "bind_pushers": bind_pushers })).await;
         let why = edge
             .order("GET", &format!("/mesh/why?action=pull&image=shop/app:old&principal={who}"), Value::Null)
             .await
