@@ -107,14 +107,17 @@ struct State {
     refusal: Option<&'static str>,
     /// The status of a script's `HEAD` of its tag, anonymous in the public project and with a password in the private one.
     plain: [u16; 2],
+    /// Whether the pusher gets the layers back.
+    may_pull: bool,
 }
 
-const WHOLE: State = State { name: "whole", is_here: true, prepare: |_, _| (), refusal: None, plain: [200; 2] };
+const WHOLE: State =
+    State { name: "whole", is_here: true, prepare: |_, _| (), refusal: None, plain: [200; 2], may_pull: true };
 
 const STATES: [State; 6] = [
     WHOLE,
     State { name: "blocked", prepare: block, refusal: Some("is blocked: broken"), plain: [403; 2], ..WHOLE },
-    State { name: "gated", prepare: gate, plain: [403, 200], ..WHOLE },
+    State { name: "gated", prepare: gate, plain: [403, 200], may_pull: false, ..WHOLE },
     State { name: "damaged", prepare: damage, ..WHOLE },
     State { name: "elsewhere", is_here: false, ..WHOLE },
     State { name: "cut", is_here: false, prepare: cut, ..WHOLE },
@@ -175,9 +178,10 @@ fn a_push_leaves_the_image_whole_or_is_refused_with_its_reason() {
             let (name, next) = (&row.repository, row.next_version());
             let assert_whole = |image: &PushedImage| {
                 assert!(image.layers.iter().all(|layer| stores(shop, layer)), "{name}");
-                let pulled =
-                    pull_as(&shop.admin(), name, "latest", "amd64").unwrap_or_else(|why| panic!("{name}: {why}"));
-                assert_eq!(pulled.header("Docker-Content-Digest"), image.digest, "{name}");
+                let pulled = pull_as(&shop.admin(), name, "latest", "amd64");
+                assert_eq!(pulled.is_ok(), state.may_pull, "{name}: {:?}", pulled.err());
+                let manifest = shop.admin().get(&format!("/v2/{name}/manifests/latest")).expect(200);
+                assert_eq!(manifest.header("Docker-Content-Digest"), image.digest, "{name}");
             };
             match (row.push(&row.image), state.refusal) {
                 (Ok(_), None) => assert_whole(&row.image),
