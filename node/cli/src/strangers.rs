@@ -11,14 +11,14 @@ use serde_json::Value;
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::plain::line;
-use crate::transport::{API, raw};
+use crate::transport::{self, API, raw};
 use crate::{member, robot};
 
 /// The holder of access to a public project.
 pub(crate) const VISITORS: &str = "visitors";
 
 /// The holders of access to one project that a command accounts for, in the forms `member user:eve`,
-/// `grant group:ops app/**`, `robot ci` and [`VISITORS`].
+/// `grant group:ops app/**`, `robot ci`, `webhook chat` and [`VISITORS`].
 #[derive(Debug, Default)]
 pub(crate) struct Expected {
     /// The holders that the input names.
@@ -109,6 +109,10 @@ fn holders(node: &Connection, project: &Value, trusted: &BTreeSet<String>) -> Re
     for robot in robot::of_project(node, &name)? {
         let full_name = raw(&robot, "/name");
         found.push(format!("robot {}", full_name.rsplit('+').next().unwrap_or_default()));
+    }
+    // A webhook hears the names and tags of what is pushed.
+    for webhook in node.list(&format!("{}/webhook/policies", transport::project(&name)))? {
+        found.push(format!("webhook {}", raw(&webhook, "/name")));
     }
     if project["metadata"]["public"] == "true" {
         found.push(VISITORS.to_owned());

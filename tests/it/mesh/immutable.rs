@@ -91,7 +91,7 @@ fn no_command_or_job_moves_an_immutable_tag_or_takes_its_parts() {
 
     let (by_rule, settled) = ("immutable by the rule releases", "neither deleted nor in conflict");
     for (line, why) in [
-        (format!("import registry {url} --repository {APP}"), by_rule),
+        (format!("import registry {url} --repository {APP} --override"), by_rule),
         ("replication run pull --wait".to_owned(), by_rule),
         (format!("artifact copy library/source:v1 {APP}"), by_rule),
         (format!("tag add {APP}:dev v1"), "already exists"),

@@ -9,8 +9,8 @@ use tests::node::{ADMIN, PASSWORD, Registry, Setup, TestNode};
 use tests::{push, wait};
 
 use super::{add_upstream, login_flags, pulls};
-use crate::mesh::SOON;
-use crate::mesh::prune::run;
+use crate::mesh::prune::{in_step, run};
+use crate::mesh::{SOON, invite, setup};
 use crate::mesh_accounts::{PILOT, enrol};
 
 const PUBLIC: &str = "hub/library/nginx";
@@ -95,6 +95,67 @@ fn the_first_version_that_needs_the_login_closes_a_public_repository() {
     push::image(&hosted.admin(), "library/nginx", "v1", "secret");
     node.web().get(&format!("/v2/{PUBLIC}/manifests/v1")).expect(401);
     assert!(pulls(&node.admin(), PUBLIC, "v1"));
+}
+
+#[test]
+fn a_public_repository_at_another_upstream_does_not_open_its_private_namesake() {
+    let (_hosted, node) = hosted_and_cache();
+    let other = TestNode::plain();
+    push::project(&other.admin(), "alice", true);
+    for repository in ["alice/payroll", "alice/tool"] {
+        push::image(&other.admin(), repository, "open", "public");
+    }
+    add_upstream(&node, "other", &other.registry().address(), "");
+    run(&node, "project edit hub --upstream hosted --upstream other");
+    assert!(pulls(&node.web(), "hub/alice/tool", "open") && pulls(&node.admin(), PRIVATE, "open"));
+    for path in ["tags/list", "manifests/v1"] {
+        node.web().get(&format!("/v2/{PRIVATE}/{path}")).expect(401);
+    }
+    let json = [("Content-Type", "application/json")];
+    node.admin().send("PUT", "/api/v2.0/projects/hub", &json, br#"{"registries": []}"#).expect(403);
+}
+
+#[test]
+fn a_shop_takes_the_refusal_of_the_shop_that_passes_an_image_on() {
+    let mut hosted = TestNode::plain();
+    push::image(&hosted.admin(), "library/nginx", "v1", "public");
+    let mut office = TestNode::with(setup(None));
+    let name = run(&office, "mesh status")["site"].take();
+    let flags = format!("{} --fetched-by {}", login_flags(&office), name.as_str().unwrap());
+    add_upstream(&office, "hosted", &hosted.registry().address(), &flags);
+    run(&office, "project create hub --public --upstream hosted");
+    let [holder, shop] = ["holder", "shop"].map(|name| TestNode::with(setup(Some(invite(&office, name, &[])))));
+    wait::until("the public image", SOON, || pulls(&shop.web(), PUBLIC, "v1").then_some(()));
+    run(&hosted, "project edit library --public false");
+    push::image(&hosted.admin(), "library/nginx", "v2", "secret");
+    wait::until("the prefetch", SOON, || holder.cli(&["prefetch", &format!("{PUBLIC}:v2")]).succeeded().then_some(()));
+    in_step(&office, &shop);
+    hosted.stop();
+    office.stop();
+    // 503 lasts until the shop has a link to the holder.
+    let status = || Some(shop.web().get(&format!("/v2/{PUBLIC}/manifests/v2")).status).filter(|status| *status != 503);
+    assert_eq!(wait::until("an answer", SOON, status), 401);
+}
+
+#[test]
+fn a_reporter_without_a_role_keeps_public_images_and_learns_nothing_of_private_ones() {
+    let (hosted, node) = hosted_and_cache();
+    assert!(pulls(&node.admin(), PRIVATE, "v1"));
+    let access = json!([{ "resource": "preheat-instance", "action": "update" }]);
+    let rights = json!([{ "kind": "system", "namespace": "/", "access": access }]);
+    let robot = json!({ "name": "cluster", "level": "system", "duration": -1, "permissions": rights });
+    let robot = node.admin().post_json("/api/v2.0/robots", &robot).expect(201).json();
+    let reporter = node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
+    let host = hosted.registry().host;
+    let images =
+        ["alice/payroll", "alice/unknown", "library/nginx"].map(|name| json!({ "image": format!("{host}/{name}:v1") }));
+    let report = json!({ "images": images }).to_string();
+    let json = [("Content-Type", "application/json")];
+    let set =
+        reporter.send("PUT", "/api/v2.0/mesh/node/image-sets/cluster", &json, report.as_bytes()).expect(200).json();
+    let [private, unknown, public] = [0, 1, 2].map(|at| &set["images"][at]);
+    assert!(private["reason"].is_string() && private["reason"] == unknown["reason"], "{set}");
+    assert_eq!(public["repository"], PUBLIC, "{set}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Nothing private becomes public unless somebody asks for it, and no request succeeds with another meaning.
 
 mod caches;
+mod earlier_caches;
 mod imports;
 mod ways_in;
 mod writers;

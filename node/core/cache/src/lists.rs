@@ -175,7 +175,7 @@ impl Inner {
         let listed =
             self.route(&proxied, Box::pin(self.upstream_tags(&proxied, after.as_ref(), limit)), Box::pin(sites)).await;
         if listed.is_ok() {
-            self.recheck_audience(&proxied, None).await;
+            self.confirm_tag_list(&proxied).await;
         }
         match &listed {
             Ok((tags, more)) => self.record(|index, _| index.set_list(proxied.whose(), &key.2, tags, *more)),

@@ -230,7 +230,7 @@ impl Inner {
                 let fetched = cache.route(&proxied, Box::pin(cache.question(&proxied, &reference, known)), sites).await;
                 match &fetched {
                     Ok(Brought { digest, manifest: None, is_stale: false }) => {
-                        cache.recheck_audience(&proxied, Some(*digest)).await;
+                        cache.recheck_audience(&proxied, *digest).await;
                     }
                     Ok(_) => {}
                     Err(why) => cache.record_absent(&proxied, &reference, why),
@@ -252,9 +252,7 @@ impl Inner {
         let (upstreams, remote) = proxied.upstreams_for(reference);
         for upstream in upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let client = self.direct_client(upstream, proxied).await;
-            let obtained = client.as_ref().map_or(Obtained::Privately, Obtained::through);
-            let said = match client {
+            let said = match self.direct_client(upstream, proxied).await {
                 Ok(client) => ask(&client, proxied, &remote, known).await,
                 Err(error) => Err(error),
             };
@@ -276,7 +274,9 @@ impl Inner {
                         TransferClass::Pull,
                         here.bytes.len() as u64,
                     );
-                    self.confirm_audience(proxied, &remote, here.digest, obtained).await;
+                    if let Err(error) = self.confirm_audience(proxied, &remote, here.digest, Obtained::Directly).await {
+                        return trail.ended(Err(error));
+                    }
                     return trail.ended(Ok(self.keep(proxied, reference, here).await));
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
@@ -342,9 +342,7 @@ impl Inner {
         let (upstreams, remote) = proxied.upstreams_for(reference);
         for upstream in upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let client = self.direct_client(upstream, proxied).await;
-            let obtained = client.as_ref().map_or(Obtained::Privately, Obtained::through);
-            let said = match client {
+            let said = match self.direct_client(upstream, proxied).await {
                 Ok(client) => client.head(&proxied.remote, &remote).await,
                 Err(error) => Err(error),
             };
@@ -352,7 +350,7 @@ impl Inner {
                 Ok(Some(said)) => {
                     // Only a failure ends the pull here. The download that follows has an entry of its own.
                     trail.forget();
-                    self.confirm_audience(proxied, &remote, said.digest, obtained).await;
+                    self.confirm_audience(proxied, &remote, said.digest, Obtained::Directly).await?;
                     // Docker and containerd continue by digest, and the next request for the tag should find what they
                     // pulled.
                     if let Reference::Tag(tag) = reference {

@@ -266,7 +266,7 @@ impl Inner {
         };
         let manifest = self.parts.scope.run_blocking("verify a site's manifest", verify).await.ok()??;
         let reference = Reference::Digest(manifest.digest);
-        self.confirm_audience(proxied, &reference, manifest.digest, Obtained::Privately).await;
+        self.confirm_audience(proxied, &reference, manifest.digest, Obtained::ThroughSite).await.ok()?;
         self.cache(proxied, &manifest.digest, &manifest.bytes, &manifest.media_type).await;
         Some(manifest)
     }

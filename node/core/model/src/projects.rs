@@ -133,6 +133,14 @@ impl ModelTransaction<'_> {
         }
         let was = &old.settings.metadata;
         if was.contains_key(proxied::UPSTREAMS) && !settings.metadata.contains_key(proxied::UPSTREAMS) {
+            // Sites need a moment to drop what they have cached, and keep the names of its repositories.
+            if settings.public && self.snapshot.is_partly_public(&old) {
+                return Err(ModelError::Refused(
+                    "without an upstream, this public project would show everybody what only its members may pull: \
+                     make it private, or delete it and create it again"
+                        .into(),
+                ));
+            }
             proxied::forget(&mut settings.metadata);
         }
         // A proxy cache has no residency, and the images that were pushed to the project would still be served.

@@ -78,6 +78,18 @@ impl UpstreamClient {
         }
     }
 
+    /// Whether the upstream lists a repository's tags for the login, and for nobody without it.
+    ///
+    /// # Errors
+    /// As [`UpstreamClient::is_public`].
+    pub async fn has_private(&self, repository: &RemoteName) -> Result<bool, UpstreamError> {
+        match self.lists_tags(repository).await {
+            Ok(true) => Ok(!self.is_public(repository, &ContentSample::TagList).await?),
+            Ok(false) | Err(UpstreamError::Denied { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The same upstream with tokens and a health of its own. Connections and the operator's limits are shared.
     fn without_login(&self) -> Self {
         if !self.has_login() {

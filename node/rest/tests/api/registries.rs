@@ -132,7 +132,9 @@ async fn a_project_stands_for_registries_if_an_administrator_says_so() {
     let by_name = json!({ "proxy_upstreams": "1" });
     assert_eq!(edge.by("eve", "POST", "/projects/mirror/metadatas/", &by_name).await.status, 400);
     // The proxy settings are removed with the upstreams.
-    assert_eq!(edge.told("PUT", "/projects/mirror", &json!({ "registries": [] })).await.status, 200);
+    assert_eq!(edge.told("PUT", "/projects/mirror", &json!({ "registries": [] })).await.status, 403, "it is public");
+    let ordinary = json!({ "registries": [], "metadata": { "public": "false" } });
+    assert_eq!(edge.told("PUT", "/projects/mirror", &ordinary).await.status, 200);
     let one = edge.get_by("admin", "/projects/mirror").await.json();
     assert_eq!((one.get("registry_id"), one["metadata"].get("proxy_cache_freshness")), (None, None));
     for bad in [json!({ "registry_id": 999 }), json!({ "registries": ["nowhere"] }), pinned] {

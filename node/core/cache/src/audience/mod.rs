@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::cost::Mutex;
-use client::ContentSample;
+use client::{ContentSample, UpstreamError};
 use model::publishing::{Arrival, Audience, WayIn};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
@@ -33,7 +33,7 @@ use crate::{CacheError, Inner, MOST_KNOWN, PATIENCE, ProxiedRepository, ProxyCac
 
 /// The time after which the use of a login for a public repository causes another check.
 const RECHECK_AFTER: Duration = Duration::from_secs(600);
-/// The longest wait of a new manifest for its check. The check goes on after that.
+/// The longest wait of a manifest from another site for its check. The check goes on after that.
 const CONFIRM_TIMEOUT: Duration = PATIENCE.saturating_mul(2);
 /// The most public names in one cache. Visitors can add them without caching anything.
 const MAX_PUBLIC: usize = 100_000;
@@ -54,6 +54,11 @@ enum Access {
         /// another tag, may be public under the same name.
         witness: Option<Digest>,
     },
+    /// It has a manifest that came through another site, and nobody could tell whether that is public.
+    Unchecked {
+        /// That manifest.
+        witness: Digest,
+    },
 }
 
 impl Access {
@@ -62,7 +67,11 @@ impl Access {
     }
 
     const fn witness(self) -> Option<Digest> {
-        if let Self::MembersOnly { witness } = self { witness } else { None }
+        match self {
+            Self::Public | Self::Unconfirmed => None,
+            Self::MembersOnly { witness } => witness,
+            Self::Unchecked { witness } => Some(witness),
+        }
     }
 }
 
@@ -75,6 +84,10 @@ struct StoredAudience {
     since: Timestamp,
 }
 
+const fn is_limit(error: &CacheError) -> bool {
+    matches!(error, CacheError::Upstream(UpstreamError::Limited { .. }))
+}
+
 fn row_key(project: &ScopeId, repository: &RepositoryName) -> String {
     format!("{project} {repository}")
 }
@@ -82,16 +95,10 @@ fn row_key(project: &ScopeId, repository: &RepositoryName) -> String {
 /// The way in which an answer reached this site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obtained {
-    /// From an upstream, without a login.
-    Anonymously,
-    /// With a login, or from another site, which may have one.
-    Privately,
-}
-
-impl Obtained {
-    pub(crate) fn through(client: &client::UpstreamClient) -> Self {
-        if client.has_login() { Self::Privately } else { Self::Anonymously }
-    }
+    /// From an upstream, with this site's login if it has one.
+    Directly,
+    /// From another site, which may have a login.
+    ThroughSite,
 }
 
 /// The part of the state that is only in memory.
@@ -105,6 +112,7 @@ pub(crate) struct Audiences {
     checked: Mutex<HashMap<(ScopeId, RepositoryName), Duration>>,
     probes: Probes,
     schedule: Mutex<review::Schedule>,
+    unsettled: Mutex<review::Unsettled>,
     /// The log that tells whether an upstream has had a login.
     audit: OnceLock<Arc<Audit>>,
 }
@@ -158,14 +166,6 @@ impl ProxyCache {
     #[must_use]
     pub fn is_found_public(&self, proxied: &ProxiedRepository) -> bool {
         self.0.is_found_public(proxied)
-    }
-
-    /// Whether a repository has content, or a refusal, that only members may know of.
-    #[must_use]
-    pub fn is_for_members(&self, proxied: &ProxiedRepository) -> bool {
-        let inner = &self.0;
-        let has_content = || proxied.repositories().any(|name| inner.index().has_repository((proxied.scope, name)));
-        !inner.is_found_public(proxied) && (has_content() || !matches!(inner.access(proxied), Ok(None)))
     }
 
     /// Sets the audience of a repository before a file or a bundle fills it.
@@ -316,17 +316,19 @@ impl Inner {
         proxied: &ProxiedRepository,
         sample: ContentSample,
     ) -> Result<Finding, CacheError> {
-        let witness = self.access(proxied)?.and_then(Access::witness);
+        let access = self.access(proxied)?;
+        let witness = access.and_then(Access::witness);
+        let has_seen_refusal = matches!(access, Some(Access::MembersOnly { .. }));
         let sample = witness.map_or(sample, |digest| ContentSample::Existing(digest, None));
-        let finding = self.probe_sample(proxied, sample, witness.is_some()).await?;
-        if finding == Finding::Public {
-            self.open(proxied, witness).await?;
-        }
-        Ok(finding)
+        self.probe_sample(proxied, sample, has_seen_refusal, witness).await
     }
 
     /// Updates the audience of a repository for a manifest that has just arrived. Call it before the manifest is stored or
     /// served.
+    ///
+    /// # Errors
+    /// The failure of the upstream, if the manifest would enter a public repository unchecked. The caller then treats it
+    /// like any outage.
     #[base::boxed]
     pub(crate) async fn confirm_audience(
         self: &Arc<Self>,
@@ -334,64 +336,72 @@ impl Inner {
         reference: &Reference,
         digest: Digest,
         obtained: Obtained,
-    ) {
-        let is_part =
-            || proxied.repositories().any(|name| self.index().named((proxied.scope, name), &digest).is_some());
-        let outcome = match obtained {
-            Obtained::Anonymously if self.is_found_public(proxied) => Ok(()),
-            Obtained::Anonymously => self.open(proxied, Some(digest)).await,
-            // The index that names it has been checked.
-            Obtained::Privately if is_part() => Ok(()),
-            // Nobody needs the answer now, but an earlier one does not cover this manifest.
-            Obtained::Privately if !self.is_partly_public(&proxied.scope) => {
-                self.change_access(proxied, |access| access.filter(|it| !it.is_public())).await
-            }
-            Obtained::Privately => self.check_private_manifest(proxied, reference, digest).await,
-        };
-        if let Err(error) = outcome {
-            tracing::info!(repository = %proxied.repository, %error, "whether a repository is public could not be checked");
-            self.review_audiences_soon();
-        }
-    }
-
-    async fn check_private_manifest(
-        self: &Arc<Self>,
-        proxied: &ProxiedRepository,
-        reference: &Reference,
-        digest: Digest,
     ) -> Result<(), CacheError> {
-        let tag = if let Reference::Tag(tag) = reference { Some(tag.clone()) } else { None };
-        let sample = ContentSample::Existing(digest, tag);
-        let is_closed = self.access(proxied)?.is_some_and(|access| !access.is_public());
-        let check = self.spawn_check(proxied, sample, Some(digest));
-        // A closed repository is safe without the answer.
-        if is_closed {
+        if obtained == Obtained::Directly && !self.has_login(proxied).await {
+            return if self.is_found_public(proxied) { Ok(()) } else { self.open(proxied, Some(digest)).await };
+        }
+        // The index that names it has been checked.
+        if proxied.repositories().any(|name| self.index().named((proxied.scope, name), &digest).is_some()) {
             return Ok(());
         }
-        let timed_out = || Err(CacheError::Broken("the upstream does not answer in time".into()));
-        let outcome =
-            self.parts.clock.within(CONFIRM_TIMEOUT, check).await.and_then(Result::ok).unwrap_or_else(timed_out);
-        if outcome.is_err() {
-            // Only an upstream's word outlasts an outage.
-            self.change_access(proxied, |access| access.filter(|it| *it != Access::Unconfirmed)).await?;
+        if !self.is_partly_public(&proxied.scope) {
+            // Nobody needs the answer now, but an earlier one does not cover this manifest.
+            return self.change_access(proxied, |access| access.filter(|it| !it.is_public())).await;
         }
-        outcome
+        let before = self.access(proxied)?;
+        let tag = if let Reference::Tag(tag) = reference { Some(tag.clone()) } else { None };
+        let check = self.spawn_check(proxied, ContentSample::Existing(digest, tag), Some(digest));
+        let is_public = self.is_found_public(proxied);
+        if !is_public && before.is_some() {
+            // A closed repository is safe without the answer.
+            return Ok(());
+        }
+        let answer = if is_public && obtained == Obtained::Directly {
+            Some(check.await)
+        } else {
+            self.parts.clock.within(CONFIRM_TIMEOUT, check).await
+        };
+        match answer.and_then(Result::ok) {
+            Some(Ok(())) => Ok(()),
+            // The login is there to lift this limit. The next use of the login checks again.
+            Some(Err(CacheError::Upstream(UpstreamError::Limited { .. }))) if before == Some(Access::Public) => {
+                self.audiences.checked.lock().remove(&(proxied.scope, proxied.repository.clone()));
+                Ok(())
+            }
+            Some(Err(error)) if is_public && obtained == Obtained::Directly && !is_limit(&error) => Err(error),
+            Some(Err(_)) | None => {
+                self.review_audiences_soon();
+                let unchecked = Access::Unchecked { witness: digest };
+                self.change_access(proxied, |access| access.filter(|it| !it.is_public()).or(Some(unchecked))).await
+            }
+        }
     }
 
     /// Checks a public repository again from time to time while a login is used for it. Call it after an upstream or
-    /// another site has confirmed a tag, or has listed the tags.
-    pub(crate) async fn recheck_audience(self: &Arc<Self>, proxied: &ProxiedRepository, digest: Option<Digest>) {
+    /// another site has confirmed that a tag names `digest`.
+    pub(crate) async fn recheck_audience(self: &Arc<Self>, proxied: &ProxiedRepository, digest: Digest) {
         let key = (proxied.scope, proxied.repository.clone());
         let last = self.audiences.checked.lock().get(&key).copied();
         if last.is_some_and(|last| self.parts.clock.monotonic() < last + RECHECK_AFTER) {
             return;
         }
         self.mark_checked(proxied);
-        let may_use_login = self.prefers_sites(proxied) || self.has_login(proxied).await;
-        if may_use_login && self.is_partly_public(&proxied.scope) {
-            let sample = digest.map_or(ContentSample::TagList, |digest| ContentSample::Existing(digest, None));
-            drop(self.spawn_check(proxied, sample, digest));
+        if self.may_use_login(proxied).await {
+            drop(self.spawn_check(proxied, ContentSample::Existing(digest, None), Some(digest)));
         }
+    }
+
+    /// Closes a public repository if the tag list that has just arrived needed the login.
+    pub(crate) async fn confirm_tag_list(self: &Arc<Self>, proxied: &ProxiedRepository) {
+        if self.is_found_public(proxied) && self.may_use_login(proxied).await {
+            let check = self.spawn_check(proxied, ContentSample::TagList, None);
+            self.parts.clock.within(CONFIRM_TIMEOUT, check).await;
+        }
+    }
+
+    /// Whether a login, here or at another site, may be fetching for a public cache.
+    async fn may_use_login(&self, proxied: &ProxiedRepository) -> bool {
+        self.is_partly_public(&proxied.scope) && (self.prefers_sites(proxied) || self.has_login(proxied).await)
     }
 
     /// Starts a check of content that is known to exist, which opens or closes its repository. It goes on if the receiver

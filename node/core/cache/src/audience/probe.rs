@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
-use client::ContentSample;
-use protocol::RepositoryName;
+use client::{ContentSample, UpstreamError};
+use model::{UpstreamEntry, registry_of};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 use site::rpc::{Callers, Message, PeerProtocol, PeerProtocols, Route};
 
@@ -55,15 +56,17 @@ pub(super) struct Probes {
 }
 
 impl Inner {
-    /// Requests a sample without a login, or joins such a request.
+    /// Requests a sample without a login, or joins such a request. If it is given, the repository opens as by
+    /// [`Inner::open`] with `witness`, also when nobody waits any more.
     pub(super) async fn probe_sample(
         self: &Arc<Self>,
         proxied: &ProxiedRepository,
         sample: ContentSample,
         needs_upstream: bool,
+        witness: Option<Digest>,
     ) -> Result<Finding, CacheError> {
         let probes = &self.audiences.probes;
-        let key = (proxied.scope, proxied.repository.clone(), format!("{sample:?} {needs_upstream}"));
+        let key = (proxied.scope, proxied.repository.clone(), format!("{sample:?} {needs_upstream} {witness:?}"));
         let now = self.parts.clock.monotonic();
         if let Some((_, refusal)) = probes.refusals.lock().get(&key).filter(|(until, _)| now < *until) {
             return Ok(*refusal);
@@ -75,7 +78,11 @@ impl Inner {
             async move {
                 let direct = this.probe_upstreams_for(&proxied, &request.sample);
                 let sites = this.probe_sites(&proxied, &request);
-                this.route(&proxied, Box::pin(direct), Box::pin(sites)).await
+                let finding = this.route(&proxied, Box::pin(direct), Box::pin(sites)).await?;
+                if finding == Finding::Public {
+                    this.open(&proxied, witness).await?;
+                }
+                Ok(finding)
             }
         };
         let finding = probes.running.ask(&self.parts.scope, key.clone(), start).await??;
@@ -96,24 +103,42 @@ impl Inner {
         sample: &ContentSample,
     ) -> Result<Finding, CacheError> {
         let mut failure = None;
-        let mut has_login = false;
         for upstream in &proxied.upstreams {
-            let is_public = async {
-                let client = self.direct_client(upstream, proxied).await?;
-                has_login |= client.has_login();
-                client.is_public(&proxied.remote, sample).await
-            };
+            let is_public =
+                async { self.direct_client(upstream, proxied).await?.is_public(&proxied.remote, sample).await };
             match is_public.await {
+                Ok(true) if self.has_private_namesake(proxied, upstream).await? => {
+                    return Ok(Finding::Refused { has_login: true });
+                }
                 Ok(true) => return Ok(Finding::Public),
                 Ok(false) => {}
                 Err(error) => failure = Some(error),
             }
         }
-        failure.map_or(Ok(Finding::Refused { has_login }), |error| Err(error.into()))
+        match failure {
+            Some(error) => Err(error.into()),
+            None => Ok(Finding::Refused { has_login: self.has_login(proxied).await }),
+        }
     }
 
-    /// Asks the trusted sites. While none answers and this site knows nothing, the stored result of any site counts: that
-    /// site has the images, and could publish them itself.
+    /// Whether a login opens a repository of the same name at another registry of the project. The cache would mix the
+    /// tags and layers of the two.
+    async fn has_private_namesake(
+        &self,
+        proxied: &ProxiedRepository,
+        public: &UpstreamEntry,
+    ) -> Result<bool, UpstreamError> {
+        for other in proxied.upstreams.iter().filter(|other| registry_of(other) != registry_of(public)) {
+            let client = self.direct_client(other, proxied).await?;
+            if client.has_login() && client.has_private(&proxied.remote).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Asks the trusted sites. While none answers and this site has seen no refusal, the stored result of any site counts:
+    /// that site has the images, and could publish them itself.
     async fn probe_sites(&self, proxied: &ProxiedRepository, request: &Request) -> Option<Result<Finding, CacheError>> {
         let site = self.parts.fetch.site();
         let trusted = self.fetchers(proxied).await;
@@ -123,7 +148,7 @@ impl Inner {
                 return Some(Ok(finding));
             }
         }
-        if proxied.is_for_site || !matches!(self.access(proxied), Ok(None)) {
+        if proxied.is_for_site || request.needs_upstream {
             return None;
         }
         let mut others = self.online_sites(proxied).await;
@@ -150,9 +175,16 @@ impl ProxyCache {
     async fn serve_audience(self, peer: NodeKey, request: Request) -> Option<Finding> {
         let inner = &self.0;
         let proxied = self.proxied_for_site(&peer, request.scope, &request.repository)?;
+        // The result of this site covers only the manifests that have arrived here.
+        let is_checked_here = if let ContentSample::Existing(digest, _) = &request.sample {
+            inner.local(&proxied.clone().uncounted(), digest).await.ok()?.is_some()
+        } else {
+            true
+        };
         let stored = match inner.load_access(&proxied).await.ok()? {
-            // All that the caller got through this site has been checked here.
-            Some(Access::Public | Access::Unconfirmed) if !request.needs_upstream => return Some(Finding::Public),
+            Some(Access::Public | Access::Unconfirmed) if !request.needs_upstream && is_checked_here => {
+                return Some(Finding::Public);
+            }
             Some(Access::MembersOnly { .. }) => Some(Finding::Refused { has_login: true }),
             Some(_) | None => None,
         };

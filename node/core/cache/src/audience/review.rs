@@ -1,14 +1,14 @@
 //! The background review of audiences. It settles the cached repositories that have no row, so that visitors can pull
 //! them in a later outage, and it drops the rows of repositories that are gone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::backoff::Backoff;
 use client::ContentSample;
 use model::ProjectEntry;
-use protocol::RepositoryName;
+use protocol::{ProjectName, RepositoryName};
 use storage::audit::{Audit, AuditFilter, AuditOrder, AuditResource};
 use storage::meta::Operation;
 use storage::store::StoreError;
@@ -23,6 +23,9 @@ const RETRIES: Backoff = Backoff::seconds(2, 600);
 /// The most repositories of one cache that were pushed before it became one.
 const MAX_PUSHED: usize = 10_000;
 
+/// The most tags of a repository that are searched for one that this site has recorded.
+const MAX_SEARCHED_TAGS: usize = 100;
+
 /// The times of the reviews.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
@@ -34,7 +37,17 @@ pub(super) struct Schedule {
     configuration: u64,
 }
 
+/// The number of repositories in each public cache that the last review could not settle.
+pub(super) type Unsettled = BTreeMap<ProjectName, usize>;
+
 impl ProxyCache {
+    /// The public caches with repositories that visitors can't pull because nobody could tell whether they are public, and
+    /// the number of those.
+    #[must_use]
+    pub fn unsettled_audiences(&self) -> Vec<(ProjectName, usize)> {
+        self.0.audiences.unsettled.lock().clone().into_iter().collect()
+    }
+
     /// Loads the stored audiences, and settles those that need no request. Call it before the first use.
     pub async fn restore_audiences(&self, audit: &Arc<Audit>) -> Result<(), CacheError> {
         self.0.audiences.audit.get_or_init(|| Arc::clone(audit));
@@ -85,18 +98,22 @@ impl Inner {
         self.reload_audiences().await?;
         let mut outcome = Ok(());
         let mut unreachable = BTreeSet::new();
+        let mut unsettled = Unsettled::new();
         for proxied in self.settle_locally().await? {
-            if !self.is_partly_public(&proxied.scope) || unreachable.contains(&proxied.scope) {
+            if !self.is_partly_public(&proxied.scope) {
                 continue;
             }
-            let cached = self.index().manifests(proxied.whose()).first().map(|(digest, _)| *digest);
-            let sample = cached.map_or(ContentSample::TagList, ContentSample::Manifest);
-            if let Err(error) = self.check_existing(&proxied, sample, None).await {
+            if !unreachable.contains(&proxied.scope) {
+                let cached = self.index().manifests(proxied.whose()).first().map(|(digest, _)| *digest);
+                let sample = cached.map_or(ContentSample::TagList, ContentSample::Manifest);
+                let Err(error) = self.check_existing(&proxied, sample, None).await else { continue };
                 let is_outage = matches!(&error, CacheError::Upstream(error) if error.is_passing());
                 unreachable.extend(is_outage.then_some(proxied.scope));
                 outcome = Err(error);
             }
+            *unsettled.entry(proxied.repository.project()).or_default() += 1;
         }
+        *self.audiences.unsettled.lock() = unsettled;
         outcome
     }
 
@@ -146,19 +163,22 @@ impl Inner {
         Ok(is_cached || self.has_only_pushed_images(proxied)?)
     }
 
-    /// Makes those repositories without a row public that no login can have filled. Returns the others.
+    /// Makes those unsettled repositories public that no login can have filled. Returns the others.
     async fn settle_locally(self: &Arc<Self>) -> Result<Vec<ProxiedRepository>, CacheError> {
         let caches: Vec<_> =
             self.parts.model.read(|snapshot| snapshot.projects().filter(|it| it.proxied.is_some()).cloned().collect());
         let is_alone = self.parts.fetch.site().records().present().keys().len() <= 1;
         let mut unsettled = Vec::new();
         for project in caches {
-            let unknown = self.repositories_without_row(&project).await?;
+            let unknown = self.unsettled_repositories(&project).await?;
             let Some(first) = unknown.first() else { continue };
-            // In a mesh, the login of another site may have fetched the content.
-            let is_all_public = is_alone && !self.may_have_had_login(first).await;
+            let has_had_login = self.may_have_had_login(first).await;
             for proxied in unknown {
-                if is_all_public || self.has_only_pushed_images(&proxied)? || is_alone && self.is_all_filled(&proxied) {
+                // In a mesh, the login of another site may have fetched the content.
+                let is_public = self.has_only_pushed_images(&proxied)?
+                    || !has_had_login && (is_alone || self.has_asked_upstream_itself(&proxied)?)
+                    || is_alone && self.is_all_filled(&proxied);
+                if is_public && self.access(&proxied)?.is_none() {
                     self.change_access(&proxied, |access| access.or(Some(Access::Unconfirmed))).await?;
                 } else {
                     unsettled.push(proxied);
@@ -168,7 +188,7 @@ impl Inner {
         Ok(unsettled)
     }
 
-    async fn repositories_without_row(
+    async fn unsettled_repositories(
         self: &Arc<Self>,
         project: &ProjectEntry,
     ) -> Result<Vec<ProxiedRepository>, CacheError> {
@@ -179,12 +199,29 @@ impl Inner {
         let mut unknown = Vec::new();
         for name in names {
             let Some(proxied) = cache.proxied(&name).filter(|it| !self.is_found_public(it)) else { continue };
-            if self.access(&proxied)?.is_none() && self.has_content(&proxied)? {
+            if matches!(self.access(&proxied)?, None | Some(Access::Unchecked { .. })) && self.has_content(&proxied)? {
                 unknown.push(proxied);
             }
             tokio::task::coop::consume_budget().await;
         }
         Ok(unknown)
+    }
+
+    /// Whether this site has got a tag of a repository from its only upstream. It records such tags, and none that another
+    /// site has passed on.
+    fn has_asked_upstream_itself(&self, proxied: &ProxiedRepository) -> Result<bool, CacheError> {
+        if proxied.upstreams.len() != 1 {
+            return Ok(false);
+        }
+        let meta = self.parts.store.meta();
+        let tags = self.index().tags(proxied.whose(), "", MAX_SEARCHED_TAGS);
+        for tag in tags {
+            let heads = meta.heads(&Self::topic(proxied, &proxied.repository, &tag)).map_err(StoreError::from)?;
+            if heads.iter().any(|head| head.record.author() == meta.author()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether an administrator has put all images of a repository into the cache.

@@ -12,6 +12,7 @@ use super::*;
 use crate::tests::{Hub, described, known, tag};
 
 /// A public cache with a login. Without the login, manifests get the status in the returned cell, and tags are listed.
+/// 418 stands for a failure that is not retried, since the clock of the test stands still.
 async fn cache_with_login(status: u16) -> (Hub, Arc<AtomicU16>) {
     let anonymous = Arc::new(AtomicU16::new(status));
     let current = Arc::clone(&anonymous);
@@ -22,7 +23,7 @@ async fn cache_with_login(status: u16) -> (Hub, Arc<AtomicU16>) {
         let status = if has_login { 200 } else { current.load(Ordering::Relaxed) };
         match status {
             _ if needs_challenge || status == 401 => answer(401, &[("www-authenticate", "Basic realm=\"r\"")], ""),
-            _ if asked.is("/tags/list") && status != 503 => answer(200, &[], r#"{"tags":["v1"]}"#),
+            _ if asked.is("/tags/list") => answer(200, &[], r#"{"tags":["v1"]}"#),
             200 if asked.is("HEAD ") => vec![Act::Say(described())],
             200 => index(MANIFEST),
             _ => answer(status, &[("docker-distribution-api-version", "registry/2.0"), ("retry-after", "600")], ""),
@@ -56,11 +57,20 @@ async fn a_pull_with_the_login_opens_a_repository_only_if_the_image_needs_none()
 }
 
 #[tokio::test]
-async fn a_repository_is_for_members_while_the_upstream_gives_no_answer() {
-    let (hub, _) = cache_with_login(503).await;
+async fn a_new_repository_is_for_members_while_its_check_fails() {
+    let (hub, _) = cache_with_login(418).await;
     hub.pull().await.unwrap();
-    assert_eq!(hub.mirror.0.access(&hub.place).unwrap(), None);
-    assert!(hub.mirror.is_for_members(&hub.place));
+    assert_eq!(hub.mirror.0.access(&hub.place).unwrap(), Some(Access::Unchecked { witness: known() }));
+}
+
+#[tokio::test]
+async fn a_public_repository_takes_no_manifest_whose_check_fails() {
+    let (hub, anonymous) = cache_with_login(200).await;
+    assert!(visit(&hub).await);
+    anonymous.store(418, Ordering::Relaxed);
+    assert!(matches!(hub.pull().await, Err(CacheError::Upstream(_))));
+    assert!(hub.mirror.is_found_public(&hub.place));
+    assert!(hub.mirror.0.local(&hub.place, &known()).await.unwrap().is_none());
 }
 
 #[tokio::test]

@@ -137,6 +137,9 @@ impl Admin {
                 local.extend(work::upstream(&upstream.name, &statistics, error.as_ref(), is_bridged));
             }
         }
+        for (project, count) in self.cache.unsettled_audiences() {
+            local.push(work::unsettled_audiences(project.as_str(), count));
+        }
         local.extend(self.model.read(|snapshot| {
             let behind = snapshot.projects().filter(|it| !status.catching_up && snapshot.is_behind(it));
             Vec::from_iter(behind.map(|project| here::behind(site, project.name.as_str())))

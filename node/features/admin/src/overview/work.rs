@@ -85,6 +85,17 @@ pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp)
     failed.collect()
 }
 
+/// The problem of a public cache that could not find out whether some of its repositories are public.
+pub(super) fn unsettled_audiences(project: &str, count: usize) -> Problem {
+    let repositories = counted(count, "cached repository", "cached repositories");
+    let summary = format!("Only members can pull {repositories} of the public cache {project}.");
+    let advice = "This ends when the site reaches the upstream, or an upgraded site that fetches for it. A site without a \
+                  connection needs a new bundle with these images.";
+    Problem::new(Kind::UpstreamUnhealthy, Warning, summary, advice)
+        .keyed(format!("audience/{project}"))
+        .because(["this site does not know whether the upstream gives them without a login"])
+}
+
 /// `error` is that of the last request. With `is_bridged`, another site fetches in place of this one.
 pub(super) fn upstream(
     name: &str,

@@ -1,6 +1,7 @@
 //! Maps the name that a pod has to the repository that serves it here.
 
 use std::fmt;
+use std::time::Duration;
 
 use api_types::in_use::ImageSetReq;
 use auth::PrincipalKind;
@@ -8,7 +9,7 @@ use auth::policy::{AccessTarget, PULL, rights};
 use base::config::Config;
 use model::ImageName;
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use crate::Placement;
 
@@ -61,7 +62,53 @@ pub(super) fn own_hosts(config: &Config) -> Vec<String> {
     exact.map(str::to_owned).chain(with_port).collect()
 }
 
+/// The wait of a review for an upstream's word on whether a repository is public. The request goes on after that.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl Placement {
+    /// Has the public caches that could serve a name find out whether it is public, if the reporter is no member there.
+    /// Returns the reason if one can't. `is_patient` turns false once an upstream is slow, so that only one name waits.
+    pub(super) async fn check_as_visitor(
+        &self,
+        ValidName { host, path, version }: &ValidName,
+        report: &ImageSetReq,
+        reporter: PrincipalKind,
+        is_patient: &mut bool,
+    ) -> Result<(), String> {
+        let names = if self.is_own_host(host, report) {
+            vec![path.clone()]
+        } else {
+            self.registry.proxy_projects_for(host).iter().map(|cache| format!("{}/{path}", cache.project)).collect()
+        };
+        let may_pull = |name: &RepositoryName| {
+            let on = AccessTarget::Repository(name);
+            self.model.read(|snapshot| rights::because_of_any_name(snapshot, reporter, PULL, on).is_some())
+        };
+        let names: Vec<RepositoryName> = names.iter().filter_map(|name| name.parse().ok()).collect();
+        if names.iter().any(may_pull) {
+            return Ok(());
+        }
+        let public = names.iter().find(|name| self.model.read(|snapshot| rights::is_in_public_cache(snapshot, name)));
+        let Some(proxied) = public.and_then(|name| self.cache.proxied(name)) else { return Ok(()) };
+        let reference = match version {
+            Version::Tag(tag) => Reference::Tag(tag.clone()),
+            Version::Digest(digest) => Reference::Digest(*digest),
+        };
+        // A kept image is fetched also into a project that serves only prefetched ones.
+        let proxied = proxied.prefetching();
+        let check = self.cache.check_for_visitor(&proxied, reference.into(), false);
+        let checked = if *is_patient { self.clock.within(CHECK_TIMEOUT, check).await } else { None };
+        *is_patient = checked.is_some();
+        match checked {
+            Some(checked) => checked.map_err(|error| error.summary()),
+            None => Err("the upstream has not told yet whether this image is public".into()),
+        }
+    }
+
+    fn is_own_host(&self, host: &str, report: &ImageSetReq) -> bool {
+        self.in_use.own_hosts.iter().chain(&report.hosts).any(|own| own.eq_ignore_ascii_case(host))
+    }
+
     /// Finds the repository and the version that serve a name, or else gives the reason. A repository that the reporter may
     /// not pull from looks absent.
     pub(super) fn repository_of(
@@ -72,17 +119,14 @@ impl Placement {
     ) -> Result<(ScopeId, RepositoryName, Version), String> {
         let find = |name: &str| {
             let name: RepositoryName = name.parse().ok()?;
-            // A public cache learns from the first download whether a repository is public.
-            let is_new_to_cache = || self.cache.proxied(&name).is_some_and(|it| !self.cache.is_for_members(&it));
             let scope = self.model.read(|snapshot| {
-                let may_pull = rights::because_of_any_name(snapshot, reporter, PULL, AccessTarget::Repository(&name));
-                let may_keep = may_pull.is_some() || rights::is_in_public_cache(snapshot, &name) && is_new_to_cache();
-                Some(snapshot.project(&name.project()).filter(|_| may_keep)?.scope)
+                rights::because_of_any_name(snapshot, reporter, PULL, AccessTarget::Repository(&name))?;
+                Some(snapshot.project(&name.project())?.scope)
             })?;
             Some((scope, self.gates.recorded_name(&name)))
         };
         let limit = if reporter == PrincipalKind::Operator { "" } else { " that the reporter may pull from" };
-        if self.in_use.own_hosts.iter().chain(&report.hosts).any(|own| own.eq_ignore_ascii_case(host)) {
+        if self.is_own_host(host, report) {
             let (scope, repository) = find(path).ok_or_else(|| format!("this site has no such project{limit}"))?;
             return Ok((scope, repository, version.clone()));
         }

@@ -100,23 +100,25 @@ impl Placement {
         let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
         let before = set.stored.last_pulled.clone();
         set.stored.last_pulled.retain(|full, _| named.get(full).is_some_and(|(_, running)| running.is_empty()));
+        let mut is_patient = true;
         for (full, (image, running)) in named {
-            let (repository, (state, reason, warning)) = match self.target_of(&image, &set.stored) {
-                Ok(target) => {
-                    let outcome = self.review_image((&full, &target), running, &mut set, &mut in_use).await;
-                    (Some(target.repository.to_string()), outcome)
-                }
-                Err(reason) => {
-                    // The image still runs when its alias or the reporter's right has gone.
-                    let path = model::ImageName::split(&image).repository;
-                    let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
-                    in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
-                    let used = set.used.entry(None).or_default();
-                    used.has_unknown |= running.is_empty();
-                    used.manifests.extend(running);
-                    (None, (InUseState::Unavailable, Some(reason), None))
-                }
-            };
+            let (repository, (state, reason, warning)) =
+                match self.target_of(&image, &set.stored, &mut is_patient).await {
+                    Ok(target) => {
+                        let outcome = self.review_image((&full, &target), running, &mut set, &mut in_use).await;
+                        (Some(target.repository.to_string()), outcome)
+                    }
+                    Err(reason) => {
+                        // The image still runs when its alias or the reporter's right has gone.
+                        let path = model::ImageName::split(&image).repository;
+                        let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
+                        in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
+                        let used = set.used.entry(None).or_default();
+                        used.has_unknown |= running.is_empty();
+                        used.manifests.extend(running);
+                        (None, (InUseState::Unavailable, Some(reason), None))
+                    }
+                };
             set.images.insert(full, ImageInUse { image, repository, state, reason, warning });
             tokio::task::coop::consume_budget().await;
         }
@@ -127,11 +129,12 @@ impl Placement {
         set
     }
 
-    fn target_of(&self, image: &str, set: &StoredSet) -> Result<Target, String> {
+    async fn target_of(&self, image: &str, set: &StoredSet, is_patient: &mut bool) -> Result<Target, String> {
         if set.robot.is_some_and(|id| self.model.read(|snapshot| snapshot.robot_by_id(id).is_none())) {
             return Err("the robot that reported this set was deleted: delete the set, or report it again".into());
         }
         let name = ValidName::parse(image).ok_or("this is not a valid name of an image")?;
+        self.check_as_visitor(&name, &set.report, set.rights(), is_patient).await?;
         let (scope, repository, version) = self.repository_of(&name, &set.report, set.rights())?;
         let platforms = set.report.platforms.iter().cloned().collect();
         Ok(Target { scope, repository, version, platforms })
