@@ -1,9 +1,9 @@
-# An installation by the chart of 0.3.0 is upgraded with its values and its volume, and then restored from a back-up.
+# An installation by the chart of 0.6.0 is upgraded with its values and its volume, and then restored from a back-up.
 source "$REPO/tests/cluster/lib.sh"
 
 mkdir released
-git -C "$REPO" archive c0f6d8bd deploy/chart | tar -xC released
-PORTOLAN=${PORTOLAN_PREVIOUS:-$PORTOLAN} cluster image $UP/portolan:0.3.0
+git -C "$REPO" archive aea93ae1 deploy/chart | tar -xC released
+PORTOLAN=${PORTOLAN_PREVIOUS:-$PORTOLAN} cluster image $UP/portolan:0.6.0
 kubectl create secret generic portolan-admin --from-literal=password=Cluster-test-1
 cat >values.yaml <<END
 image: {repository: $UP/portolan}
@@ -14,6 +14,7 @@ END
 helm install portolan released/deploy/chart -f values.yaml --wait
 log_in
 image=$(push site "$OWN/library/app:$TAG")
+projects=$(portolan project list -o json | jq -r '.[].name')
 
 kubectl patch serviceaccount default -p '{"imagePullSecrets": [{"name": "inherited"}]}'
 printed image.tag
@@ -21,8 +22,8 @@ same "$(kubectl get serviceaccount portolan{,-containerd} -o jsonpath='{..imageP
 kubectl patch serviceaccount default -p '{"imagePullSecrets": null}'
 eventually answers
 crane pull "$image" image.tar
-same "$(portolan project list -o json | jq -r '.[].name')" library
-shown 'the released installation is upgraded, keeps its image, and gets no public cache'
+same "$(portolan project list -o json | jq -r '.[].name')" "$projects"
+shown 'the released installation is upgraded, and keeps its image and its projects'
 
 printed '>node.backup'
 block 'kind: Pod' | sed "s/:VERSION/:$VERSION/" >restore.yaml
