@@ -496,8 +496,8 @@ fn tags_of_a_project_with_a_home_are_committed_there() {
     let sites = said(&first, &["mesh", "sites"]);
     let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].clone();
     let home = format!("tag_home={}", main.as_str().unwrap());
-    assert!(first.cli(&["project", "set", "team", &home]).succeeded());
-    assert!(!first.cli(&["project", "set", "team", "tag_home=nowhere"]).succeeded());
+    assert!(first.cli(&["project", "edit", "team", "--set", &home]).succeeded());
+    assert!(!first.cli(&["project", "edit", "team", "--set", "tag_home=nowhere"]).succeeded());
     let ann = second.web().signed_in("ann", PILOT);
     let knows_home = || (ann.get("/api/v2.0/projects/team").json()["metadata"]["tag_home"] == main).then_some(());
     wait::until("the home at the other site", SOON, knows_home);
@@ -528,9 +528,9 @@ fn tags_of_a_project_with_a_home_are_committed_there() {
 fn one_waits_until_enough_sites_hold_an_image() {
     let first = TestNode::with(setup(None));
     push::image(&first.admin(), "library/app", "1", "app");
-    let one = first.cli(&["wait", "library/app:1", "--sites", "1"]);
+    let one = first.cli(&["artifact", "wait", "library/app:1", "--sites", "1"]);
     assert!(one.succeeded(), "{one:?}");
-    let nine = first.cli(&["wait", "library/app:1", "--sites", "9", "--timeout", "1s"]);
+    let nine = first.cli(&["artifact", "wait", "library/app:1", "--sites", "9", "--timeout", "1s"]);
     assert!(nine.everything().contains("1 of 9 sites store"), "{nine:?}");
     assert!(!nine.succeeded());
 }

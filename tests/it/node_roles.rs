@@ -107,7 +107,7 @@ fn pulls_stay_at_the_follower_and_are_counted(follower: &TestNode) {
 
     said(
         follower,
-        &["project", "gate", "private", "create", "scanned", "--severity", "high", "--wait", "0", "--mode", "warn"],
+        &["gate", "create", "scanned", "--project", "private", "--severity", "high", "--wait", "0", "--mode", "warn"],
     );
     let before = forwarded(follower);
     assert_ne!(admin.get("/v2/private/app/manifests/1").expect(200).header("warning"), "");

@@ -136,7 +136,7 @@ fn deleted_images_come_back_until_one_request_deletes_them(store: &ObjectStore) 
         });
     };
     delete();
-    said(&node, &["undelete", "library/app:1"]);
+    said(&node, &["recycle-bin", "restore", "library/app:1"]);
     assert_eq!(web.get(&path(&image.layers[0])).expect(200).body, image.layers[0]);
     delete();
     store.proxy.requests();

@@ -359,7 +359,7 @@ fn only_the_sites_that_a_gate_names_scan_and_they_replace_the_verdicts_of_others
     with_database(&hub);
     scanning::push(&hub, "clean", "library/app:1");
     assert_ne!(said(&hub, &["scan", "library/app:1", "--wait"])[0]["verdict"]["site"], "lab");
-    let gate = "project gate library create strict --mode warn --severity critical --scanned-at lab";
+    let gate = "gate create strict --project library --mode warn --severity critical --scanned-at lab";
     said(&hub, &gate.split(' ').collect::<Vec<_>>());
     until_scan(&hub, "library/app:1", |scan| scan["verdict"]["site"] == "lab");
     assert!(hub.cli(&["scan", "library/app:1"]).expect_failure().contains("count only verdicts from lab"));

@@ -41,14 +41,14 @@ fn rules_are_created_and_switched_alike_and_their_project_shows_them() {
     assert_eq!(run(&node, "project show library").stdout().matches("\n  one ").count(), 5);
 
     says(&node, "gate enable one --project library --dry-run", "would be refused");
-    assert_eq!(json(&node, "project gate library show one")["mode"], "off");
+    assert_eq!(json(&node, "gate show one --project library")["mode"], "off");
     says(&node, "retention run --project library --dry-run", "would delete");
     assert_eq!(json(&node, "retention runs --project library"), serde_json::json!([]));
     says(&node, "replication policy run one --project library --dry-run", "dry run");
     says(&node, "retention schedule daily --project library", "daily");
 
     says(&node, "replication rule create two --to partner --rate 2MiB/s --disabled", "rate 2MiB/s; enabled no");
-    assert_eq!(json(&node, "replication show two")["speed"], 2048);
+    assert_eq!(json(&node, "replication rule show two")["speed"], 2048);
 }
 
 #[test]

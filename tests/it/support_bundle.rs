@@ -102,7 +102,7 @@ fn enter_secrets(node: &TestNode, dead: &str) -> Vec<String> {
     for (path, item) in items {
         admin.post_json(&format!("/api/v2.0/{path}"), &item).expect(201);
     }
-    said(node, &["replication", "create", "copy", "--to", "outside"]);
+    said(node, &["replication", "rule", "create", "copy", "--to", "outside"]);
     push::image(&admin, "library/app", "1", "app");
     node.cli(&["prefetch", "cache/library/app:1"]).expect_failure();
     let password = node.data().join("../password").display().to_string();

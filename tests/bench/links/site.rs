@@ -180,7 +180,18 @@ impl Site {
 
     /// Creates an eager policy that replicates the matching repositories of `library` to all shops.
     pub(super) fn replicate(&self, repositories: &str) {
-        self.command(&["project", "policy", "library", "create", "all", "--to", "shop*", "--repository", repositories]);
+        self.command(&[
+            "replication",
+            "policy",
+            "create",
+            "all",
+            "--project",
+            "library",
+            "--to",
+            "shop*",
+            "--repository",
+            repositories,
+        ]);
     }
 
     /// The number of images that it holds for policies.

@@ -99,7 +99,7 @@ impl Cache {
         admin.post_json("/api/v2.0/registries", &registry).expect(201);
         let project = json!({ "project_name": "hub", "registries": ["far"], "metadata": { "public": "true" } });
         admin.post_json("/api/v2.0/projects", &project).expect(201);
-        node.cli(&["project", "set", "hub", "proxy_cache_freshness=ttl=1h"]).expect_success();
+        node.cli(&["project", "edit", "hub", "--set", "proxy_cache_freshness=ttl=1h"]).expect_success();
         push::project(&admin, OWN, true);
         let addr = node.registry().host.parse().expect("an address");
         Self { addr, pid: node.id(), runs: Runs::Portolan(Box::new(node)), _home: home }

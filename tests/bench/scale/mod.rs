@@ -82,7 +82,7 @@ fn fill_all(ground: &Ground, plan: &Plan) -> io::Result<[usize; 3]> {
         let (start, node) = (now(), Node::start(ground, &stage(manifests), &[], plan.seconds)?);
         for project in fill::projects() {
             node.command(&format!("project create {project} --public"))?;
-            node.command(&format!("project retention {project} create last --newest 10"))?;
+            node.command(&format!("retention create last --project {project} --newest 10"))?;
         }
         let data = node.server.data.clone();
         drop(node);

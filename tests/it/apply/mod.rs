@@ -68,7 +68,7 @@ fn an_export_of_every_kind_builds_the_same_in_an_empty_mesh() {
     let secret = write(&first, "secret", "Bearer-4711");
     for line in [
         "upstream edit plain --login me --secret-file",
-        "project webhook shop edit plain --auth-header-file",
+        "webhook edit plain --project shop --auth-header-file",
         "identity provider edit plain --client-secret-file",
     ] {
         cli(&first, &format!("{line} {secret}")).expect_success();
@@ -153,10 +153,11 @@ fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
     apply(&node, file, "--strict --yes").expect_success();
     let before = export(&node);
     for line in [
-        "project policy shop edit p --disabled --newest 3 --schedule @daily",
-        "project set shop auto_scan=true public=true",
-        "project quota set shop 1GiB",
-        "project label shop create stray",
+        "replication policy edit p --project shop --newest 3 --schedule @daily",
+        "replication policy disable p --project shop",
+        "project edit shop --set auto_scan=true --set public=true",
+        "project edit shop --quota 1GiB",
+        "label create stray --project shop",
         "settings set session_timeout=5",
     ] {
         cli(&node, line).expect_success();
@@ -174,8 +175,8 @@ fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
     apply(&node, file, "--strict --yes").expect_success();
     assert_eq!(export(&node), before);
 
-    for line in ["retention shop edit r --disabled", "retention shop create all", "immutable shop create all"] {
-        cli(&node, &format!("project {line}")).expect_success();
+    for line in ["retention disable r", "retention create all", "immutable create all"] {
+        cli(&node, &format!("{line} --project shop")).expect_success();
     }
     let kept = apply(&node, file, CHECK);
     assert_eq!(
@@ -226,7 +227,7 @@ fn a_caller_neither_loses_nor_gains_rights() {
         bob.post_json("/api/v2.0/mesh/dry-runs/requests", &request).status
     };
     assert_eq!((status(2), status(19)), (412, 200), "the oldest makes room");
-    cli(&node, "project set library public=false").expect_success();
+    cli(&node, "project edit library --set public=false").expect_success();
     assert_eq!(status(19), 412, "the copy shows a project that is private now");
     bob.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": 19 })).expect(200);
     cli(&node, "project create later").expect_success();

@@ -44,8 +44,8 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     assert!(Client::new(&node, "kim", "lee-password").may_push());
     assert!(!Client::new(&node, "lee", "newcomer-password").may_push());
     run(&node, "project create shop");
-    assert!(refused(&node, "project member add shop lee --role guest").1.contains("kim@corp"));
-    run(&node, "project member add shop kim@corp --role guest");
+    assert!(refused(&node, "member add lee --project shop --role guest").1.contains("kim@corp"));
+    run(&node, "member add kim@corp --project shop --role guest");
     assert!(refused(&node, "user create kim --email kim@other.example --generate").1.contains("already exists"));
 
     // Nobody else can take a name that refers to a user of a source.
@@ -58,11 +58,11 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
 
     let client = Client::new(&node, "ada", ADA);
     assert!(refused(&node, "identity directory delete corp --yes").1.contains("portolan identity link"));
-    run(&node, "identity directory edit corp --disabled");
+    run(&node, "identity directory disable corp");
     assert!(!client.is_logged_in() && account(&node, "ada", ADA).is_none());
-    run(&node, "identity directory edit corp --disabled false");
+    run(&node, "identity directory enable corp");
     assert!(!client.is_logged_in() && logs_in(&node, "ada", ADA) == "ada");
-    run(&node, "identity directory edit corp --disabled");
+    run(&node, "identity directory disable corp");
     run(&node, "identity directory delete corp --yes");
     connect(&node, "corp", &ldap, "");
     assert_eq!(account(&node, "ada", ADA), None, "a new source of the same name inherits nobody");
@@ -95,7 +95,7 @@ fn accounts_and_groups_move_between_sources_with_their_roles() {
 
     run(&node, "project create vault");
     run(&node, "group create crew");
-    run(&node, "project member add vault crew --group --role guest");
+    run(&node, "member add crew --project vault --group --role guest");
     assert_eq!(refused(&node, "why denied vault/app --as ann").0, 4);
     assert_eq!(run(&node, "identity link-group crew --to corp --source-group staff")["source_group"], group("staff"));
     run(&node, "why denied vault/app --as ann");

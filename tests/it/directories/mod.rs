@@ -58,7 +58,7 @@ fn connect(node: &TestNode, name: &str, ldap: &Slapd, flags: &str) {
 fn map(node: &TestNode, group: &str, project: &str, role: &str) {
     run(node, &format!("project create {project}"));
     run(node, &format!("group create {group} --source ldap/corp"));
-    run(node, &format!("project member add {project} {group} --group --role {role}"));
+    run(node, &format!("member add {group} --project {project} --group --role {role}"));
 }
 
 /// The account that a name and a password log in to.

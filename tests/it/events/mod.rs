@@ -58,7 +58,7 @@ fn pushed_tags(deliveries: &[Delivery]) -> Vec<&str> {
 
 /// Creates a webhook for pushes.
 fn create(node: &TestNode, project: &str, name: &str, more: &[&str]) {
-    node.cli(&[&["project", "webhook", project, "create", name, "--event", "push"], more].concat()).expect_success();
+    node.cli(&[&["webhook", "create", name, "--project", project, "--event", "push"], more].concat()).expect_success();
 }
 
 fn file(node: &TestNode, name: &str, text: &str) -> String {
@@ -94,7 +94,7 @@ fn events_wait_for_their_receiver_across_a_crash() {
     assert_eq!(events[0]["id"], id(&taken[0]));
     let rest = node.cli(&["events", "--since", events[1]["cursor"].as_str().unwrap()]).expect_success().stdout();
     assert!(rest.lines().count() == 1 && rest.contains("library/app:3"), "{rest}");
-    let log = node.cli(&["project", "webhook", "library", "log", "ci"]).expect_success().stdout();
+    let log = node.cli(&["webhook", "log", "ci", "--project", "library"]).expect_success().stdout();
     assert!(log.contains("library/app:2") && log.contains("Success"), "{log}");
 }
 
@@ -113,9 +113,9 @@ fn a_push_at_a_shop_that_was_cut_off_is_sent_once_by_the_site_with_the_secret() 
     create(&hub, "vault", "private", &["--url", &central.url]);
     create(&hub, "library", "central", &["--url", &central.url, "--auth-header-file", &file(&hub, "h", "Bearer hq")]);
     create(&hub, "library", "each", &["--url", &each.url, "--sent-by", "*"]);
-    let foreign = hub.cli(&["project", "webhook", "vault", "edit", "private", "--sent-by", "shop"]).expect_failure();
+    let foreign = hub.cli(&["webhook", "edit", "private", "--project", "vault", "--sent-by", "shop"]).expect_failure();
     assert!(foreign.contains("holds this project"), "{foreign}");
-    let listed = || said(&shop, &["project", "webhook", "library", "list"]);
+    let listed = || said(&shop, &["webhook", "list", "--project", "library"]);
     wait::until("the webhooks at the shop", SOON, || (listed().as_array().unwrap().len() == 2).then_some(()));
     assert_eq!([&listed()[0]["delivery"]["state"], &listed()[0]["auth_header"]], [&json!("elsewhere"), &Value::Null]);
     assert!(!has_project(&shop, "vault"));
@@ -144,7 +144,7 @@ fn webhooks_come_by_apply_and_by_import_which_sends_no_event() {
     let webhook = format!("{{ name: chat, url: '{}', format: Slack, event_types: [scan-failed, push] }}", receiver.url);
     let wanted = file(&far, "wanted.yaml", &format!("projects: [{{ name: shop, webhooks: [{webhook}] }}]"));
     far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success();
-    let shown = || said(&far, &["project", "webhook", "shop", "show", "chat"])["update_time"].take();
+    let shown = || said(&far, &["webhook", "show", "chat", "--project", "shop"])["update_time"].take();
     let (before, again) = (shown(), far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success().everything());
     assert!(before == shown() && again.contains("No changes."), "{again}");
     push::image(&far.admin(), "shop/app", "old", "old");
@@ -164,7 +164,7 @@ fn events_name_the_public_host_and_without_one_a_new_webhook_warns() {
     let receiver = Receiver::for_node(&node);
     let warns = |node: &TestNode, name: &str| {
         let created =
-            node.cli(&["project", "webhook", "library", "create", name, "--event", "push", "--url", &receiver.url]);
+            node.cli(&["webhook", "create", name, "--project", "library", "--event", "push", "--url", &receiver.url]);
         created.expect_success().everything().contains("http.public_url")
     };
     assert!(warns(&node, "first"));
@@ -172,7 +172,7 @@ fn events_name_the_public_host_and_without_one_a_new_webhook_warns() {
     node.setup_mut().environment.push(("PORTOLAN__HTTP__PUBLIC_URL".into(), "http://registry.example.org".into()));
     node.restart();
     assert!(!warns(&node, "second"));
-    node.cli(&["project", "webhook", "library", "test", "first"]).expect_success();
+    node.cli(&["webhook", "test", "first", "--project", "library"]).expect_success();
     let event = receiver.until(200, 1).remove(0).body;
     assert_eq!(event["event_data"]["resources"][0]["resource_url"], "registry.example.org/library/webhook-test:test");
 }

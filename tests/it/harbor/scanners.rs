@@ -55,7 +55,9 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
     node.cli(&["scanner", "create", "lookout", "--url", &url, "--auth", "Bearer", "--credential-file", &secret])
         .expect_success();
     node.cli(&["scanner", "ping", "lookout"]).expect_success();
-    assert!(node.cli(&["findings", "shop/till:1"]).expect_failure().contains("has not been scanned"));
+    assert!(
+        node.cli(&["artifact", "vulnerabilities", "shop/till:1"]).expect_failure().contains("has not been scanned")
+    );
     api(&admin, "PUT", "/configurations", &json!({"scanner_skip_update_pulltime": true})).expect(200);
     // Nobody else can pull the image now.
     api(&admin, "PUT", "/projects/shop", &json!({"metadata": {"enable_content_trust_cosign": "true"}})).expect(200);
@@ -98,7 +100,7 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
         (&["--cve", "CVE-2023-2650"], true),
         (&["shop/till:1", "--severity", "critical"], false),
     ] {
-        let shown = node.cli(&[&["findings"], arguments].concat()).expect_success().stdout();
+        let shown = node.cli(&[&["artifact", "vulnerabilities"], arguments].concat()).expect_success().stdout();
         assert_eq!(shown.contains("CVE-2023-2650") && shown.contains("3.0.9"), is_found, "{arguments:?}: {shown}");
     }
 
@@ -192,7 +194,7 @@ fn findings_of_another_site_are_searched_until_that_site_is_revoked() {
         succeeds(&["scanner", "edit", "lookout", "--credential-file", &secret.display().to_string()])
     });
     assert_eq!(read(&admin, "/security/vul"), json!([]));
-    let before = hub.cli(&["findings", "shop/till:1"]).expect_failure();
+    let before = hub.cli(&["artifact", "vulnerabilities", "shop/till:1"]).expect_failure();
     assert!(before.contains("has not been scanned"), "{before}");
 
     let since = RealClock::new().now().0.to_string();

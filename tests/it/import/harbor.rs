@@ -109,8 +109,8 @@ fn the_newest_images_are_still_the_newest() {
     let (exit, done) = import(&near, &["harbor", &url, "--login", ADMIN, "--secret-file", &password]);
     assert_eq!(exit, Some(0), "{done}");
 
-    near.cli(&["project", "retention", "library", "create", "last", "--newest", "3"]).expect_success();
-    let evaluated = near.cli(&["project", "retention", "library", "dry-run"]).expect_success().stdout();
+    near.cli(&["retention", "create", "last", "--project", "library", "--newest", "3"]).expect_success();
+    let evaluated = near.cli(&["retention", "run", "--project", "library", "--dry-run"]).expect_success().stdout();
     let kept = evaluated.lines().filter(|line| line.ends_with("rule last"));
     let kept: Vec<_> = kept.filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(kept, ["app:build-12", "app:build-11", "app:build-10"], "{evaluated}");

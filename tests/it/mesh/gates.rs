@@ -56,8 +56,8 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     scanning::with_database(&hq);
     let cosign = Cosign::at(&ci.registry());
     cosign.login(ADMIN, PASSWORD);
-    said(&hq, &["trust", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
-    let gate = |arguments: &[&str]| said(&hq, &[&["project", "gate", "library"], arguments].concat());
+    said(&hq, &["signer", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
+    let gate = |arguments: &[&str]| said(&hq, &[&["gate"], arguments, &["--project", "library"]].concat());
     gate(&[
         "create",
         "release",
@@ -92,16 +92,19 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     let bad_blobs = pull(&shop, "bad");
     until(&shop, "unsigned", 200, "not signed by ci");
     let refused: Vec<Value> = wait::until("a dry run without missing scans", SOON, || {
-        let images = gate(&["--dry-run", "--here"])["images"].as_array()?.clone();
+        let images = gate(&["enable", "--dry-run", "--here"])["images"].as_array()?.clone();
         (images.len() == 2).then(|| images.iter().map(|image| image["digest"].clone()).collect())
     });
     assert_eq!(refused, [bad.as_str(), &unsigned]);
 
     // A tag pushed at one site waits for a scan at another, and for its signature.
-    gate(&["edit", "release", "--mode", "enforce", "--hold"]);
+    gate(&["edit", "release", "--mode", "enforce", "--pending-tags"]);
     until(&ci, "unsigned", 403, "not signed by ci");
     let next = scanning::push(&ci, "debian", "library/app:next");
-    assert_eq!((said(&ci, &["held", "library"])[0]["digest"].as_str(), ask(&ci, "next").status), (Some(&*next), 404));
+    assert_eq!(
+        (said(&ci, &["tag", "pending", "--project", "library"])[0]["digest"].as_str(), ask(&ci, "next").status),
+        (Some(&*next), 404)
+    );
     ci.kill9();
     ci.restart();
     cosign.sign(&format!("library/app@{next}"), Attachment::Referrer);
@@ -124,7 +127,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     gate(&["edit", "release", "--scanned-at", ""]);
     until(&shop, "old", 200, "");
 
-    said(&hq, &["deny", "library/app:next", "--reason", "A miner"]);
+    said(&hq, &["artifact", "block", "library/app:next", "--reason", "A miner"]);
     until(&shop, "next", 403, "A miner");
 
     hq.stop();
@@ -163,7 +166,7 @@ fn signatures_reach_a_site_before_their_image_is_pulled_there() {
             found["layers"][0]["digest"].as_str().unwrap().to_owned()
         });
     // The signatures are older than the trust in their key.
-    said(&hq, &["trust", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
+    said(&hq, &["signer", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
     for envelope in &envelopes {
         let file = shop.data().join("blobs/sha256").join(&envelope[7..9]);
         let is_stored =

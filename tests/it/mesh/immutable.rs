@@ -13,11 +13,11 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
     let first = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
     let password = ask(&first, "user create boss --generate")["password"].as_str().unwrap().to_owned();
-    ask(&first, "project member add library boss --role projectAdmin");
+    ask(&first, "member add boss --project library --role projectAdmin");
     let (release, other) = (put(&first, "library/app:v1", "release"), put(&first, "library/app:dev", "other"));
     put(&first, "library/app:a-first", "deleted before v1 if the repository went in steps");
     let source = put(&first, "library/source:v1", "source");
-    ask(&first, "project immutable library create releases --repository app --except-tag dev --except-tag a-*");
+    ask(&first, "immutable create releases --project library --repository app --except-tag dev --except-tag a-*");
     agree(&first, &shop);
 
     let api = "/api/v2.0/projects/library/repositories/app";
@@ -70,7 +70,7 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
     // A gate does not hold such a push for later.
     hold_tags(&first, "app");
     push::manifest(&web, APP, "v1", &other.manifest).expect(412);
-    ask(&first, "project immutable library edit releases --disabled");
+    ask(&first, "immutable disable releases --project library");
     web.send("DELETE", &format!("/v2/{APP}/manifests/v1"), &[], b"").expect(202);
     pulls(&first, "library/source:v1", &source);
 }
@@ -86,16 +86,16 @@ fn no_command_or_job_moves_an_immutable_tag_or_takes_its_parts() {
     put(&external, "library/app:v1", "outside");
     let url = external.registry().address();
     ask(&node, &format!("upstream create outside --url {url} --private-address"));
-    ask(&node, &format!("replication create pull --from outside --repositories {APP}"));
-    ask(&node, "project immutable library create releases --repository app --tag v*");
+    ask(&node, &format!("replication rule create pull --from outside --repository {APP}"));
+    ask(&node, "immutable create releases --project library --repository app --tag v*");
 
     let (by_rule, settled) = ("immutable by the rule releases", "neither deleted nor in conflict");
     for (line, why) in [
         (format!("import registry {url} --repository {APP}"), by_rule),
-        ("replication run pull --wait".to_owned(), by_rule),
+        ("replication rule run pull --wait".to_owned(), by_rule),
         (format!("artifact copy library/source:v1 {APP}"), by_rule),
         (format!("tag add {APP}:dev v1"), "already exists"),
-        (format!("undelete {APP}:v1"), settled),
+        (format!("recycle-bin restore {APP}:v1"), settled),
         (format!("conflicts resolve {APP}:v1 {}", other.digest), settled),
         ("project delete library --with-content".to_owned(), by_rule),
     ] {
@@ -112,24 +112,26 @@ fn no_command_or_job_moves_an_immutable_tag_or_takes_its_parts() {
     // A push that a gate held before there was a rule is dropped.
     hold_tags(&node, "app");
     put(&node, "library/app:dev", "held");
-    ask(&node, "project immutable library create late --tag dev");
-    ask(&node, "project gate library delete scanned --yes");
-    wait::until("the end of the wait", SOON, || (ask(&node, "held library") == json!([])).then_some(()));
+    ask(&node, "immutable create late --project library --tag dev");
+    ask(&node, "gate delete scanned --project library --yes");
+    wait::until("the end of the wait", SOON, || {
+        (ask(&node, "tag pending --project library") == json!([])).then_some(())
+    });
     pulls(&node, "library/app:dev", &other);
 }
 
 #[test]
 fn two_sites_that_create_an_immutable_tag_apart_agree_and_keep_both_images() {
     let (mut first, mut shop) = two_sites();
-    ask(&first, "project immutable library create releases --tag v*");
-    ask(&first, "project retention library create none --nothing");
+    ask(&first, "immutable create releases --project library --tag v*");
+    ask(&first, "retention create none --project library --nothing");
     let name = "library/app:v1";
     let (earlier, later) = apart(&mut first, |node| put(node, name, "one"), &mut shop, |node| put(node, name, "two"));
-    let preview = ask(&first, "project retention library dry-run");
+    let preview = ask(&first, "retention run --project library --dry-run");
     let verdicts = preview["verdicts"].as_array().unwrap();
     let loser = verdicts.iter().find(|verdict| verdict["digest"] == earlier.digest.as_str()).unwrap();
     assert_eq!(loser["reason"], "a tag in conflict names it");
-    first.cli(&["project", "retention", "library", "run", "--yes"]);
+    first.cli(&["retention", "run", "--project", "library", "--yes"]);
     for node in [&first, &shop] {
         pulls(node, name, &later);
         pulls(node, &format!("{APP}@{}", earlier.digest), &earlier);

@@ -140,9 +140,12 @@ fn a_last_copy_goes_only_to_a_site_that_may_hold_it() {
     let in_region =
         |name, project| join(&hub, name, &["--label", "tier=shop", "--label", "region=eu", "--project", project]);
     let (paris, mut stranger) = (in_region("paris", "library"), in_region("stranger", "other"));
-    let policy = ["policy", "create", "eu-only", "--to", "paris", "--tag", "none", "--allowed-region", "eu"];
+    let policy =
+        ["replication", "policy", "create", "eu-only", "--to", "paris", "--tag", "none", "--allowed-region", "eu"];
     wait::until("a mesh that takes policies", SOON, || hub.cli(&policy).succeeded().then_some(()));
-    wait::until("the policy", SOON, || paris.cli(&["policy", "show", "eu-only"]).succeeded().then_some(()));
+    wait::until("the policy", SOON, || {
+        paris.cli(&["replication", "policy", "show", "eu-only"]).succeeded().then_some(())
+    });
     let image = push_own(&paris, "library/till:1");
     until_listed(&hub, "library/till");
 

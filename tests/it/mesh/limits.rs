@@ -7,10 +7,10 @@ use super::*;
 /// A client that may push to `library` at an invited site.
 pub(super) fn developer(first: &TestNode, at: &TestNode) -> Web {
     let made = said(first, &["user", "create", "ci", "--generate"]);
-    said(first, &["project", "member", "add", "library", "ci", "--role", "developer"]);
+    said(first, &["member", "add", "ci", "--project", "library", "--role", "developer"]);
     // Logging in before the account has arrived would count as guessing.
     wait::until("the member", SOON, || {
-        at.cli(&["project", "member", "list", "library"]).stdout().contains("developer").then_some(())
+        at.cli(&["member", "list", "--project", "library"]).stdout().contains("developer").then_some(())
     });
     let web = at.web().signed_in("ci", made["password"].as_str().unwrap());
     wait::until("the right to push", SOON, || {

@@ -74,12 +74,12 @@ fn a_killed_shop_raises_its_alert(count: u32, interval: &str, is_victim: fn(&Val
     let mut shops = start_shops(&hub, (count, &[]), folder.path(), monitored);
     let ports: Vec<_> = shops.values_mut().chain([&mut hub]).filter_map(|node| node.setup_mut().telemetry).collect();
     let prometheus = Prometheus::start(folder.path(), &ports, interval);
-    run(&hub, "project policy shop create releases --to tier=store");
+    run(&hub, "replication policy create releases --project shop --to tier=store");
     push::image(&hub.admin(), "shop/till", "v1", "first");
     run(&hub, &format!("backup {}/backup", folder.path().display()));
     prometheus.until(&format!("sum(up) == {}", count + 1), limit);
     prometheus.until(&format!("sum(site:portolan_up:max) == {count}"), limit);
-    cli(&hub, "project policy shop status releases --wait").expect_success();
+    cli(&hub, "replication policy status releases --project shop --wait").expect_success();
     prometheus.until(&format!("absent({OFFLINE})"), limit);
 
     let sites = run(&hub, "mesh sites");
@@ -156,7 +156,7 @@ fn a_node_counts_its_images_and_faults_and_names_them_only_to_administrators() {
 
     // This test's own port, on which nothing listens.
     let closed = format!("127.0.0.1:{}", port::free());
-    let saved = cli(&node, &format!("project webhook zz-project create zz-hook --url http://{closed}/ --event push"));
+    let saved = cli(&node, &format!("webhook create zz-hook --project zz-project --url http://{closed}/ --event push"));
     assert!(saved.expect_success().everything().contains("no event will be delivered: the receiver has no public"));
     push::image(&admin, "zz-project/app", "v2", "second");
     run(&node, &format!("identity directory create zz-corp --url ldaps://{closed} --base-dn dc=example"));

@@ -66,7 +66,7 @@ fn until_agreed(node: &TestNode, all: u64, offline: &[&str], limit: Duration) {
 
 #[track_caller]
 fn waits(node: &TestNode, arguments: &str, code: i32, end: &str) -> String {
-    let waited = cli(node, &format!("project policy shop status {arguments}"));
+    let waited = cli(node, &format!("replication policy status {arguments} --project shop"));
     assert!(waited.code() == Some(code) && waited.stdout().trim_end().ends_with(end), "{arguments}: {waited:?}");
     waited.stdout()
 }
@@ -78,13 +78,13 @@ fn an_offline_site_is_named_everywhere_and_passes_no_wait() {
     let store =
         |name, region| TestNode::with(setup(Some(invite(&hub, name, &["--label", "tier=store", "--label", region]))));
     let (mut near, mut far) = (store("store-1", "region=north"), store("store-2", "region=south"));
-    run(&hub, "project policy shop create releases --tag v* --to tier=store");
-    run(&hub, "project policy shop create misspelt --tag v* --to tier=stores");
-    run(&hub, "project policy shop create paused --tag v* --to tier=store --disabled");
+    run(&hub, "replication policy create releases --project shop --tag v* --to tier=store");
+    run(&hub, "replication policy create misspelt --project shop --tag v* --to tier=stores");
+    run(&hub, "replication policy create paused --project shop --tag v* --to tier=store --disabled");
     push::image(&hub.admin(), "shop/till", "v1", "first");
     waits(&hub, "releases --wait --timeout 2m", 0, "2 of 2 sites");
     until_agreed(&hub, 3, &[], SOON);
-    assert!(cli(&hub, "policy list").stdout().contains("releases"));
+    assert!(cli(&hub, "replication policy list").stdout().contains("releases"));
 
     far.stop();
     until_agreed(&hub, 3, &["store-2"], SOON);
@@ -146,9 +146,11 @@ fn a_machine_that_has_joined_and_never_started_blocks_no_rule() {
         process::run(&tests::node::binary(), &arguments, &[], None).expect_success();
     }
     assert_eq!(run(&hub, "mesh status")["level_held_back_by"], json!([]));
-    for rule in ["policy --tag v*", "gate --severity critical", "retention --newest 5", "immutable --tag v*"] {
-        let (kind, flags) = rule.split_once(' ').unwrap();
-        run(&hub, &format!("project {kind} shop create first {flags}"));
+    for rule in
+        ["replication policy --tag v*", "gate --severity critical", "retention --newest 5", "immutable --tag v*"]
+    {
+        let (kind, flags) = rule.split_once(" --").unwrap();
+        run(&hub, &format!("{kind} create first --project shop --{flags}"));
     }
 }
 
@@ -208,7 +210,7 @@ fn forty_two_sites_agree_on_a_shop_that_is_known_only_by_reports() {
     println!("measured: {victim} is offline at all sites {took:.0?} after it was killed");
     until_agreed(&hub, 42, &[&victim], limit);
 
-    run(&hub, "project policy shop create releases --to tier=store");
+    run(&hub, "replication policy create releases --project shop --to tier=store");
     waits(&hub, "releases --wait --min-sites 40", 0, "40 of 41 sites");
     let took =
         wait::timed(|| assert!(cli(&hub, "rollout shop/till:v1").stdout().contains("40 of 41 sites, 1 offline")));

@@ -217,7 +217,7 @@ fn an_undelete_says_when_the_site_lacks_layers() {
     for (node, lacks_layers) in [(&plant, true), (&hub, false)] {
         wait::until("the manifest", SOON, || (node.web().get(&path).status == 200).then_some(()));
         node.cli(&["artifact", "delete", &name, "--yes"]).expect_success();
-        let output = node.cli(&["undelete", &name]).expect_success().everything();
+        let output = node.cli(&["recycle-bin", "restore", &name]).expect_success().everything();
         assert_eq!(output.contains("this site lacks"), lacks_layers, "{output}");
         wait::until("all records", SOON, || {
             (counts(&hub)["tags"] == 0 && counts(&hub)["manifests"] == 1).then_some(())

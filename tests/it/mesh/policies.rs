@@ -76,11 +76,11 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
         ("--in-project|vault", "portolan replication policy create --project vault"),
         ("--in-project|cache", "create it in the project"),
     ] {
-        refused(&node, &format!("policy|create|bad|{flags}"), because);
+        refused(&node, &format!("replication|policy|create|bad|{flags}"), because);
     }
-    refused(&node, "policy|create|bad|--rate|5|--dry-run", "add a unit");
-    refused(&node, "project|policy|cache|create|bad", "without wildcards");
-    refused(&node, "project|policy|vault|create|bad|--in-project|library", "only for mesh-wide");
+    refused(&node, "replication|policy|create|bad|--rate|5|--dry-run", "add a unit");
+    refused(&node, "replication|policy|create|bad|--project|cache", "without wildcards");
+    refused(&node, "replication|policy|create|bad|--project|vault|--in-project|library", "only for mesh-wide");
 
     let file = node.data().join("../policies.yaml").display().to_string();
     let text = "projects:\n  - name: vault\n    policies:\n      - { name: keep, tags: ['v*'], rate: 20Mbit/s, \
@@ -89,13 +89,13 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
     said(&node, &["apply", "-f", &file, "--yes"]);
     let again = said(&node, &["apply", "-f", &file, "--dry-run"]);
     assert!(again["plan"].as_array().unwrap().iter().all(|step| step["act"] == "leave"), "{again}");
-    let of_vault = |line: &str| ask(&node, &format!("project|policy|vault|{line}"));
+    let of_vault = |line: &str| ask(&node, &format!("replication|policy|{line}|--project|vault"));
     let first = of_vault("show|keep");
     assert_eq!(first["moves"], "on-pull; 2500kB/s; 1500MB a month");
 
     // The project's administrator reads it, and changes nothing.
     let password = ask(&node, "user|create|owner|--generate")["password"].as_str().unwrap().to_owned();
-    ask(&node, "project|member|add|vault|owner|--role|projectAdmin");
+    ask(&node, "member|add|owner|--project|vault|--role|projectAdmin");
     let (owner, path) = (node.web().signed_in("owner", &password), format!("/api/v2.0/mesh/policies/{}", first["id"]));
     owner.get(&path).expect(200);
     let new = json!({ "name": "mine", "scope": "p", "project_id": first["project_id"] });
@@ -113,7 +113,7 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
     of_vault("rollback|keep");
     assert_eq!(of_vault("show|keep")["selects"], first["selects"]);
     of_vault("delete|keep|--yes");
-    refused(&node, "project|policy|vault|rollback|keep|4", "is a deletion");
+    refused(&node, "replication|policy|rollback|keep|--project|vault|4", "is a deletion");
     of_vault("rollback|keep|2");
     assert_eq!(of_vault("show|keep")["newest"], 3);
     let history = of_vault("history|keep");
@@ -122,13 +122,13 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
 
     // It goes with its project and returns with it. Another project of that name has nothing of it.
     ask(&node, "project|delete|vault|--yes");
-    assert_eq!(ask(&node, "policy|plan")["policies"], json!([]));
-    ask(&node, "project|undelete|vault");
-    assert_eq!(ask(&node, "policy|plan")["policies"], json!(["keep"]));
+    assert_eq!(ask(&node, "replication|policy|run|--dry-run")["policies"], json!([]));
+    ask(&node, "project|restore|vault");
+    assert_eq!(ask(&node, "replication|policy|run|--dry-run")["policies"], json!(["keep"]));
     ask(&node, "project|delete|vault|--yes");
     ask(&node, "project|create|vault");
     assert_eq!(of_vault("list"), json!([]));
-    refused(&node, "project|policy|vault|history|keep", "policy");
+    refused(&node, "replication|policy|history|keep|--project|vault", "policy");
 }
 
 #[test]
@@ -166,17 +166,17 @@ fn a_dry_run_counts_whole_images_and_shared_layers_once() {
         ("--tag|v2*|--platform|linux/arm64", 1, only_arm + amd_bytes - layer("amd").len() as u64),
         ("--media-type|**helm", 1, chart_bytes),
     ] {
-        let plan = ask(&node, &format!("policy|create|try|--dry-run|{flags}"));
+        let plan = ask(&node, &format!("replication|policy|create|try|--dry-run|{flags}"));
         assert_eq!([&plan["images"], &plan["bytes"], &plan["missing_bytes"]], [images, bytes + BASE, 0], "{flags}");
         assert_eq!(plan["warnings"], json!([]), "{flags}");
     }
-    let pruning = ask(&node, "policy|create|try|--dry-run|--tag|v*|--prune");
+    let pruning = ask(&node, "replication|policy|create|try|--dry-run|--tag|v*|--prune-copies");
     let site = &pruning["sites"][0];
     assert_eq!([&site["pruned_images"], &site["pruned_bytes"]], [2, 200_000], "{pruning}");
-    assert_eq!(ask(&node, "policy|list"), json!([]));
+    assert_eq!(ask(&node, "replication|policy|list"), json!([]));
 
-    ask(&node, "policy|create|latest|--tag|v*|--newest|1");
-    let why = |image: &str| ask(&node, &format!("why|held|{APP}{image}"));
+    ask(&node, "replication|policy|create|latest|--tag|v*|--newest|1");
+    let why = |image: &str| ask(&node, &format!("why|stored|{APP}{image}"));
     assert_eq!(why(":v1.0.0")["sites"][0]["reasons"][0]["reason"], "the image is not among the newest 1");
     assert_eq!(why(&format!(":{signature}"))["digest"], digest_of(&one));
     let child = why(&format!("@{}", digest_of(&arm)));
@@ -203,7 +203,7 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     }
     ask(&north[0], "prefetch|library/app:v1");
 
-    let dry_run = format!("policy|create|north|--to|region=north|{NEVER}|--dry-run");
+    let dry_run = format!("replication|policy|create|north|--to|region=north|{NEVER}|--dry-run");
     let plan = ask(&hq, &dry_run);
     assert_eq!(column(&plan["sites"], "bytes"), json!([all, all]));
     assert_eq!(column(&plan["sites"], "missing_images"), json!([2, 3]));
@@ -212,14 +212,15 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
 
     let doubtful = "--to|region=north|--to|depot|--min-copies|3|--allowed-region|north|--allowed-region|nroth";
     let warnings =
-        ask(&hq, &format!("policy|create|odd|--dry-run|--monthly-bytes|100kB|{doubtful}"))["warnings"].to_string();
+        ask(&hq, &format!("replication|policy|create|odd|--dry-run|--monthly-bytes|100kB|{doubtful}"))["warnings"]
+            .to_string();
     for expected in
         ["no site matches \\\"depot", "region=nroth", "region north is 2", "were pushed there", "its budget"]
     {
         assert!(warnings.contains(expected), "{expected}: {warnings}");
     }
 
-    ask(&hq, &format!("policy|create|one|--to|region=north|--min-copies|1|{NEVER}"));
+    ask(&hq, &format!("replication|policy|create|one|--to|region=north|--min-copies|1|{NEVER}"));
     let job = json!({ "job": ask(&hq, "job|run|plan|--wait")["id"] }).to_string();
     let planned = hq.admin().send(
         "POST",
@@ -227,8 +228,8 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
         &[("Content-Type", "application/json")],
         job.as_bytes(),
     );
-    assert_eq!(planned.json(), ask(&hq, "policy|plan"));
-    let why = |node: &TestNode| ask(node, "why|held|library/app:v2")["sites"].clone();
+    assert_eq!(planned.json(), ask(&hq, "replication|policy|run|--dry-run"));
+    let why = |node: &TestNode| ask(node, "why|stored|library/app:v2")["sites"].clone();
     let explained = why(&hq);
     let ranks: Vec<_> = (0..2).map(|at| explained[at]["reasons"][0]["rank"].as_u64().unwrap()).collect();
     assert_eq!(column(&explained, "wanted"), json!([ranks[0] == 1, ranks[1] == 1, false]));
@@ -251,7 +252,7 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     ask(&hq, "settings|set|replication_grace_seconds=1");
     north[usize::from(ranks[1] == 1)].stop();
     let second = usize::from(ranks[1] == 2);
-    let at_second = format!("why|held|library/app:v2|--at|north-{}", second + 1);
+    let at_second = format!("why|stored|library/app:v2|--at|north-{}", second + 1);
     wait::until("a stand-in", SOON, || {
         ask(&north[second], &at_second)["sites"][0]["reasons"]
             .to_string()

@@ -99,7 +99,7 @@ fn no_tag_goes_to_a_home_that_does_not_hold_the_project() {
     }
     let mut till = TestNode::with(setup(Some(invite(&first, "till", &["--project", "shop"]))));
     wait::until("the site", SOON, || {
-        first.cli(&["project", "set", "vault", "tag_home=till"]).succeeded().then_some(())
+        first.cli(&["project", "edit", "vault", "--set", "tag_home=till"]).succeeded().then_some(())
     });
     // From now on, an attempt to ask it would end in 503.
     till.stop();

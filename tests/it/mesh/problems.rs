@@ -100,7 +100,7 @@ fn an_outage_is_one_event_however_many_sites_send() {
     run(&hub, "project create ops");
     run(&hub, "problem acknowledge root_key");
     run(&hub, "problem close-site kiosk --until 1d");
-    let create = "project webhook ops create pager --event problem-opened,problem-resolved --sent-by *";
+    let create = "webhook create pager --project ops --event problem-opened,problem-resolved --sent-by *";
     run(&hub, &format!("{create} --url {}", receiver.url));
     kiosk.stop();
     shop.stop();

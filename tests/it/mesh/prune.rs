@@ -71,7 +71,7 @@ fn two_sites() -> (TestNode, TestNode) {
 /// Creates a policy that wants only the tags `keep*` at a site, and prunes the rest there.
 fn lean(node: &TestNode, name: &str) {
     let site = run(node, "mesh status")["site"].as_str().unwrap().to_owned();
-    let arguments = ["policy", "create", name, "--to", &site, "--tag", "keep*", "--prune"];
+    let arguments = ["replication", "policy", "create", name, "--to", &site, "--tag", "keep*", "--prune-copies"];
     wait::until("a mesh that takes policies", SOON, || node.cli(&arguments).succeeded().then_some(()));
 }
 
@@ -126,7 +126,19 @@ fn release_after(builds: usize) {
         push::manifest(&web, APP, &format!("build-{number}"), build.to_string().as_bytes()).expect(201);
     }
     let new = push_layers(&hub, "library/app:2", &["new"], 100_000);
-    let create = ["policy", "create", "last", "--to", "shop", "--newest", "1", "--prune", "--schedule", "0 0 1 1 *"];
+    let create = [
+        "replication",
+        "policy",
+        "create",
+        "last",
+        "--to",
+        "shop",
+        "--newest",
+        "1",
+        "--prune-copies",
+        "--schedule",
+        "0 0 1 1 *",
+    ];
     wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));
     in_step(&hub, &shop);
     assert_eq!(prune(&shop)["pruned"], 0);
@@ -142,7 +154,7 @@ fn an_image_that_becomes_wanted_while_it_is_pruned_is_fetched_again() {
     let (mut hub, shop) = two_sites();
     let [old, new] = ["1", "2"].map(|tag| push_layers(&hub, &format!("{APP}:{tag}"), &[tag], 100_000));
     [&old, &new].into_iter().for_each(|image| pull(&shop, APP, image));
-    let create = ["policy", "create", "last", "--to", "shop", "--newest", "1", "--prune"];
+    let create = ["replication", "policy", "create", "last", "--to", "shop", "--newest", "1", "--prune-copies"];
     wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));
     in_step(&hub, &shop);
     run(&shop, "job schedule prune off");
@@ -201,7 +213,7 @@ fn untagged_images_that_a_policy_selects_are_not_deleted() {
         push::image(&node.admin(), repository, "1", "second");
         format!("/v2/{repository}/manifests/{}", first.digest)
     });
-    run(&node, "policy create all-builds --repository app --untagged");
+    run(&node, "replication policy create all-builds --repository app --untagged");
     wait::until("the other image to go", SOON, || {
         run(&node, "job run delete-untagged --set older_than=1ms --wait");
         (node.admin().get(&untagged[1]).status == 404).then_some(())
@@ -214,7 +226,7 @@ fn new_layers_wait_for_pruning_unless_the_desk_says_otherwise() {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
     let old = push_layers(&hub, "library/app:old", &["old"], 100_000);
-    run(&hub, "policy create lean --to shop --tag keep* --prune");
+    run(&hub, "replication policy create lean --to shop --tag keep* --prune-copies");
     in_step(&hub, &shop);
     run(&shop, "prefetch library/app:old");
     let job = run(&hub, "job run prune --wait --site shop");

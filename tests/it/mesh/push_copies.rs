@@ -61,7 +61,7 @@ fn an_acknowledged_index_and_its_referrer_outlive_their_site() {
     let index = push::index(&[&bytes]);
     acknowledged(&hub, "1", &index);
 
-    run(&hub, "policy create lean --to hub --tag none --prune");
+    run(&hub, "replication policy create lean --to hub --tag none --prune-copies");
     assert!(prune(&hub)["too_few_copies"].as_u64() > Some(0) && stores(&hub, &layer), "one other copy is not enough");
 
     let (mut referrer, signature) = upload(&hub, 2);
@@ -85,7 +85,7 @@ fn a_push_without_its_copies_is_refused_and_finished_later() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "mesh rename hub");
     run(&hub, "mesh label hub region=eu");
-    run(&hub, "policy create home --project library --to hub --allowed-region eu");
+    run(&hub, "replication policy create home --project library --to hub --allowed-region eu");
     run(&hub, "project edit library --set push_copies=2");
     let _stranger = join(&hub, "stranger", "--label region=eu --project other");
     let shop = join(&hub, "shop", "--label region=us");

@@ -16,7 +16,7 @@ fn a_new_machine_takes_the_place_of_a_lost_site_and_names_what_is_lost() {
     let other = push_layers(&hub, "library/other:1", &["other"], 100_000);
     pull(&hub, "library/own", &saved);
     in_step(&hub, &shop);
-    run(&hub, "policy create north --repository base --to region=north");
+    run(&hub, "replication policy create north --repository base --to region=north");
 
     let refusal = hub.cli(&["mesh", "replace", "shop", "--yes"]).expect_failure();
     assert!(refusal.contains("the site shop is running"), "{refusal}");

@@ -59,7 +59,7 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
     let (mut shop, mut images) =
         (TestNode::with(setup(Some(invite(&hub, "shop", &["--label", "tier=shop"])))), Vec::new());
     until_administered(&shop);
-    run(&hub, "policy create placed --project library --repository placed --to shop");
+    run(&hub, "replication policy create placed --project library --repository placed --to shop");
     for (name, damage) in DAMAGES {
         let rollout = format!("rollout library/placed:{name} --wait --timeout 120s");
         push_layers(&hub, &format!("library/placed:{name}"), &[&rollout], 100_000);

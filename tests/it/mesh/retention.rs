@@ -17,12 +17,12 @@ pub(super) fn ask(node: &TestNode, line: &str) -> Value {
 }
 
 pub(super) fn retention(node: &TestNode, line: &str) -> Value {
-    ask(node, &format!("project retention library {line}"))
+    ask(node, &format!("retention {line} --project library"))
 }
 
 /// Runs retention, and returns the totals. A run with warnings exits with 7.
 pub(super) fn run(node: &TestNode) -> Value {
-    let outcome = node.cli(&["project", "retention", "library", "run", "--yes", "--output", "json"]);
+    let outcome = node.cli(&["retention", "run", "--project", "library", "--yes", "--output", "json"]);
     let run: Value = serde_json::from_str(&outcome.stdout()).unwrap_or_else(|_| panic!("{outcome:?}"));
     assert_eq!(outcome.succeeded(), run["totals"]["warnings"] == json!([]), "{outcome:?}");
     run["totals"].clone()
@@ -74,15 +74,15 @@ fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
     ask(&node, "label create good");
     let label = json!({ "id": ask(&node, "label show good")["id"] });
     web.post_json("/api/v2.0/projects/library/repositories/app/artifacts/approved/labels", &label).expect(200);
-    ask(&node, "project immutable library create final --tag frozen");
-    ask(&node, "policy create shops --tag edge");
+    ask(&node, "immutable create final --project library --tag frozen");
+    ask(&node, "replication policy create shops --tag edge");
     for rule in ["last --newest 1", "releases --versions >=1", "checked --label good"] {
         retention(&node, &format!("create {rule} --repository app"));
     }
     hold_tags(&node, "app");
     let held = push::image(&web, APP, "waiting", "held");
 
-    let preview = retention(&node, "dry-run");
+    let preview = retention(&node, "run --dry-run");
     for (name, why) in [
         ("old", "no rule keeps it"),
         ("v0.9.0", "no rule keeps it"),
@@ -109,7 +109,7 @@ fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
     node.stop();
     node.setup_mut().skew = 31 * 86_400;
     node.restart();
-    assert_eq!(reason(&retention(&node, "dry-run"), "pulled"), "no rule keeps it");
+    assert_eq!(reason(&retention(&node, "run --dry-run"), "pulled"), "no rule keeps it");
     assert_eq!(retention(&node, "runs")[0]["totals"]["deleted_tags"], 2);
 }
 
@@ -195,7 +195,7 @@ fn harbors_policy_and_the_rules_of_a_file_are_the_same_rules() {
     assert!(is_applied(), "what Harbor's form can't say has stayed");
     let shown = &web.get(&path).json()["rules"][0];
     assert!(added.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value), "{shown}");
-    assert_eq!(ask(&node, "project retention team show rule-1")["untagged"], false);
+    assert_eq!(ask(&node, "retention show rule-1 --project team")["untagged"], false);
 
     web.post_json("/api/v2.0/retentions", &policy).expect(400);
     for (place, wrong) in [
@@ -211,7 +211,7 @@ fn harbors_policy_and_the_rules_of_a_file_are_the_same_rules() {
     }
     web.send("DELETE", &path, &[], b"").expect(200);
     web.get(&path).expect(404);
-    assert_eq!(ask(&node, "project retention team list"), json!([]));
+    assert_eq!(ask(&node, "retention list --project team"), json!([]));
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
     pulls(&shop, "library/app:used", &used);
     retention(&first, "create last --newest 1");
     agree(&first, &shop);
-    assert!(reason(&retention(&first, "dry-run"), "used").contains("pulled in the last 30 days"));
+    assert!(reason(&retention(&first, "run --dry-run"), "used").contains("pulled in the last 30 days"));
 
     // Without an answer from the other site, nothing is deleted.
     shop.stop();
@@ -235,7 +235,7 @@ fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
     // With waiting turned off, both sides run the rules. One of them also pushes a tag that the other deletes.
     let name = ask(&first, "mesh status")["site"].as_str().unwrap().to_owned();
     retention(&first, "create used --tag used");
-    ask(&first, &format!("project set library retention_without_sites=shop,{name}"));
+    ask(&first, &format!("project edit library --set retention_without_sites=shop,{name}"));
     let at_shop = |shop: &TestNode| {
         let totals = run(shop);
         put(shop, "library/app:again", "again");
@@ -247,7 +247,7 @@ fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
         assert_eq!(tags(node, APP), ["again", "new", "used"]);
         pulls(node, "library/app:again", &again);
     }
-    ask(&first, "undelete library/app:old");
+    ask(&first, "recycle-bin restore library/app:old");
     pulls(&shop, "library/app:old", &old);
 }
 
@@ -258,7 +258,7 @@ fn a_schedule_runs_at_one_site() {
         put(&first, &format!("{APP}:{tag}"), tag);
     }
     retention(&first, "create last --newest 1");
-    said(&first, &["project", "set", "library", "retention_schedule=* * * * * *"]);
+    said(&first, &["project", "edit", "library", "--set", "retention_schedule=* * * * * *"]);
     for node in [&first, &shop] {
         wait::until("the scheduled run", SOON, || (tags(node, APP) == ["new"]).then_some(()));
     }
@@ -299,6 +299,6 @@ fn pushes_during_a_run_survive() {
     for number in 0..pushes {
         web.get(&format!("/v2/{APP}/manifests/live-{number}")).expect(200);
     }
-    let left = retention(&node, "dry-run")["totals"]["images"].as_u64().unwrap() as usize;
+    let left = retention(&node, "run --dry-run")["totals"]["images"].as_u64().unwrap() as usize;
     assert!(left <= 10 + pushes, "{left} images are left");
 }

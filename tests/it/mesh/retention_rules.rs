@@ -37,7 +37,7 @@ fn put_json(web: &Web, path: &str, body: &Value) -> Answer {
 
 /// The dry run for one repository of `library`.
 fn dry_run(node: &TestNode, repository: &str) -> Value {
-    retention(node, &format!("dry-run --repository {repository}"))
+    retention(node, &format!("run --dry-run --repository {repository}"))
 }
 
 /// The time from which the dry run counts the age of a tag.
@@ -61,8 +61,8 @@ fn add_upstream(node: &TestNode, kind: &str, other: &TestNode) {
 }
 
 fn copy_by_rule(node: &TestNode, name: &str, flags: &str) {
-    ask(node, &format!("replication create {name} {flags}"));
-    ask(node, &format!("replication run {name} --wait"));
+    ask(node, &format!("replication rule create {name} {flags}"));
+    ask(node, &format!("replication rule run {name} --wait"));
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn the_age_of_an_image_travels_with_it() {
     add_upstream(&node, "harbor", &source);
     add_upstream(&node, "docker-registry", &source);
     add_upstream(&source, "harbor", &node);
-    copy_by_rule(&node, "a", "--from harbor --repositories library/harbor");
-    copy_by_rule(&node, "b", "--from docker-registry --repositories library/{plain,undated,indexes} --tags 1.*");
-    copy_by_rule(&source, "c", "--to harbor --repositories library/pushed");
+    copy_by_rule(&node, "a", "--from harbor --repository library/harbor");
+    copy_by_rule(&node, "b", "--from docker-registry --repository library/{plain,undated,indexes} --tag 1.*");
+    copy_by_rule(&source, "c", "--to harbor --repository library/pushed");
     ask(&node, &format!("import registry {from} --repository library/imported"));
     for tag in by_age.into_iter().rev() {
         let path = format!("/api/v2.0/projects/library/repositories/copied/artifacts?from=library/plain:{tag}");
@@ -113,7 +113,8 @@ fn the_age_of_an_image_travels_with_it() {
         let copied = "copied here in the last 7 days";
         assert_eq!(reasons, [copied, copied, "rule last", "rule last"], "{repository}");
     }
-    let plan = ask(&node, "project policy library create shops --repository plain --newest 2 --dry-run").to_string();
+    let plan = ask(&node, "replication policy create shops --project library --repository plain --newest 2 --dry-run")
+        .to_string();
     assert_eq!(by_age.map(|tag| plan.contains(tag)), [false, false, true, true], "{plan}");
 
     move_clock(&mut node, 8);
@@ -130,7 +131,7 @@ fn a_stated_time_reaches_all_sites_and_ages_no_other_push() {
     let (first, shop) = two_sites();
     retention(&first, "create all");
     let home = ask(&first, "mesh status")["site"].as_str().unwrap().to_owned();
-    ask(&first, &format!("project set library tag_home={home}"));
+    ask(&first, &format!("project edit library --set tag_home={home}"));
     agree(&first, &shop);
     let web = first.admin();
     let manifest = |web: &Web, seed: &str| {
@@ -167,7 +168,7 @@ fn a_held_tag_keeps_the_age_of_its_copy() {
     other["annotations"] = json!({ "copy": "yes" });
     push_dated(&web, ("library/app", "1"), other.to_string().as_bytes(), "pushed=1735689600000").expect(201);
     assert!(tags(&node, "library/app").is_empty());
-    ask(&node, "project gate library delete scanned --yes");
+    ask(&node, "gate delete scanned --project library --yes");
     wait::until("the tag", SOON, || tags(&node, "library/app").contains(&"1".to_owned()).then_some(()));
     assert_eq!(age(&node, "app", "1"), "2025-01-01T00:00:00.000Z");
 }
@@ -209,7 +210,7 @@ fn each_rule_keeps_what_was_meant_and_a_second_run_deletes_nothing() {
     for (repository, rule, _) in rows {
         retention(&node, &format!("create {repository} --repository {repository} {rule}"));
     }
-    let preview = retention(&node, "dry-run");
+    let preview = retention(&node, "run --dry-run");
     let warnings = preview["totals"]["warnings"].to_string();
     assert!(warnings.contains("would be deleted: versions:1.2.3-alpine. To"), "{warnings}");
     assert_eq!(reason(&preview, "1.2.3-alpine"), "no rule keeps it: 1.2.3-alpine does not count as a version");
@@ -283,7 +284,7 @@ fn only_a_working_preheat_policy_protects_images() {
         web.post_json("/api/v2.0/projects/library/preheat/policies", &policy).expect(201);
     }
     push::image(&web, "library/app", "paused", "paused");
-    ask(&node, "project policy library create paused --tag paused --disabled");
+    ask(&node, "replication policy create paused --project library --tag paused --disabled");
     retention(&node, "create none --nothing");
     run(&node);
     assert_eq!(tags(&node, "library/app"), ["paused", "working"]);
@@ -300,7 +301,7 @@ fn an_ambiguous_period_is_refused_and_a_stored_one_can_be_sent_back() {
         std::fs::write(&file, text).unwrap();
     };
     write("3m");
-    let create = ["project", "retention", "library", "create", "recent", "--pulled-within", "3m"];
+    let create = ["retention", "create", "recent", "--project", "library", "--pulled-within", "3m"];
     for refused in [node.cli(&create), node.cli(&["apply", "-f", &file, "--yes"])] {
         assert!(!refused.succeeded() && refused.everything().contains("write 3mo for months"), "{refused:?}");
     }

@@ -77,7 +77,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     // A site that was removed remotely is not notified, and still has to leave before it joins another mesh.
     let kiosk = TestNode::with(setup(Some(invite(&first, "kiosk", &[]))));
     wait::until("the kiosk", SOON, || is_in(&first, "kiosk").then_some(()));
-    does(&first, &["mesh", "retire", "kiosk", "--yes"]);
+    does(&first, &["mesh", "remove", "kiosk", "--yes"]);
     wait::until("its end", SOON, || (site(&first, "kiosk")?["standing"] == "ended").then_some(()));
     does(&kiosk, &["mesh", "leave", "--yes"]);
 }
@@ -117,7 +117,7 @@ fn a_machine_that_asks_by_a_key_waits_for_its_approval() {
     });
 
     // Taken down by an authority.
-    let ended = does(&first, &["mesh", "retire", "van-1", "--yes"]);
+    let ended = does(&first, &["mesh", "remove", "van-1", "--yes"]);
     assert!(ended.starts_with("van-1 is removed"), "{ended}");
 }
 

@@ -193,7 +193,7 @@ fn a_home_undoes_the_tags_that_it_signed_for_a_thief() {
     until_upgraded(&home);
     knows_three(&shop);
     let desk = Desk::with_root_key(&first);
-    desk.run(&first, "portolan project set library tag_home=plant");
+    desk.run(&first, "portolan project edit library --set tag_home=plant");
     let ci = robot(&first, &shop, "library");
     for node in [&home, &shop] {
         let project = || ci(node).get("/api/v2.0/projects/library").json();

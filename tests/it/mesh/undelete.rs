@@ -34,7 +34,7 @@ fn delete(node: &TestNode, repository: &str, image: &PushedImage) {
 }
 
 fn deleted(node: &TestNode, project: &str) -> Value {
-    said(node, &["deleted", "list", "--project", project])
+    said(node, &["recycle-bin", "list", "--project", project])
 }
 
 fn held_after_gc(node: &TestNode) -> Value {
@@ -79,7 +79,7 @@ fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
         assert!(again.contains("already revoked; the time of the theft remains"), "{again}");
         assert_eq!(again.contains("stays gone  tag library/app:ours"), !is_void, "{again}");
     }
-    said(&first, &["undelete", "library/app:ours"]);
+    said(&first, &["recycle-bin", "restore", "library/app:ours"]);
     assert!(serves(&first, "library/app:ours", &ours));
     assert_eq!(held_after_gc(&first), 0);
     delete(&first, "library/app", &ours);
@@ -109,7 +109,7 @@ fn an_invited_site_recovers_images_that_are_newer_than_its_snapshot() {
     hub.restart();
     shop.restart();
     until("the records", || shop.web().get("/v2/library/app/manifests/later").status == 200);
-    said(&shop, &["undelete", "library/app:known"]);
+    said(&shop, &["recycle-bin", "restore", "library/app:known"]);
     until("the restored image", || serves(&hub, "library/app:known", &known));
 
     said(&hub, &["project", "create", "lost-found"]);
@@ -159,23 +159,28 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
         });
         until("the conflict", || said(node, &["conflicts", "list"]).to_string().contains("library/app:both"));
         until("both deletes", || deleted(node, "twice")["projects"][0]["deleted"][1].is_object());
-        until("the unseen push", || node.cli(&["deleted", "list"]).stdout().contains("remade/app:important"));
+        until("the unseen push", || node.cli(&["recycle-bin", "list"]).stdout().contains("remade/app:important"));
         until("the new project", || has_project(node, "remade"));
         assert!(node.cli(&["status"]).stdout().contains("remade was deleted with unseen pushes"));
     }
     assert_eq!(said(&first, &["project", "restore", "twice"]), json!({ "manifests": 1, "lost": 0, "not_here": 0 }));
     assert!(serves(&first, "twice/app:1", &twice));
 
-    assert!(first.cli(&["project", "undelete", "remade"]).expect_failure().contains("--from ID"));
+    assert!(first.cli(&["project", "restore", "remade"]).expect_failure().contains("--from ID"));
     let id = deleted(&first, "remade")["projects"][0]["id"].as_str().unwrap().to_owned();
-    assert!(first.cli(&["undelete", "remade/app:important", "--from", &id]).expect_failure().contains("--site"));
+    assert!(
+        first
+            .cli(&["recycle-bin", "restore", "remade/app:important", "--from", &id])
+            .expect_failure()
+            .contains("--site")
+    );
     said(&first, &["--site", "plant", "recycle-bin", "restore", "remade/app:important", "--from", &id]);
     assert_eq!(plant.admin().get("/v2/remade/app/manifests/important").text(), index);
     plant.admin().get(&format!("/v2/remade/app/manifests/{}", digest_of(&signature))).expect(200);
     plant.admin().get("/v2/remade/app/manifests/1").expect(404);
 
     said(&plant, &["project", "discard", "remade", "--id", &id, "--yes"]);
-    assert_eq!(said(&plant, &["deleted", "release", "--project", "remade", "--yes"])["released"], 4);
+    assert_eq!(said(&plant, &["recycle-bin", "empty", "--project", "remade", "--yes"])["released"], 4);
     until("the audit event", || said(&plant, &["audit", "list"]).to_string().contains("deleted images of remade"));
     said(&plant, &["gc", "--now"]);
     until("the discard", || !first.cli(&["status"]).stdout().contains("unseen"));
@@ -196,7 +201,7 @@ fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site()
     thief.send("DELETE", &path, &[], &[]).expect(202);
     assert_eq!(held_after_gc(&hub), 1, "a forwarded delete is not the hub's own");
 
-    for command in [&["deleted", "list"][..], &["tag", "history", "library/app:good"]] {
+    for command in [&["recycle-bin", "list"][..], &["tag", "history", "library/app:good"]] {
         let text = hub.cli(command).stdout();
         assert!(text.contains(" for shop") && !text.contains("via:"), "{text}");
     }
@@ -204,7 +209,7 @@ fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site()
     assert!(late.contains("stays gone  tag library/app:good") && !late.contains("app:dead"), "{late}");
     enrol(&hub.admin(), "bob");
     for command in
-        ["group create crew", "group members add crew bob", "project member add library crew --group --role guest"]
+        ["group create crew", "group members add crew bob", "member add crew --project library --group --role guest"]
     {
         hub.cli(&command.split_whitespace().collect::<Vec<_>>()).expect_success();
     }
@@ -240,7 +245,7 @@ fn another_authority_can_not_end_the_holds_of_a_site() {
     let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
     let remote = |command: &str| plant.cli(&[vec!["--site", &name], command.split(' ').collect()].concat());
     for command in [
-        "deleted release --yes",
+        "recycle-bin empty --yes",
         "job schedule gc 1m --yes",
         "job schedule gc off --set now=true --yes",
         "job schedule gc 1m --set untagged_after=1s --yes",
@@ -263,7 +268,7 @@ fn another_authority_can_not_end_the_holds_of_a_site() {
     let purge = "job run audit-purge --set audit_retention_hour=0 --set include_operations=create,delete --yes --wait";
     remote(purge).expect_success();
     assert!(first.cli(&["job", "log", "audit-purge-1"]).stdout().contains(" 0 purged"));
-    said(&first, &["undelete", "library/app:1"]);
+    said(&first, &["recycle-bin", "restore", "library/app:1"]);
     assert!(serves(&first, "library/app:1", &image));
 }
 
@@ -271,7 +276,7 @@ fn another_authority_can_not_end_the_holds_of_a_site() {
 fn nothing_is_copied_while_the_home_of_the_tags_is_away() {
     let (first, mut plant) = two_sites();
     let image = push::image(&first.admin(), "vault/app", "1", "private");
-    said(&first, &["project", "set", "library", "tag_home=plant"]);
+    said(&first, &["project", "edit", "library", "--set", "tag_home=plant"]);
     let path = "/api/v2.0/projects/library/repositories/app/artifacts?from=vault/app:1";
     plant.stop();
     assert!(first.admin().send("POST", path, &[], &[]).expect(503).text().contains("nothing was copied"));

@@ -66,8 +66,8 @@ fn every_client_goes_through_the_proxy_of_the_environment() {
         "upstream create far --url https://far.invalid",
         "upstream create plain --url http://plain.invalid:5000",
         "upstream create near --url https://registry.near.invalid",
-        "project webhook library create public --event push --url http://hook.invalid/in",
-        "project webhook library create private --event push --url http://10.0.0.9/in",
+        "webhook create public --project library --event push --url http://hook.invalid/in",
+        "webhook create private --project library --event push --url http://10.0.0.9/in",
     ] {
         node.cli(&line.split(' ').collect::<Vec<_>>()).expect_success();
     }
@@ -76,8 +76,8 @@ fn every_client_goes_through_the_proxy_of_the_environment() {
         ("upstream ping far", Some("CONNECT far.invalid:443 "), named.as_str()),
         ("upstream ping plain", Some("GET http://plain.invalid:5000/v2/ "), &format!("answers through {named}")),
         ("upstream ping near", None, "proxy.through"),
-        ("project webhook library test public", Some("POST http://hook.invalid/in "), ""),
-        ("project webhook library test private", None, "webhook_allowed_networks"),
+        ("webhook test public --project library", Some("POST http://hook.invalid/in "), ""),
+        ("webhook test private --project library", None, "webhook_allowed_networks"),
         ("/system/oidc/ping", Some("CONNECT service.invalid:443 "), &named),
         ("/scanners/ping", Some("CONNECT service.invalid:443 "), &named),
         ("status --server https://node.invalid", Some("CONNECT node.invalid:443 "), &named),

@@ -37,7 +37,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     let before = push_layers(&far.node, "library/eu-app:before", &["pushed before the policy"], 1000);
     run(&far.node, "project edit library --sparse true");
     in_step(&far.node, &paris.node);
-    run(&far.node, "policy create eu-only --repository eu-* --to paris --tag none --allowed-region eu");
+    run(&far.node, "replication policy create eu-only --repository eu-* --to paris --tag none --allowed-region eu");
     in_step(&far.node, &paris.node);
     in_step(&far.node, &lyon.node);
 
@@ -121,7 +121,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     assert!(!far.node.log().lines().any(is_complaint), "{}", far.node.log());
 
     // Its earlier copy stays until a site in the region has one.
-    run(&far.node, "policy edit eu-only --prune true");
+    run(&far.node, "replication policy edit eu-only --prune-copies true");
     assert!(prune(&far.node)["too_few_copies"].as_u64() > Some(0) || stores(&lyon.node, &before.layers[0]));
     pull(&paris.node, APP, &before);
     wait::until("the earlier layer to go", SOON, || {
@@ -131,7 +131,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     assert_eq!(tags(&far.node, APP), ["1", "before"]);
 
     // Without the policy, the same counter sees the layer.
-    run(&far.node, "policy delete eu-only");
+    run(&far.node, "replication policy delete eu-only");
     pull(&far.node, APP, &image);
     assert!(received() - start > crossed + LAYER as u64);
 }

@@ -57,7 +57,7 @@ fn an_image_is_pulled_while_the_site_it_came_from_is_cut_off() {
     // A pull there stores the whole image there.
     Crane::at(&plant.node.registry()).validate(name);
     plant.node.await_kept();
-    let waited = harbour.node.cli(&["wait", name, "--sites", "2", "--timeout", "60s"]);
+    let waited = harbour.node.cli(&["artifact", "wait", name, "--sites", "2", "--timeout", "60s"]);
     assert!(waited.succeeded(), "{waited:?}");
 
     harbour.host.link().cut();

@@ -76,7 +76,7 @@ fn an_allowance_stops_replication_but_not_records_or_pulls() {
         hub.node.web().signed_in(name, secret).send("GET", "/api/v2.0/projects", &[("Portolan-Site", "ship")], &[]);
     assert!(refused.expect(403).text().contains("ship has used up its monthly allowance"));
 
-    run(&hub.node, "policy create all --to ship");
+    run(&hub.node, "replication policy create all --to ship");
     publish(&hub, "library/pulled");
     publish(&hub, "library/placed");
     ship.serves("library/pulled", "1");

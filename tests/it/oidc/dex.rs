@@ -56,7 +56,7 @@ fn people_log_in_at_dex_and_end_when_it_forgets_them() {
     own.log_in(&base, "corp").expect(302);
     let key = new_key(&mut own, &node, "laptop");
     assert!(pulls(&node, "ada", &key));
-    log_in_by_device(&node, &mut browser())("repository list team").expect_success();
+    log_in_by_device(&node, &mut browser())("repository list --project team").expect_success();
     assert_eq!(said(&node, &["identity", "test", "ada"])["passed"], true);
 
     // A refresh renews the confirmation.

@@ -28,7 +28,7 @@ fn a_key_and_a_service_account_work_at_a_cut_off_site_and_end_everywhere_within_
     for shop in [&north, &south] {
         wait::until("the trust at a shop", SOON, || pulls(shop, "workload", &pod).then_some(()));
         wait::until("the group's role at a shop", SOON, || {
-            said(shop, &["project", "member", "list", "team"]).to_string().contains("devs").then_some(())
+            said(shop, &["member", "list", "--project", "team"]).to_string().contains("devs").then_some(())
         });
         wait::until("the provider at a shop", SOON, || said(shop, &["identity", "provider", "list"]).get(0).cloned());
         assert_eq!(said(shop, &["identity", "provider", "show", "corp"])["client_secret"], "");
@@ -81,7 +81,7 @@ fn a_key_and_a_service_account_work_at_a_cut_off_site_and_end_everywhere_within_
     provider.disable("u1");
     ends_everywhere(("ada", &key));
     current(&mut browser, &south).expect(401);
-    said(&hq, &["identity", "workload", "edit", "cluster", "--disabled"]);
+    said(&hq, &["identity", "workload", "disable", "cluster"]);
     ends_everywhere(("workload", &pod));
     assert_eq!(said(&hq, &["conflicts", "list"]), json!([]));
 }

@@ -200,7 +200,7 @@ fn the_device_flow_and_refusals_work_as_keycloak_and_entra_id_have_them() {
 fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
     let (node, provider, _) = start();
     let ada = log_in_by_device(&node, &mut Browser::new(&provider.root(), "u1", "any"));
-    assert!(ada("repository list team").expect_success().stdout().contains("app"));
+    assert!(ada("repository list --project team").expect_success().stdout().contains("app"));
     let keys = || said(&node, &["key", "list", "--of", "ada"]).as_array().unwrap().len();
     let key = ada("key create laptop --access pull --project team").expect_success().stdout();
     assert_eq!(keys(), 2);

@@ -104,7 +104,7 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     }
 
     // A later robot of the same name gets no workloads until an administrator says so.
-    let enable = || node.cli(&["identity", "workload", "edit", "cluster", "--disabled=false"]);
+    let enable = || node.cli(&["identity", "workload", "enable", "cluster"]);
     said(&node, &["robot", "delete", "team+till", "--yes"]);
     assert!(enable().expect_failure().contains("there is no robot"));
     crate::mesh_accounts::robot(&node.admin(), "team");

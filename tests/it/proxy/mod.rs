@@ -50,7 +50,8 @@ impl Edge {
         let project = json!({ "project_name": "hub", "registries": ["there"], "metadata": { "public": "true" } });
         admin.post_json("/api/v2.0/projects", &project).expect(201);
         if !settings.is_empty() {
-            edge.cli(&[&["project", "set", "hub"], settings].concat());
+            let flags = settings.iter().flat_map(|setting| ["--set", *setting]);
+            edge.cli(&Vec::from_iter(["project", "edit", "hub"].into_iter().chain(flags)));
         }
         edge
     }

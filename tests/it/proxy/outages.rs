@@ -51,7 +51,7 @@ fn a_tag_the_upstream_deleted_is_gone_unless_the_project_keeps_it() {
     edge.pull("hub/library/app", "v1");
     upstream.web().send("DELETE", &format!("/v2/library/app/manifests/{}", image.digest), &[], &[]).expect(202);
     edge.web().get("/v2/hub/library/app/manifests/v1").expect(404);
-    edge.cli(&["project", "set", "hub", "proxy_cache_local_on_not_found=true"]);
+    edge.cli(&["project", "edit", "hub", "--set", "proxy_cache_local_on_not_found=true"]);
     tests::wait::until("what was absent to be asked for again", std::time::Duration::from_secs(60), || {
         let got = edge.web().get("/v2/hub/library/app/manifests/v1");
         (got.status == 200 && got.header("Warning").contains("no such tag")).then_some(())

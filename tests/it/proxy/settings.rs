@@ -42,7 +42,7 @@ fn cached() -> (TestNode, Edge, String) {
 fn a_deny_pattern_covers_layers_that_are_cached() {
     let (_far, edge, layer) = cached();
     for (pattern, status) in [("shop/*", 404), ("other/*", 200)] {
-        edge.cli(&["project", "set", "hub", &format!("proxy_cache_deny_pattern={pattern}")]);
+        edge.cli(&["project", "edit", "hub", "--set", &format!("proxy_cache_deny_pattern={pattern}")]);
         edge.web().get(&layer).expect(status);
         edge.web().send("HEAD", &layer, &[], &[]).expect(status);
         let mount =

@@ -47,7 +47,7 @@ fn a_mirror_path_may_name_the_project() {
     let (edge, ns) = (Edge::of(&upstream, &[]), upstream.url().replace("http://", ""));
     let get = |name: &str| edge.web().get(&format!("/v2/{name}/manifests/v1?ns={ns}"));
     assert_eq!(get("hub/pause").expect(200).body, owned, "the upstream has an owner who is called like the project");
-    edge.cli(&["project", "set", "hub", "proxy_cache_in_path=true"]);
+    edge.cli(&["project", "edit", "hub", "--set", "proxy_cache_in_path=true"]);
     for (name, manifest) in [("hub/library/app", &nested), ("hub/pause", &bare), ("hub/hub/pause", &owned)] {
         assert_eq!(&get(name).expect(200).body, manifest, "{name}");
     }

@@ -19,7 +19,7 @@ fn a_push_at_another_site_goes_out_after_an_outage_and_a_restart() {
     let line = Line::to(&there.registry().address());
     add_portolan(&first, "there", &line.url());
     push::project(&first.admin(), "shop", false);
-    replication(&first, "create out --to there --when event");
+    replication(&first, "create out --to there --schedule event");
     until_administered(&second);
     wait::until("the project and the rule", SOON, || {
         (has_project(&second, "shop") && replication(&second, "list")[0]["name"] == "out").then_some(())
@@ -51,7 +51,7 @@ fn two_registries_that_push_to_each_other_come_to_rest_and_undo_nothing() {
     for (node, line) in [(&a, &to_b), (&b, &to_a)] {
         push::project(&node.admin(), "shop", false);
         add_portolan(node, "other", &line.url());
-        replication(node, "create both --to other --when event --deletes");
+        replication(node, "create both --to other --schedule event --deletes");
     }
     let (at_a, at_b) = (a.admin(), b.admin());
     // B gets v1 and the tag `gone`, and can't send them back before A has moved one and deleted the other.

@@ -14,7 +14,7 @@ const SBOM: &str = "application/spdx+json";
 /// An upstream and a push rule for `library/app`, both with this name.
 fn rule_to(node: &TestNode, name: &str, there: &Imitation, flags: &str) {
     said(node, &["upstream", "create", name, "--url", &there.url()]);
-    replication(node, format!("create {name} --to {name} --repositories library/app {flags}").trim());
+    replication(node, format!("create {name} --to {name} --repository library/app {flags}").trim());
 }
 
 /// Pushes `library/app:TAG` with one layer, and returns its manifest.
@@ -107,7 +107,7 @@ fn a_refusal_counts_as_absence_unless_the_tag_is_listed() {
     let bundle = about(&admin, "library/app", &first, BUNDLE);
     rule_to(&node, "out", &artifactory, "--override=false");
     run(&node, "out", "Succeed");
-    replication(&node, "create in --from out --repositories library/app --tags v1 --namespace back");
+    replication(&node, "create in --from out --repository library/app --tag v1 --namespace back");
     run(&node, "in", "Succeed");
     assert_whole(&admin, "back/app", &digest_of(&bundle), &bundle);
 
@@ -132,7 +132,7 @@ fn a_tag_that_cannot_be_deleted_keeps_its_image_and_the_rule_fails() {
     let node = TestNode::plain();
     let registries = [("tagged", keeps_tagged as Habit), ("deaf", knows_no_deletes)].map(|(name, habit)| {
         let there = Imitation::new(habit);
-        rule_to(&node, name, &there, "--when event --deletes");
+        rule_to(&node, name, &there, "--schedule event --deletes");
         there
     });
     let digest = digest_of(&image(&node, "v1", push::CONFIG, b"layer"));

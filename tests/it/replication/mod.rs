@@ -21,10 +21,10 @@ use crate::harbor::kit::{attach, attaching, create, named, read};
 use crate::import::{about, assert_whole};
 use crate::mesh::{SOON, said};
 
-/// Runs `portolan replication` with words that have no spaces.
+/// Runs `portolan replication rule` with words that have no spaces.
 #[track_caller]
 fn replication(node: &TestNode, line: &str) -> Value {
-    said(node, &["replication"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    said(node, &["replication", "rule"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
 }
 
 fn add_upstream(node: &TestNode, name: &str, (kind, url): (&str, &str), login: (&str, &str), realms: &[&str]) {

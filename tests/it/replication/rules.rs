@@ -42,10 +42,10 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     };
     label_at(&admin, "v1").expect(200);
     label_at(&far, "v2").expect(200);
-    said(&node, &["replication", "edit", "out", "--override", "--label", "good", "--when", "* * * * * *"]);
+    said(&node, &["replication", "rule", "edit", "out", "--override", "--label", "good", "--schedule", "* * * * * *"]);
     wait::until("the schedule", SOON, || (named(&far, "shop/app", "v1")? == ours[0].digest).then_some(()));
-    replication(&node, "edit out --enabled false");
-    assert!(node.cli(&["replication", "run", "out"]).expect_failure().contains("is disabled"));
+    replication(&node, "disable out");
+    assert!(node.cli(&["replication", "rule", "run", "out"]).expect_failure().contains("is disabled"));
     replication(&node, "create in --from there --namespace back --label good");
     run(&node, "in", "Succeed");
     assert_eq!(admin.get("/v2/back/app/tags/list").json()["tags"], json!(["v2"]));
@@ -53,12 +53,15 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     // A speed of 1 KiB a second keeps an execution running, so that a second one is rejected and this one can be
     // stopped.
     Release::push(&far, "shop/large", "v1", &layer("large", 1 << 20));
-    replication(&node, "create slow --from there --repositories shop/large --namespace back --speed 1 --one-at-a-time");
+    replication(
+        &node,
+        "create slow --from there --repository shop/large --namespace back --rate 1KiB/s --one-at-a-time",
+    );
     let id = replication(&node, "run slow")["id"].clone();
-    assert!(node.cli(&["replication", "run", "slow"]).expect_failure().contains("one execution at a time"));
+    assert!(node.cli(&["replication", "rule", "run", "slow"]).expect_failure().contains("one execution at a time"));
     replication(&node, &format!("stop {id}"));
     ends(&node, &id, "Stopped");
-    replication(&node, "edit slow --speed 0");
+    replication(&node, "edit slow --rate 0");
     let quota = read(&admin, "/projects/back")["project_id"].clone();
     api(&admin, "PUT", &format!("/quotas/{quota}"), &json!({"hard": {"storage": 100_000}})).expect(200);
     assert!(run(&node, "slow", "Failed").1.contains("quota"));
@@ -68,11 +71,12 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     said(
         &node,
         &[
-            "project",
+            "replication",
             "policy",
-            "shop",
             "create",
             "home",
+            "--project",
+            "shop",
             "--repository",
             "kept",
             "--tag",
@@ -81,9 +85,9 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
             "eu",
         ],
     );
-    replication(&node, "create abroad --to there --repositories shop/kept");
+    replication(&node, "create abroad --to there --repository shop/kept");
     assert!(run(&node, "abroad", "Failed").1.contains("allowed regions"));
-    replication(&node, "edit abroad --repositories shop/kep*");
+    replication(&node, "edit abroad --repository shop/kep*");
     run(&node, "abroad", "Succeed");
     assert_eq!(far.get(&format!("/v2/shop/kept/blobs/{}", digest_of(&kept.layers[0]))).status, 404);
 
@@ -105,13 +109,13 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     for (flags, says) in [
         ("--to there --from there", "exactly one upstream"),
         ("--to nowhere", "no upstream"),
-        ("--from there --when event", "use a schedule"),
-        ("--to there --tags {a", "not closed"),
-        ("--to there --when sometimes", "six cron fields"),
+        ("--from there --schedule event", "use a schedule"),
+        ("--to there --tag {a", "not closed"),
+        ("--to there --schedule sometimes", "six cron fields"),
         ("--to there --namespace Shop", "dest_namespace"),
         ("--to there --runs-at moon", "no site"),
     ] {
-        let words: Vec<_> = ["replication", "create", "bad"].into_iter().chain(flags.split(' ')).collect();
+        let words: Vec<_> = ["replication", "rule", "create", "bad"].into_iter().chain(flags.split(' ')).collect();
         let refusal = node.cli(&words).expect_failure();
         assert!(refusal.contains(says), "{flags}: {refusal}");
     }
@@ -124,9 +128,9 @@ fn whoever_takes_the_name_of_a_project_does_not_get_its_rules() {
     add_portolan(&node, "there", &there.registry().address());
     push::project(&far, "vendor", false);
     let secret = push::image(&far, "vendor/app", "1", "secret");
-    replication(&node, "create in --from there --repositories vendor/app --namespace base");
-    replication(&node, "create out --to there --repositories {shop,team-*}/** --namespace vendor");
-    replication(&node, "create made --from there --repositories vendor/app --namespace robots");
+    replication(&node, "create in --from there --repository vendor/app --namespace base");
+    replication(&node, "create out --to there --repository {shop,team-*}/** --namespace vendor");
+    replication(&node, "create made --from there --repository vendor/app --namespace robots");
     create(
         &admin,
         "/users",

@@ -41,8 +41,9 @@ fn versions_and_newest_select_in_both_directions_and_outlast_harbors_update() {
     for (way, flag, value) in
         [("--to", "platform", "linux/arm64"), ("--from", "platform", "arm"), ("--to", "versions", "new")]
     {
-        let refusal =
-            node.cli(&["replication", "create", "bad", way, "there", &format!("--{flag}"), value]).expect_failure();
+        let refusal = node
+            .cli(&["replication", "rule", "create", "bad", way, "there", &format!("--{flag}"), value])
+            .expect_failure();
         assert!(refusal.contains(flag), "{refusal}");
     }
 }

@@ -41,7 +41,7 @@ fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() 
     push::image(&admin, "shop/other", "v1", "left out by its name");
     replication(
         &node,
-        "create out --to there --repositories shop/{app,deep/**} --tags v* --except-tags *-rc --namespace copy",
+        "create out --to there --repository shop/{app,deep/**} --tag v* --except-tag *-rc --namespace copy",
     );
 
     let dry = replication(&node, "run out --dry-run");
@@ -69,7 +69,7 @@ fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() 
     // It has no referrers API, so the referrers come back only if the tags that stand in for it are right.
     let mut other = TestNode::plain();
     add_upstream(&other, "there", ("docker-registry", &line.url()), LOGIN, &[&there.realm]);
-    replication(&other, "create in --from there --repositories copy/** --namespace back");
+    replication(&other, "create in --from there --repository copy/** --namespace back");
     let (received, log) = run_with_a_crash(&mut other, "in", &line);
     assert!(received < LARGE + OVERHEAD && log.contains("going on at byte"), "{received}\n{log}");
     for (name, tag, release) in &releases {
@@ -80,7 +80,7 @@ fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() 
     eprintln!("a layer of {LARGE} bytes, cut at two thirds: {sent} bytes to push, {received} to pull");
 
     // A tag is deleted without its image, although this registry deletes only by digest.
-    replication(&node, "edit out --when event --deletes");
+    replication(&node, "edit out --schedule event --deletes");
     let admin = node.admin();
     push::manifest(&admin, "shop/app", "v1.0", &releases[0].2.index).expect(201);
     let has = |tag: &str| there.web.get("/v2/copy/app/tags/list").text().contains(&format!("\"{tag}\""));
@@ -100,10 +100,10 @@ fn images_go_to_another_portolan_and_come_back_whole_and_broken_transfers_go_on(
     let names = ["app", "till"];
     let releases = names.map(|name| Release::push(&node.admin(), &format!("shop/{name}"), "v1", &shared));
 
-    replication(&node, "create out --to there --repositories shop/** --in-chunks");
+    replication(&node, "create out --to there --repository shop/** --in-chunks");
     let (sent, log) = run_with_a_crash(&mut node, "out", &line);
     assert!(sent < LARGE + OVERHEAD && log.contains("going on at byte"), "{sent}\n{log}");
-    replication(&node, "create in --from there --repositories shop/* --namespace back");
+    replication(&node, "create in --from there --repository shop/* --namespace back");
     let (received, log) = run_with_a_crash(&mut node, "in", &line);
     assert!(received < LARGE + OVERHEAD, "{received}\n{log}");
     for (name, release) in names.iter().zip(&releases) {

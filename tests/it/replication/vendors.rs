@@ -113,7 +113,7 @@ impl Cloud {
         let (admin, has_tag) = (self.node.admin(), || self.internet.content().tags.contains_key("v1"));
         replication(
             &self.node,
-            &format!("create out --to {upstream} --repositories library/app --when event --deletes"),
+            &format!("create out --to {upstream} --repository library/app --schedule event --deletes"),
         );
         push::image(&admin, "library/app", "v1", "seed");
         wait::until("the copy", SOON, || has_tag().then_some(()));

@@ -121,8 +121,8 @@ fn a_verdict_has_the_findings_of_trivy_image_and_names_what_was_not_judged() {
     scanning::push(&node, "second-database", DATABASE);
     compare(&first);
 
-    let told = node.cli(&["findings", "library/app:testing"]).expect_success().everything();
+    let told = node.cli(&["artifact", "vulnerabilities", "library/app:testing"]).expect_success().everything();
     assert!(told.contains("not fully judged: Trivy has no") && told.contains("in what could be judged"), "{told}");
-    let told = node.cli(&["findings", "--project", "library"]).expect_success().everything();
+    let told = node.cli(&["artifact", "vulnerabilities", "--project", "library"]).expect_success().everything();
     assert!(told.contains("images could not be fully judged"), "{told}");
 }

@@ -11,7 +11,7 @@ PAGE = "docs/how-to/lost-password.md"
 def resets(world: World) -> None:
     node, laptop = nodes.public_node(world, "registry.example.org"), world.machine("laptop")
     nodes.add_user(node, "bob")
-    node.run("portolan project create shop && portolan project member add shop bob --role guest")
+    node.run("portolan project create shop && portolan member add bob --project shop --role guest")
     secret = node.run("portolan robot create ci --project shop 2>/dev/null").strip()
 
     def changed(name: str, old: str, new: str) -> None:

@@ -38,7 +38,7 @@ def registries_and_files(world: World) -> None:
     box.type("registry.example.org --dry-run")
     box.run("portolan project list").lacks("team")
     box.type("--to newteam/old")
-    box.run("portolan repository list newteam").lacks("web/shop")
+    box.run("portolan repository list --project newteam").lacks("web/shop")
     box.run("portolan tag list newteam/old/team/app").has("v2.0").lacks("v1")
 
     box.type_block("skopeo copy --all")

@@ -11,7 +11,7 @@ fn a_site_that_has_stated_its_images_gets_deltas() {
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let mut ship = joined(&hq, "ship", &[]);
     cut(&mut [&mut hq, &mut ship]);
-    said(&hq, &["policy", "create", "all"]);
+    said(&hq, &["replication", "policy", "create", "all"]);
     let release = |version: u64| {
         let tag = version.to_string();
         let image = layered(&hq, APP, &tag, &upgrade::layer("app", version), &tag);

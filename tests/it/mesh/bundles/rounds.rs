@@ -19,7 +19,7 @@ fn a_partitioned_site_follows_by_bundles_for_ten_rounds_with_conflicts() {
     let mut ship = joined(&hq, "ship", &["--authority"]);
     until_administered(&ship);
     cut(&mut [&mut hq, &mut ship]);
-    said(&hq, &["policy", "create", "all", "--untagged"]);
+    said(&hq, &["replication", "policy", "create", "all", "--untagged"]);
     let (hq_name, base, folder) = (name_of(&hq), noise("base", BASE), folder.path());
     let (mut images, mut late, mut largest) = (Vec::new(), Vec::<(bool, String)>::new(), 0);
     for round in 1..=10 {

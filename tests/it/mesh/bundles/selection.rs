@@ -21,8 +21,8 @@ fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {
     let resident = layered(&hq, "library/resident", "1", &noise("resident", 2000), "resident");
     push::project(&hq.admin(), "shop-music", true);
     let first = layered(&hq, "shop-music/app", "1", &base, "one");
-    said(&hq, &["policy", "create", "all"]);
-    said(&hq, &["policy", "create", "north", "--repository", "resident", "--allowed-region", "north"]);
+    said(&hq, &["replication", "policy", "create", "all"]);
+    said(&hq, &["replication", "policy", "create", "north", "--repository", "resident", "--allowed-region", "north"]);
     let robot = said(&hq, &["robot", "create", "till", "--project", "shop-music", "--permission", "pull"]);
 
     let (one, report) = export(&hq, folder, "1", &["--since", "shop"]);
@@ -70,7 +70,7 @@ fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {
     assert_eq!(said(&hq, &["bundle", "export", "--dry-run", "--policy", "north"])["images"], 1);
     for (wrong, why) in [
         (["--images", "library/none:1"], "no image matches"),
-        (["--policy", "none"], "policy list"),
+        (["--policy", "none"], "replication policy list"),
         (["--since", "none"], "no site is called"),
     ] {
         assert!(hq.cli(&[&["bundle", "export", "--dry-run"][..], &wrong].concat()).expect_failure().contains(why));
@@ -93,12 +93,12 @@ fn other_tools_read_a_bundle_and_gates_hold_where_it_is_imported() {
     cosign.login(ADMIN, PASSWORD);
     cosign.sign(&format!("library/app@{}", digest_of(&multi.manifest())), Attachment::Referrer);
     cosign.sign(&format!("library/app@{}", tagged.digest), Attachment::Tag);
-    said(&hq, &["trust", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
+    said(&hq, &["signer", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
     said(
         &hq,
-        &["project", "gate", "library", "create", "release", "--signed", "ci", "--wait", "0", "--mode", "enforce"],
+        &["gate", "create", "release", "--project", "library", "--signed", "ci", "--wait", "0", "--mode", "enforce"],
     );
-    said(&hq, &["deny", &format!("library/app@{}", denied.digest), "--reason", "Contains a miner"]);
+    said(&hq, &["artifact", "block", &format!("library/app@{}", denied.digest), "--reason", "Contains a miner"]);
     let (file, _) = export(&hq, folder.path(), "app.tar", &["--images", "library/app"]);
 
     let (from, copy) = (format!("oci-archive:{file}:library/app:v1"), skopeo.file("copy").display().to_string());

@@ -39,7 +39,7 @@ const SHAPES: [(&str, Shape); 3] = [
 
 const WAYS: [(&str, Way); 7] = [
     ("policy", |it, name| {
-        drop(run(&it.hub, &format!("policy create {name} --project library --repository {name} --to shop")))
+        drop(run(&it.hub, &format!("replication policy create {name} --project library --repository {name} --to shop")))
     }),
     ("prefetch", |it, name| drop(run(&it.shop, &format!("prefetch library/{name}:1")))),
     ("keep", |it, name| keep(it, name, &it.shop)),
@@ -47,7 +47,7 @@ const WAYS: [(&str, Way); 7] = [
     ("cached-policy", |it, name| {
         drop(run(
             &it.hub,
-            &format!("policy create {name} --project cache --repository library/{name} --tag 1 --to shop"),
+            &format!("replication policy create {name} --project cache --repository library/{name} --tag 1 --to shop"),
         ))
     }),
     // It reports the child that the upstream lacks.

@@ -15,8 +15,14 @@ fn the_rest_of_a_pull_waits_for_the_window_and_outlives_a_crash() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &sites;
     push::project(&hub.admin(), "lazy", true);
-    run(hub, "project set lazy complete_pulls=false");
-    run(hub, &format!("policy create nights --repository app --tag v* --to shop --window {}", closed_window(hub)));
+    run(hub, "project edit lazy --set complete_pulls=false");
+    run(
+        hub,
+        &format!(
+            "replication policy create nights --repository app --tag v* --to shop --window {}",
+            closed_window(hub)
+        ),
+    );
     let [app, lazy, read] = ["library/app", "lazy/app", "library/read"]
         .map(|name| image(hub, name, "latest", &[name, &format!("{name} top")]));
     sites.sync();
@@ -36,10 +42,13 @@ fn the_rest_of_a_pull_waits_for_the_window_and_outlives_a_crash() {
     wait::until("the entry after the crash", SOON, || waits(shop));
     assert!(!stores(shop, &app.layers[0]));
 
-    run(hub, "policy edit nights --window 00:00-24:00 --monthly-bytes 1GB");
+    run(hub, "replication policy edit nights --window 00:00-24:00 --monthly-bytes 1GB");
     until_stored(shop, &app);
     sites.until_complete();
-    assert_eq!(run(hub, "policy status nights --wait --timeout 2m")["policies"][0]["sites"][0]["month_bytes"], LAYER);
+    assert_eq!(
+        run(hub, "replication policy status nights --wait --timeout 2m")["policies"][0]["sites"][0]["month_bytes"],
+        LAYER
+    );
     assert!(!stores(shop, &lazy.layers[0]) && !stores(shop, &read.layers[0]));
 }
 
@@ -49,14 +58,14 @@ fn the_window_of_a_site_holds_back_everything_but_a_pull() {
     let Sites { hub, shop } = &sites;
     run(hub, &format!("mesh label shop window={} rate=80Mbit/s", closed_window(hub)));
     sites.sync();
-    run(hub, "policy create always --repository sent --to shop");
+    run(hub, "replication policy create always --repository sent --to shop");
     let [sent, pulled] =
         ["library/sent", "library/pulled"].map(|name| image(hub, name, "latest", &[name, &format!("{name} top")]));
     sites.sync();
     pull_top_layer(shop, "library/pulled", &pulled);
     wait::until("the closed window", SOON, || {
         let rest = run(shop, "status")["node"]["outage"]["incomplete"][0]["obstacle"].clone();
-        let policy = run(hub, "policy status always")["policies"][0]["sites"][0]["state"].clone();
+        let policy = run(hub, "replication policy status always")["policies"][0]["sites"][0]["state"].clone();
         (rest == "waiting for its window" && policy == "waiting_for_window").then_some(())
     });
     assert!(!stores(shop, &sent.layers[0]) && !stores(shop, &pulled.layers[0]));
@@ -72,11 +81,11 @@ fn a_policy_fetches_the_child_that_its_platform_runs_and_warns_if_there_is_none(
     let (_, old) = index(hub, "library/old", "1", "old", &["amd64", "arm/v5", "arm/v6"]);
     index(hub, "library/none", "1", "none", &["amd64"]);
     for name in ["old", "none"] {
-        run(hub, &format!("policy create {name} --repository {name} --platform linux/arm/v7 --to shop"));
+        run(hub, &format!("replication policy create {name} --repository {name} --platform linux/arm/v7 --to shop"));
     }
-    run(hub, "policy status old --wait --timeout 2m");
+    run(hub, "replication policy status old --wait --timeout 2m");
     assert_eq!(old.iter().map(|child| stores(shop, &child.layers[0])).collect::<Vec<_>>(), [false, false, true]);
-    let held = |name: &str| run(hub, &format!("why held library/{name}:1 --at shop"))["sites"][0].clone();
+    let held = |name: &str| run(hub, &format!("why stored library/{name}:1 --at shop"))["sites"][0].clone();
     let is_listed = |name: &str| {
         run(hub, &format!("mesh image library/{name}:1"))["complete"].as_array().unwrap().contains(&json!("shop"))
     };
@@ -85,14 +94,16 @@ fn a_policy_fetches_the_child_that_its_platform_runs_and_warns_if_there_is_none(
 
     let warning = "the index has no image for linux/arm/v7";
     let row = wait::until("the warning", SOON, || {
-        let row = run(hub, "policy status none")["policies"][0]["sites"][0].clone();
+        let row = run(hub, "replication policy status none")["policies"][0]["sites"][0].clone();
         (row["state"] == "no_platform").then_some(row)
     });
     assert_eq!((&row["held"], &row["last_error"]), (&json!(0), &json!(warning)));
     assert!(held("none")["held"] != "whole" && !is_listed("none") && !is_whole("none"));
-    for (node, command) in
-        [(hub, "policy plan none"), (hub, "why held library/none:1"), (shop, "why pull library/none:1")]
-    {
+    for (node, command) in [
+        (hub, "replication policy run none --dry-run"),
+        (hub, "why stored library/none:1"),
+        (shop, "why pull library/none:1"),
+    ] {
         let text = node.cli(&Vec::from_iter(command.split(' '))).everything();
         assert!(text.contains(warning), "{command}: {text}");
     }

@@ -17,9 +17,11 @@ const EXCEPTIONS: [Exception; 6] = [
         let path = format!("/v2/library/deleted-image/manifests/{}", old.digest);
         it.hub.admin().send("DELETE", &path, &[], &[]).expect(202);
     }),
-    ("library/denied", "latest", |it, old| drop(run(&it.hub, &format!("deny {} --reason miner", old.digest)))),
-    ("gated/app", "latest", |it, _| drop(run(&it.hub, "project set gated enable_content_trust_cosign=true"))),
-    ("strict/app", "latest", |it, _| drop(run(&it.hub, "project set strict tag_fallback=false"))),
+    ("library/denied", "latest", |it, old| {
+        drop(run(&it.hub, &format!("artifact block {} --reason miner", old.digest)))
+    }),
+    ("gated/app", "latest", |it, _| drop(run(&it.hub, "project edit gated --set enable_content_trust_cosign=true"))),
+    ("strict/app", "latest", |it, _| drop(run(&it.hub, "project edit strict --set tag_fallback=false"))),
 ];
 
 #[test]
@@ -68,7 +70,7 @@ fn no_tag_goes_back_past_a_delete_a_denial_a_gate_or_a_void_record() {
 #[test]
 fn a_stale_tag_is_reported_and_heals_when_the_uplink_returns() {
     let mut sites = Sites::start();
-    run(&sites.hub, "project set cache proxy_cache_freshness=ttl=1ms");
+    run(&sites.hub, "project edit cache --set proxy_cache_freshness=ttl=1ms");
     let (names, old) = (["library/app", "cache/library/app"], image(&sites.hub, "library/app", "latest", &["old"]));
     sites.sync();
     names.iter().for_each(|name| assert_eq!(pull(&sites.shop, name), Ok(old.digest.clone())));
@@ -118,7 +120,7 @@ fn a_version_is_whole_for_the_platforms_that_pull_at_the_site() {
     let (web, platforms) = (sites.shop.web(), ["amd64", "arm64", "s390x"]);
     let names = ["library/mixed", "cache/library/mixed", "library/single", "cache/library/single"];
     // The mesh fetches the new version for the site's other platform. The cache does not, and falls back.
-    run(&sites.hub, "project set cache complete_pulls=false");
+    run(&sites.hub, "project edit cache --set complete_pulls=false");
     let versions = ["1", "2"].map(|seed| {
         let pushed = ["mixed", "single"].map(|name| {
             index(&sites.hub, &format!("library/{name}"), "latest", &format!("{name} {seed}"), &platforms).0

@@ -65,11 +65,11 @@ fn an_image_counts_exactly_if_every_machine_can_pull_it_without_the_uplink() {
     assert!(!stores(shop, &children[2].layers[0]));
 
     until_problem(hub, "images_in_use@shop");
-    let block = run(hub, &format!("deny {} --reason worm", digest_of(&blocked.layers[0])));
+    let block = run(hub, &format!("artifact block {} --reason worm", digest_of(&blocked.layers[0])));
     assert_eq!(block["in_use"]["sites"], json!(["shop"]));
     for (project, path) in [("library", "gated"), ("cache", "library/gated")] {
         let options = "--severity high --wait 0 --mode enforce";
-        run(hub, &format!("project gate {project} create scanned --repository {path} {options}"));
+        run(hub, &format!("gate create scanned --project {project} --repository {path} {options}"));
     }
     sites.cut();
     sites.shop.kill9();
@@ -111,12 +111,12 @@ fn no_site_removes_an_image_in_use_and_an_offline_site_is_unknown() {
         until_stored(shop, image);
     }
 
-    run(shop, "policy create lean --to shop --tag none --prune");
+    run(shop, "replication policy create lean --to shop --tag none --prune-copies");
     wait::until("the pruning", SOON, || (prune(shop).is_object() && !stores(shop, &pulled.layers[0])).then_some(()));
     assert!(stores(shop, &ran.layers[0]) && stores(shop, &tagged.layers[0]));
     retention(hub, "create last --newest 1");
     sites.sync();
-    let preview = retention(hub, "dry-run");
+    let preview = retention(hub, "run --dry-run");
     assert_eq!([&ran, &unused, &tagged].map(|it| reason(&preview, &it.digest).contains("pulled")), [true, false, true]);
     let delete_untagged =
         |hub: &TestNode| run(hub, "job run delete-untagged --set older_than=1ms --wait")["result"].clone();
@@ -148,7 +148,7 @@ fn no_site_removes_an_image_in_use_and_an_offline_site_is_unknown() {
     assert_eq!((&usage["sites"], &usage["unknown"]), (&json!({ &ran.digest: ["shop"] }), &json!(["shop"])));
     let critical = sites.hub.admin().get("/api/v2.0/mesh/critical-images-in-use").expect(200).json();
     assert_eq!(json!([critical["images"], critical["unscanned"], critical["known_sites"]]), json!([[], 1, 0]));
-    run(&sites.hub, "project set library tag_fallback=false");
+    run(&sites.hub, "project edit library --set tag_fallback=false");
     assert_eq!(delete_untagged(&sites.hub), 0);
     wait::until("stale figures", SOON, || (figures(&sites.hub)["stale"] == true).then_some(()));
     sites.shop.restart();
@@ -163,7 +163,7 @@ fn add_tiny_cache(node: &TestNode, upstream: &TestNode) {
         json!({ "name": "up", "type": "docker-registry", "url": url, "private_address": true, "public": true });
     node.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
     run(node, "project create cache --public --upstream up");
-    run(node, "project set cache proxy_cache_bytes=1KiB");
+    run(node, "project edit cache --set proxy_cache_bytes=1KiB");
 }
 
 fn pull_until_evicted(node: &TestNode, image: &PushedImage) {
@@ -207,7 +207,7 @@ fn a_blob_that_arrives_during_an_eviction_is_evicted_later() {
     let (upstream, node) = (TestNode::plain(), TestNode::plain());
     add_tiny_cache(&node, &upstream);
     // The download takes longer than two passes of eviction.
-    run(&node, "project set cache proxy_speed_kb=100");
+    run(&node, "project edit cache --set proxy_speed_kb=100");
     pull_until_evicted(&node, &image(&upstream, "library/app", "1", &["slow"]));
 }
 

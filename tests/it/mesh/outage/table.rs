@@ -58,10 +58,10 @@ fn by_pull(it: &Arrival<'_>) -> PushedImage {
 
 fn by_policy(it: &Arrival<'_>) -> PushedImage {
     let (hub, pushed) = (&it.sites.hub, it.push_at(&it.sites.hub));
-    run(hub, &format!("policy create placed --repository {} --tag latest --to shop", it.way.name));
+    run(hub, &format!("replication policy create placed --repository {} --tag latest --to shop", it.way.name));
     until_stored(&it.sites.shop, &pushed);
-    run(hub, &format!("policy edit placed --window {}", closed_window(hub)));
-    let is_waiting = || run(hub, "policy status placed")["policies"][0]["sites"][0]["current"] == true;
+    run(hub, &format!("replication policy edit placed --window {}", closed_window(hub)));
+    let is_waiting = || run(hub, "replication policy status placed")["policies"][0]["sites"][0]["current"] == true;
     wait::until("the window", SOON, || is_waiting().then_some(()));
     pushed
 }
@@ -123,9 +123,9 @@ fn evict(sites: &mut Sites) {
         pull_as(&shop.web(), name, "other", "amd64").unwrap();
     }
     sites.until_complete();
-    run(hub, &format!("project set cache proxy_cache_bytes={}B", 9 * LAYER / 2));
+    run(hub, &format!("project edit cache --set proxy_cache_bytes={}B", 9 * LAYER / 2));
     wait::until("an eviction", SOON, || (!stores(shop, &others[1].layers[0])).then_some(()));
-    run(hub, "policy edit placed --prune");
+    run(hub, "replication policy edit placed --prune-copies");
     sites.sync();
     run(shop, "job run prune --set unused_for=0s --wait");
 }

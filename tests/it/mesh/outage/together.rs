@@ -68,7 +68,7 @@ fn refused_builds_do_not_displace_the_signed_release() {
     };
     assert_eq!(["v1", "latest"].map(accessory), ["signature.cosign", "subject.accessory"]);
     retention(hub, "create last --newest 1");
-    assert_eq!(reason(&retention(hub, "dry-run"), "v1"), "rule last");
+    assert_eq!(reason(&retention(hub, "run --dry-run"), "v1"), "rule last");
     prune(shop);
 
     sites.cut();
@@ -100,7 +100,7 @@ fn an_offline_site_keeps_its_images_and_does_not_count_for_a_moved_tag() {
     push::manifest(&hub.admin(), APP, "prod", &release.manifest).expect(201);
     let stored = ["v1", "prod"].map(|tag| run(hub, &format!("rollout {APP}:{tag}"))["stored"].clone());
     assert_eq!(stored, [1, 0]);
-    assert_eq!(reason(&retention(hub, "dry-run"), "running"), "in use at a site, by its last answer");
+    assert_eq!(reason(&retention(hub, "run --dry-run"), "running"), "in use at a site, by its last answer");
 }
 
 #[test]

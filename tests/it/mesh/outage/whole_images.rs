@@ -28,10 +28,11 @@ fn place(Sites { hub, .. }: &Sites, name: &str) {
     run(
         hub,
         &format!(
-            "policy create tills --project {project} --repository {path} --tag latest --platform linux/amd64 --to shop"
+            "replication policy create tills --project {project} --repository {path} --tag latest \
+             --platform linux/amd64 --to shop"
         ),
     );
-    run(hub, &format!("policy status tills --project {project} --wait --timeout 2m"));
+    run(hub, &format!("replication policy status tills --project {project} --wait --timeout 2m"));
 }
 
 /// Only exports it: the import follows the cut, since a connected site would fetch what the bundle lacks.
@@ -39,7 +40,7 @@ fn bundle(Sites { hub, .. }: &Sites, _: &str) {
     run(
         hub,
         &format!(
-            "policy create ships --repository bundled --platform linux/amd64 --to shop --window {}",
+            "replication policy create ships --repository bundled --platform linux/amd64 --to shop --window {}",
             closed_window(hub)
         ),
     );
@@ -78,7 +79,7 @@ fn start() -> Sites {
 #[test]
 fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
     let mut sites = start();
-    run(&sites.hub, "project set cache proxy_cache_platforms=linux/amd64");
+    run(&sites.hub, "project edit cache --set proxy_cache_platforms=linux/amd64");
     let images = WAYS.map(|(way, is_cached, arrive)| {
         let origin = format!("library/{way}");
         let build = Build::push(&sites.hub.admin(), &origin, "latest", way);
@@ -114,7 +115,7 @@ fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
 #[test]
 fn a_missing_attestation_neither_starts_nor_prevents_a_fallback() {
     let mut sites = start();
-    run(&sites.hub, "project set library complete_pulls=false");
+    run(&sites.hub, "project edit library --set complete_pulls=false");
     // The client that pulled each version of a tag, and the version that is served in an outage.
     let rows = [("attested", ["docker", "cri"], 1), ("runs", ["cri", "nobody"], 0)];
     let served = rows.map(|(path, clients, served)| {

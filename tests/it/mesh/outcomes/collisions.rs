@@ -112,15 +112,15 @@ fn a_removed_member_stays_removed_and_its_push_stays() {
     appoint(&first.admin(), "team", "ann", DEVELOPER);
     agree(&first, &shop);
     until_let_in(&shop, "ann", PILOT);
-    let removal = |node: &TestNode| said(node, &["project", "member", "remove", "team", "ann", "--yes"]);
+    let removal = |node: &TestNode| said(node, &["member", "remove", "ann", "--project", "team", "--yes"]);
     let promotion = |node: &TestNode| {
-        said(node, &["project", "member", "edit", "team", "ann", "--role", "maintainer"]);
+        said(node, &["member", "edit", "ann", "--project", "team", "--role", "maintainer"]);
         push::image(&node.web().signed_in("ann", PILOT), "team/app", "1", "of Ann")
     };
     let (_, image) = apart(&mut first, removal, &mut shop, promotion);
     for node in [&first, &shop] {
         pulls(node, "team/app:1", &image);
-        let members = said(node, &["project", "member", "list", "team"]).to_string();
+        let members = said(node, &["member", "list", "--project", "team"]).to_string();
         assert!(!members.contains("\"ann\""), "{members}");
         let answer = node.web().signed_in("ann", PILOT).get("/v2/team/app/manifests/1");
         assert!((401..=404).contains(&answer.status), "{answer:?}");

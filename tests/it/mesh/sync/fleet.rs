@@ -49,15 +49,15 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     push::project(&hub.admin(), "shop", false);
     image(&hub.admin(), "shop/till", "v1", MIB);
     prints(&hub, "rollout shop/till:v1", 0, "No replication policy sends this image");
-    prints(&hub, "policy create typo --to tier=stores", 0, "warning: typo: no site matches");
-    run(&hub, "project policy shop create releases --tag v* --to tier=store --schedule manual");
+    prints(&hub, "replication policy create typo --to tier=stores", 0, "warning: typo: no site matches");
+    run(&hub, "replication policy create releases --project shop --tag v* --to tier=store --schedule manual");
     let waiting = until_shown(&hub, "rollout shop/till:v1", "/sites/1/reason", "waiting for its schedule");
     assert!(waiting["stored"] == 0 && waiting["sites"][1]["missing_bytes"].as_u64() >= Some(MIB as u64), "{waiting}");
-    run(&hub, "project policy shop edit releases --mode eager");
+    run(&hub, "replication policy edit releases --project shop --mode eager");
     prints(&hub, "rollout shop/till:v1 --wait --timeout 2m", 0, "Stored at 2 of 2 sites.");
     // An image that two policies want counts once.
-    run(&hub, "project policy shop create again --to tier=store");
-    run(&hub, "project policy shop status --wait --timeout 2m");
+    run(&hub, "replication policy create again --project shop --to tier=store");
+    run(&hub, "replication policy status --project shop --wait --timeout 2m");
     until_shown(&hub, "rollout", "/rollouts/0/stored", 2);
     until_shown(&hub, "mesh sites shop-10", "/0/version", env!("CARGO_PKG_VERSION"));
 
@@ -94,8 +94,8 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     wait::until("the copies", SOON, || hub.admin().get("/metrics").text().contains(both_are_safe).then_some(()));
 
     // The site has not reported on this version of the policy.
-    run(&hub, "project policy shop delete again --yes");
-    run(&hub, "project policy shop edit releases --platform linux/arm64");
+    run(&hub, "replication policy delete again --project shop --yes");
+    run(&hub, "replication policy edit releases --project shop --platform linux/arm64");
     assert_eq!(run(&hub, "rollout shop/till:v1")["sites"][0]["missing_bytes"], Value::Null);
     let listed = until_shown(&hub, "mesh sites shop-10", "/0/replication/state", "unknown");
     assert_eq!(listed[0]["replication"]["missing_images"], Value::Null);
@@ -107,7 +107,7 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
 #[test]
 fn an_image_that_arrives_after_a_report_is_not_covered_by_it() {
     let [mut hub, mut near, mut far] = fleet();
-    run(&hub, "policy create all --to shop-10");
+    run(&hub, "replication policy create all --to shop-10");
     let robot = run(&hub, "robot create ci --project library");
     let pusher = near.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
     wait::until("the robot", SOON, || (pusher.get("/v2/").status == 200).then_some(()));
@@ -136,7 +136,7 @@ fn a_rollout_is_for_accounts_that_may_read_the_image() {
     for repository in [APP, "secret/app"] {
         push::image(&node.admin(), repository, "v1", repository);
     }
-    run(&node, "policy create everything");
+    run(&node, "replication policy create everything");
     let robot = run(&node, "robot create ci --project library");
     let robot = node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
     let route = |project: &str| format!("/api/v2.0/mesh/projects/{project}/rollout?image={project}/app:v1");
@@ -157,8 +157,9 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     let (first, other) = (image(&upstream.admin(), APP, "1.27", MIB), image(&upstream.admin(), APP, "other", MIB));
     run(&hub, &format!("upstream create outside --url http://{} --private-address", upstream.registry().host));
     run(&hub, "project create cache --public --upstream outside --freshness ttl=2s");
-    let create = "project policy cache create base --to tier=store --repository library/app";
-    for (flags, cause) in [("--tag 1.*", "without wildcards"), ("--tag 1 --prune", "can't have"), ("--tag .1", "valid")]
+    let create = "replication policy create base --project cache --to tier=store --repository library/app";
+    for (flags, cause) in
+        [("--tag 1.*", "without wildcards"), ("--tag 1 --prune-copies", "can't have"), ("--tag .1", "valid")]
     {
         prints(&hub, &format!("{create} {flags}"), 1, cause);
     }
@@ -177,7 +178,7 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
         .expect(201);
     wait::until("the moved tag", SOON, || (stores(&near, &second) && stores(&far, &second)).then_some(()));
     until_shown(&hub, "rollout", "/rollouts/0/stored", 2);
-    run(&hub, "project policy cache create typo --to shop-2 --repository library/app --tag 1.72");
+    run(&hub, "replication policy create typo --project cache --to shop-2 --repository library/app --tag 1.72");
     assert!(until_state(&hub, "typo", "shop-2", "failing")["last_error"].as_str().unwrap().contains("app:1.72"));
 
     // The cache is over its limit, and evicts all but the policy's image, which it could not fetch again.
@@ -187,11 +188,11 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     upstream.stop();
     far.stop();
     assert!(blob_file(&near, &other.layers[0]).exists());
-    run(&hub, "project set cache proxy_cache_bytes=1KiB");
+    run(&hub, "project edit cache --set proxy_cache_bytes=1KiB");
     wait::until("the eviction", SOON, || (!blob_file(&near, &other.layers[0]).exists()).then_some(()));
     assert!(near.web().get(&format!("/v2/cache/{APP}/manifests/1.27")).expect(200).text().contains(&second.digest));
     near.web().get(&layer(&second)).expect(200);
-    run(&hub, "project policy cache delete base --yes");
+    run(&hub, "replication policy delete base --project cache --yes");
     wait::until("the end of the pin", SOON, || (!stores(&near, &second)).then_some(()));
 }
 
@@ -214,7 +215,7 @@ fn selectors_give_a_result_for_each_site_and_any_site_can_be_renamed() {
         ("mesh pending", 0, "library   tier=van"),
         ("mesh rename shop-2 shop-3", 5, "already exists"),
         ("mesh rename shop-2 a=b", 1, "letters, digits"),
-        ("policy create by-name --to shop-*", 0, ""),
+        ("replication policy create by-name --to shop-*", 0, ""),
         ("mesh rename shop-2 kiosk", 1, "the replication policy by-name"),
         ("mesh rename shop-2 kiosk --force", 0, "Renamed shop-2 to kiosk."),
         ("mesh rename shop-10 shop-south", 0, "Renamed"),

@@ -10,20 +10,20 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
     let hub = TestNode::with(setup(None));
     let mut shop = join(&hub, "shop", &["--authority"]);
     let large = image(&hub.admin(), APP, "1", 12 * MIB);
-    run(&hub, "policy create slow --to shop --rate 2MiB/s --monthly-bytes 8MiB");
+    run(&hub, "replication policy create slow --to shop --rate 2MiB/s --monthly-bytes 8MiB");
     let fetched = |node: &TestNode| metric(node, "replication_fetched_bytes_total");
     let row = until_row(&hub, "slow", "shop", |row| row["month_bytes"].as_u64() > Some(3 << 20));
     if row["state"] == "copying" {
         assert!(row["eta_seconds"].as_u64().is_none_or(|eta| eta >= 2), "{row}");
     }
     // Slowed down, so that the count at the moment of the crash is known.
-    run(&hub, "policy edit slow --rate 64KiB/s");
+    run(&hub, "replication policy edit slow --rate 64KiB/s");
     let charged = until_row(&hub, "slow", "shop", |row| row["current"] == true)["month_bytes"].as_u64().unwrap();
     // Ranges are charged when they are requested, and a busy machine has many in flight.
     wait::until("the ranges in flight", SOON, || (fetched(&shop) + (64 << 10) >= charged).then_some(()));
     let before = fetched(&shop);
     shop.kill9();
-    run(&hub, "policy edit slow --rate 0");
+    run(&hub, "replication policy edit slow --rate 0");
     shop.restart();
     let row = until_state(&hub, "slow", "shop", "budget_used");
     let all =
@@ -44,10 +44,10 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
             .map(drop)
     });
     assert!(shop.cli(&["status"]).everything().contains("lacks 1 image of the policy slow: budget used up"));
-    let waited = hub.cli(&["policy", "status", "--wait", "--timeout", "0s"]);
+    let waited = hub.cli(&["replication", "policy", "status", "--wait", "--timeout", "0s"]);
     assert!(waited.code() == Some(7) && waited.stdout().contains("library/app:1"), "{waited:?}");
 
-    run(&hub, "policy edit slow --monthly-bytes 20MiB");
+    run(&hub, "replication policy edit slow --monthly-bytes 20MiB");
     assert_eq!(settled(&hub, "slow")[0]["held"], 1);
     assert!(stores(&shop, &large) && resumed(&shop) >= Some(6 << 20));
 }
@@ -63,10 +63,10 @@ fn windows_and_schedules_hold_bytes_back_but_not_a_pull() {
 
     // At this rate the layer would take over ten minutes.
     let pulled = image(&web, APP, "pulled", 12 * MIB);
-    run(&hub, "policy create slow --to shop --repository app --rate 16KiB/s");
+    run(&hub, "replication policy create slow --to shop --repository app --rate 16KiB/s");
     until_row(&hub, "slow", "shop", |row| row["month_bytes"].as_u64() > Some(60_000));
     let urgent = image(&web, APP, "urgent", 2 * MIB);
-    run(&hub, "policy create urgent --to shop --tag urgent --priority 9");
+    run(&hub, "replication policy create urgent --to shop --tag urgent --priority 9");
     assert!(settled(&hub, "urgent")[0]["held"] == 1 && stores(&shop, &urgent) && !stores(&shop, &pulled));
     let layer = shop.web().get(&format!("/v2/{APP}/blobs/{}", digest_of(&pulled.layers[0]))).expect(200);
     assert!(layer.body == pulled.layers[0]);
@@ -75,24 +75,27 @@ fn windows_and_schedules_hold_bytes_back_but_not_a_pull() {
     // A window that closes in the middle of a blob.
     let (before, nightly) = (fetched(), image(&web, APP, "nightly", 12 * MIB));
     wait::until("its first bytes", SOON, || (fetched() > before + 60_000).then_some(()));
-    run(&hub, &format!("policy edit slow --rate 0 --window {closed}"));
+    run(&hub, &format!("replication policy edit slow --rate 0 --window {closed}"));
     let row = until_state(&hub, "slow", "shop", "waiting_for_window");
     assert!(row["until"] == opens && row["held"] == 2 && row["wanted"] == 3, "{row}");
 
     // A manual start covers the images pushed until then.
     let first = image(&web, "library/batch", "1", 200_000);
     let schedule = format!("0 {} * * *", (hour + 3) % 24);
-    said(&hub, &["policy", "create", "batch", "--to", "shop", "--repository", "batch", "--schedule", &schedule]);
+    said(
+        &hub,
+        &["replication", "policy", "create", "batch", "--to", "shop", "--repository", "batch", "--schedule", &schedule],
+    );
     assert_eq!(until_state(&hub, "batch", "shop", "waiting_for_schedule")["until"], opens);
     assert!(!stores(&shop, &first));
-    run(&hub, "policy run batch --wait --timeout 2m");
+    run(&hub, "replication policy run batch --wait --timeout 2m");
     let second = image(&web, "library/batch", "2", 200_000);
     assert_eq!(until_state(&hub, "batch", "shop", "waiting_for_schedule")["held"], 1);
     assert!(stores(&shop, &first) && !stores(&shop, &second));
-    said(&hub, &["policy", "edit", "batch", "--schedule", "* * * * * *"]);
+    said(&hub, &["replication", "policy", "edit", "batch", "--schedule", "* * * * * *"]);
     assert_eq!(settled(&hub, "batch")[0]["held"], 2);
 
     assert!(!stores(&shop, &nightly), "bytes moved outside the window");
-    run(&hub, "policy edit slow --window Mon-Sun");
+    run(&hub, "replication policy edit slow --window Mon-Sun");
     assert!(settled(&hub, "slow")[0]["held"] == 3 && stores(&shop, &nightly));
 }

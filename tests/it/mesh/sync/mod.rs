@@ -69,10 +69,10 @@ fn until_state(node: &TestNode, policy: &str, site: &str, state: &str) -> Value 
     until_row(node, policy, site, |row| row["state"] == state && row["current"] == true)
 }
 
-/// Waits with `policy status --wait`, and returns the rows of the sites.
+/// Waits with `replication policy status --wait`, and returns the rows of the sites.
 #[track_caller]
 fn settled(node: &TestNode, policy: &str) -> Vec<Value> {
-    let status = run(node, &format!("policy status {policy} --wait --timeout 2m"));
+    let status = run(node, &format!("replication policy status {policy} --wait --timeout 2m"));
     status["policies"][0]["sites"].as_array().unwrap().clone()
 }
 

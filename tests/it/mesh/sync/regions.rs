@@ -34,7 +34,11 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
         let took = wait::timed(|| check(&settled(&hub, POLICY), sites, images));
         println!("{what}: wanted = held after {took:?}");
     };
-    run(&hub, "policy create twice --to region=* --min-copies 2 --window Mon-Sun --monthly-bytes 1GB --rate 50MB/s");
+    run(
+        &hub,
+        "replication policy create twice --to region=* --min-copies 2 --window Mon-Sun --monthly-bytes 1GB \
+         --rate 50MB/s",
+    );
     timed("created", &sites, &images);
     for image in &images {
         let downloads = ["us-1", "us-2", "us-3"].into_iter().flat_map(|name| transfers(&sites[name], &image.layers[0]));
@@ -74,7 +78,7 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     let gone = busiest.max_by_key(|row| row["wanted"].as_u64()).unwrap()["site"].as_str().unwrap().to_owned();
     sites.get_mut(&*gone).unwrap().stop();
     let rows = wait::until("the stand-ins", SOON, || {
-        let status = run(&hub, "policy status twice --wait --min-sites 5 --timeout 2m");
+        let status = run(&hub, "replication policy status twice --wait --min-sites 5 --timeout 2m");
         let mut rows = status["policies"][0]["sites"].as_array()?.clone();
         rows.retain(|row| row["state"] != "away");
         let held: u64 = rows.iter().filter_map(|row| row["held"].as_u64()).sum();

@@ -17,7 +17,7 @@ fn an_image_comes_with_its_platforms_and_later_signatures_and_is_repaired() {
     }
     let index = index.to_string().into_bytes();
     push::manifest(&web, APP, "1", &index).expect(201);
-    run(&hub, "policy create arm --to shop --repository app --platform linux/arm64");
+    run(&hub, "replication policy create arm --to shop --repository app --platform linux/arm64");
     assert_eq!(settled(&hub, "arm")[0]["held"], 1);
     assert!(stores(&shop, &arm) && !blob_file(&shop, &amd.layers[0]).exists());
 
@@ -50,7 +50,7 @@ fn an_image_comes_with_its_platforms_and_later_signatures_and_is_repaired() {
 
     // Only what was pulled is completed.
     let [used, unused] = ["used", "unused"].map(|tag| image(&web, "library/tools", tag, 200_000));
-    run(&hub, "policy create used --to shop --repository tools --mode on-pull");
+    run(&hub, "replication policy create used --to shop --repository tools --mode on-pull");
     assert_eq!(settled(&hub, "used")[0]["wanted"], 0);
     shop.web().get("/v2/library/tools/manifests/used").expect(200);
     assert!(settled(&hub, "used")[0]["held"] == 1 && stores(&shop, &used) && !stores(&shop, &unused));
@@ -71,7 +71,7 @@ fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
         std::fs::write(blob_file(&hub, &image.layers[0]), vec![0; 200_000]).unwrap();
     }
     hub.cli(&["scrub"]);
-    run(&hub, "policy create all");
+    run(&hub, "replication policy create all");
     assert_eq!(until_state(&hub, "all", "till", "disk_full")["month_bytes"], 0);
     till.stop();
     till.setup_mut().environment.pop();
@@ -79,10 +79,10 @@ fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     let row = until_row(&hub, "all", "till", |row| row["state"] == "no_source" && row["held"] == 1);
     assert!(row["wanted"] == 2 && row["lagging"][0]["tag"] == "lost" && row["last_error"].is_string(), "{row}");
     assert!(stores(&till, &older));
-    let name = run(&hub, "policy status")["policies"][0]["sites"][0]["site"].as_str().unwrap().to_owned();
+    let name = run(&hub, "replication policy status")["policies"][0]["sites"][0]["site"].as_str().unwrap().to_owned();
     assert!(until_state(&hub, "all", &name, "no_source").to_string().contains("secret/plans"));
     let seen = wait::until("the answer of the hub", SOON, || {
-        let seen = run(&till, "policy status");
+        let seen = run(&till, "replication policy status");
         (seen["policies"][0]["sites"][0]["current"] == true).then_some(seen)
     });
     assert_eq!(seen["policies"][0]["sites"][0]["wanted"], 2, "{seen}");

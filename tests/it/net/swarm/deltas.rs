@@ -104,15 +104,15 @@ fn pulls_and_policies_move_what_changed() {
     // A first transfer is compressed.
     two.moves(&("library/text", include_bytes!("../../../../LICENSE").repeat(200)).into(), 0..DELTA);
 
-    run(&two.hub.node, "policy create small --repository app --to shop --monthly-bytes 1MiB");
+    run(&two.hub.node, "replication policy create small --repository app --to shop --monthly-bytes 1MiB");
     let fourth = version("library/app", 4);
     fourth.publish(&two.hub, &[]);
     fourth.await_at(&two.shop);
-    let status = run(&two.hub.node, "policy status small --wait --timeout 2m");
+    let status = run(&two.hub.node, "replication policy status small --wait --timeout 2m");
     let figure =
         |name: &str| status["policies"][0]["sites"][0][name].as_u64().unwrap_or_else(|| panic!("{status}")) as usize;
     assert!(figure("month_bytes") < DELTA && figure("month_saved_bytes") > SIZE - DELTA, "{status}");
-    let plan = run(&two.hub.node, "policy plan small");
+    let plan = run(&two.hub.node, "replication policy run small --dry-run");
     assert!(plan["sites"][0]["saved_percent"].as_u64() > Some(80), "{plan}");
 }
 
@@ -192,7 +192,7 @@ fn a_recipe_is_made_once_and_passed_on() {
     let (all, [old, new]) = ([&shop, &tills[0], &tills[1], &late], [1, 2].map(|it| version("library/app", it)));
     connect(&[&[&hub], &all[..]].concat());
     set_metered(&hub, &late);
-    run(&hub.node, "policy create all --to shop --to one --to two --monthly-bytes 1GiB");
+    run(&hub.node, "replication policy create all --to shop --to one --to two --monthly-bytes 1GiB");
     release(&old, &hub, &all);
     pull(&old, &late);
     all.iter().for_each(|site| old.await_at(site));
@@ -217,7 +217,7 @@ fn the_sites_of_a_region_get_the_delta_from_the_one_that_fetches() {
     let hub = Site::first(network.backbone_host());
     let shops = ["one", "two"].map(|name| Site::joined(&hub, name, network.host(slow()), &["--label", "region=north"]));
     connect(&[&hub, &shops[0], &shops[1]]);
-    run(&hub.node, "policy create all --monthly-bytes 1GiB");
+    run(&hub.node, "replication policy create all --monthly-bytes 1GiB");
     let replicate = |layer: Layer| {
         layer.publish(&hub, &[]);
         shops.iter().for_each(|shop| layer.await_at(shop));
@@ -241,10 +241,10 @@ fn a_metered_site_sends_its_region_nothing_that_the_hub_has() {
     // Each repository has its own first site in the region.
     let layers = ["library/a", "library/b", "library/c", "library/d"].map(Layer::new);
     layers.iter().for_each(|layer| layer.publish(&hub, &[&ship, &shop]));
-    run(&hub.node, "policy create first --to ship");
+    run(&hub.node, "replication policy create first --to ship");
     layers.iter().for_each(|layer| layer.await_at(&ship));
     let sent = carried(ship.host.link(), Way::Up, || {
-        run(&hub.node, "policy create all");
+        run(&hub.node, "replication policy create all");
         layers.iter().for_each(|layer| layer.await_at(&shop));
     });
     assert!(sent < SIZE / 10, "{sent} bytes");
@@ -256,7 +256,10 @@ fn base_must_be_in_the_project_and_allowed_at_both_ends() {
     let hub = &Site::first(network.backbone_host());
     let shop = authority(hub, "depot", network.host(slow()), &["--label", "metered=true", "--label", "region=north"]);
     push::project(&hub.node.admin(), "secret", false);
-    run(&hub.node, "policy create confined --project library --repository confined --to depot --allowed-region north");
+    run(
+        &hub.node,
+        "replication policy create confined --project library --repository confined --to depot --allowed-region north",
+    );
     connect(&[hub, &shop]);
     agree(&[hub, &shop]);
     for (app, at_hub, at_shop, is_delta) in [
@@ -298,10 +301,10 @@ fn a_proxy_cache_gets_a_delta_from_a_hub_at_which_nobody_pulls() {
     assert!(moved(&layers[0]) > SIZE && moved(&layers[1]) > SIZE);
     hub.node.await_kept();
     assert!(moved(&layers[2]) < DELTA, "{}", layers[2].transfers(&hub, &shop));
-    run(&hub.node, "project set cache proxy_speed_kb=10000");
+    run(&hub.node, "project edit cache --set proxy_speed_kb=10000");
     agree(&[&hub, &shop]);
     assert!(moved(&layers[3]) > SIZE, "a recipe would pass the speed limit");
-    run(&hub.node, "project set cache proxy_speed_kb=-1");
+    run(&hub.node, "project edit cache --set proxy_speed_kb=-1");
     agree(&[&hub, &shop]);
     hub.node.kill9();
     assert!(moved(&layers[4]) > SIZE);

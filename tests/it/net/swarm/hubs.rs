@@ -39,7 +39,8 @@ fn pull_across_hubs(case: Case) {
     if case.is_confined {
         run(
             &north.node,
-            "project policy team create shops --to east --tag none --allowed-region east --allowed-region west",
+            "replication policy create shops --project team --to east --tag none --allowed-region east \
+             --allowed-region west",
         );
     }
     run(&north.node, &format!("user login-at {ADMIN} tier=shop"));

@@ -76,8 +76,8 @@ impl Pier {
     fn replicates_past(&self, name: &str, options: &str) -> (usize, bool) {
         let [first, second, third] = &self.shops;
         let layer = Layer::ranked(&format!("library/{name}"), &[first, second, third]);
-        run(&self.hub.node, &format!("policy create {name}-own --to one --repository {name} {options}"));
-        self.command(&format!("policy create {name} --to two --repository {name}"));
+        run(&self.hub.node, &format!("replication policy create {name}-own --to one --repository {name} {options}"));
+        self.command(&format!("replication policy create {name} --to two --repository {name}"));
         let before = self.lan.downloaded(&first.host);
         layer.publish(&self.hub, &[]);
         layer.await_at(second);
@@ -156,10 +156,14 @@ fn sites_that_may_not_hold_an_image_get_nothing_of_it_from_their_neighbour() {
                 Site::configured(lan.host(), Some(token), None, "[log]\nfilter = \"debug\"\n")
             },
         );
-    run(&hub.node, "policy create eu-only --in-project team --to shop --repository replicated --allowed-region eu");
     run(
         &hub.node,
-        "policy create eu-too --in-project team --to shop --repository pulled --tag none --allowed-region eu",
+        "replication policy create eu-only --in-project team --to shop --repository replicated --allowed-region eu",
+    );
+    run(
+        &hub.node,
+        "replication policy create eu-too --in-project team --to shop --repository pulled --tag none \
+         --allowed-region eu",
     );
     shop.sees(4);
     for other in [&guest, &abroad] {

@@ -34,7 +34,7 @@ fn the_previous_version_sends_and_receives_large_blobs() {
     }
 
     let layer = Layer::new("library/replicated");
-    run(&hub.node, "policy create all --repository replicated");
+    run(&hub.node, "replication policy create all --repository replicated");
     layer.publish(&older, &[]);
     [&hub, &newer].into_iter().for_each(|site| layer.await_at(site));
 

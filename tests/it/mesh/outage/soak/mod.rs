@@ -121,7 +121,7 @@ impl Soak {
             &format!(
                 "replication policy create shops --project library --newest {PLACED} --to tier=shop --prune-copies"
             ),
-            &format!("project retention library create last --newest {RETAINED}"),
+            &format!("retention create last --project library --newest {RETAINED}"),
         ] {
             hq.run(command);
         }
