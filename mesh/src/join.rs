@@ -151,21 +151,18 @@ pub async fn ask(
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&secret).into()).await?;
-    // An older site stops reading after the secret or the level, but still responds.
-    let _ = async {
-        send.send(canonical::encode(&FormatLevel::CURRENT).into()).await?;
-        if let Some(machine) = machine {
-            send.send(Bytes::copy_from_slice(machine.as_bytes())).await?;
-        }
-        send.finish().await
+    send.send(canonical::encode(&FormatLevel::CURRENT).into()).await?;
+    if let Some(machine) = machine {
+        send.send(Bytes::copy_from_slice(machine.as_bytes())).await?;
     }
-    .await;
+    // The site may stop reading after the last frame. A failure that matters fails the read too.
+    let _ = send.finish().await;
     let frame = recv.next_within(MAX_ANSWER).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
     match canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))? {
         Answer::Refused(refusal) => Err(MeshJoinError::Refused(refusal)),
         Answer::Admitted(admission) => {
             let chain = believe(admission, root, me)?;
-            // Nodes up to 0.1 send no fallback sites, which are optional.
+            // The newcomer is admitted, even if the fallback sites are lost.
             let others = recv.next_within(MAX_ANSWER).await.ok().flatten();
             let others = others.and_then(|frame| canonical::decode::<FallbackSites>(&frame).ok()).unwrap_or_default();
             Ok((chain, others.checked()))
@@ -210,11 +207,10 @@ pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinErro
     recv.allow(2 * MAX_ASK as u64);
     let frame = recv.next_within(MAX_ASK).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
     let secret = canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))?;
-    let level = recv.next_within(MAX_ASK).await?;
-    let machine = if level.is_some() { recv.next_within(MAX_ASK).await? } else { None };
+    let level = recv.next_within(MAX_ASK).await?.ok_or(MeshJoinError::Malformed("it states no level"))?;
+    let machine = recv.next_within(MAX_ASK).await?;
     let machine = machine.and_then(|frame| String::from_utf8(frame.to_vec()).ok()).filter(|it| is_machine_name(it));
-    let reads = level.map_or(Ok(FormatLevel::FIRST), |frame| canonical::decode(&frame));
-    let reads = reads.map_err(|_| MeshJoinError::Malformed("its level can't be read"))?;
+    let reads = canonical::decode(&level).map_err(|_| MeshJoinError::Malformed("its level can't be read"))?;
     Ok((secret, Reply { send, reads, machine }))
 }
 
@@ -259,9 +255,6 @@ impl Reply {
 
     /// Refuses the newcomer and ends the exchange.
     pub async fn refuse(mut self, refusal: JoinRefusal) -> Result<(), StreamError> {
-        // A node of the first level can't decode this reason.
-        let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, JoinRefusal::TooOld(_));
-        let refusal = if is_unknown { JoinRefusal::NotNow } else { refusal };
         self.send.send(Bytes::from(canonical::encode(&Answer::Refused(refusal)))).await?;
         self.send.finish().await
     }
@@ -359,20 +352,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_newcomer_below_the_required_level_gets_a_refusal_it_can_decode() {
-        let required = FormatLevel(3);
-        for (stated, expected) in
-            [(None, JoinRefusal::NotNow), (Some(2_u32), JoinRefusal::TooOld(required)), (Some(3), JoinRefusal::Waits)]
-        {
+    async fn a_newcomer_below_the_required_level_is_told_to_upgrade() {
+        let required = FormatLevel(5);
+        for (level, expected) in [(4_u32, JoinRefusal::TooOld(required)), (5, JoinRefusal::Waits)] {
             let wire = Wire::new(ManualClock::new().seam());
             let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
             let newcomer = async {
                 let (mut send, mut recv) = ours.open(HEAD).await.unwrap();
                 recv.allow(MAX_ANSWER as u64);
                 send.send(vec![5; 32].into()).await.unwrap();
-                if let Some(level) = stated {
-                    send.send(canonical::encode(&level).into()).await.unwrap();
-                }
+                send.send(canonical::encode(&level).into()).await.unwrap();
                 send.finish().await.unwrap();
                 recv.next_within(MAX_ANSWER).await.unwrap().unwrap()
             };

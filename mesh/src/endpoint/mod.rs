@@ -421,7 +421,12 @@ impl Inner {
         if refused.next <= now {
             let others = refused.count - 1;
             *refused = Refused { count: 0, next: now + TOLD_EVERY };
-            tracing::warn!(%remote, ?peer, %why, others, "a machine that is not a site of this mesh tried to connect");
+            let message = if why.is_version() {
+                "a site with an incompatible version was refused: upgrade the older of the two"
+            } else {
+                "a machine that is not a site of this mesh tried to connect"
+            };
+            tracing::warn!(%remote, ?peer, %why, others, "{message}");
         }
     }
 

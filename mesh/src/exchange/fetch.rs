@@ -13,17 +13,14 @@ use protocol::{ContentRoot, Digest, canonical};
 
 use super::PIECE_TIME;
 use super::message::{
-    BlobOffer, HAVE, MAX_ASKED, MAX_RANGE, MAX_VERDICT, Question, RANGE, SWARM_VERSION, Supply, SwarmTerms, VERSION,
-    Verdict, WANT, Want, head,
+    BlobOffer, HAVE, MAX_ASKED, MAX_RANGE, MAX_VERDICT, Question, RANGE, Supply, SwarmTerms, VERSION, Verdict, Want,
+    head,
 };
 use crate::guard::Guard;
 use crate::link::{Link, Recv, StreamError};
 
 /// The timeout for a peer's response.
 pub const ANSWER_TIME: Duration = Duration::from_secs(30);
-
-/// An offset that no blob reaches.
-const BEHIND_THE_END: u64 = 1 << 62;
 
 /// A request for a range of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,17 +120,14 @@ pub struct PeerBlobStream {
     slice: Option<SliceVerifier>,
 }
 
-/// Requests a range of a blob. A 0.3.0 site is asked only for a stored blob, regardless of the terms.
+/// Requests a range of a blob.
 pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswer, PeerBlobError> {
     let PeerBlobRequest { scope, digest, size, root, offset, length, ref terms } = *request;
-    let terms = (link.version() >= SWARM_VERSION).then_some(terms);
-    // A 0.3.0 site rejects an empty range, but sends nothing for a range past the end.
-    let (offset, length) = if terms.is_none() && length == 0 { (BEHIND_THE_END, 1) } else { (offset, length) };
     let want = Want { version: VERSION, scope, digest, root, offset, length };
     if !want.is_sound(terms) {
         return Err(PeerBlobError::Unaskable);
     }
-    let head = terms.map_or_else(|| head(WANT, &want), |terms| head(RANGE, &(&want, terms)));
+    let head = head(RANGE, &(&want, terms));
     let (mut recv, first) = within(link, ANSWER_TIME, async {
         let (send, mut recv) = link.open(&head).await?;
         recv.span.text("portolan.digest", digest);
@@ -150,7 +144,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
     .await?;
     let verdict = canonical::decode::<Verdict>(&first.ok_or(PeerBlobError::Truncated)?);
     recv.span.text("portolan.answer", verdict.as_ref().map_or("malformed", Verdict::word));
-    let supply = terms.map_or(&Supply::Stored, |terms| &terms.supply);
+    let supply = &terms.supply;
     let (offer, referral) =
         match verdict.map_err(|_| PeerBlobError::Malformed("the response header can't be decoded"))? {
             Verdict::NotHere => return Ok(PeerBlobAnswer::NotHere),
@@ -159,7 +153,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
             Verdict::Declined if matches!(supply, Supply::Fetch(_)) => return Ok(PeerBlobAnswer::Declined),
             Verdict::Here { size, root } => (BlobOffer { size, root: Some(root), available: u64::MAX }, None),
             Verdict::Arriving(offer) if !offer.is_stored() => (offer, None),
-            Verdict::Busy(offer, referral) if terms.is_some_and(|it| !it.state.insists) => (offer, Some(referral)),
+            Verdict::Busy(offer, referral) if !terms.state.insists => (offer, Some(referral)),
             Verdict::OtherRoot | Verdict::Searching | Verdict::Declined | Verdict::Arriving(_) | Verdict::Busy(..) => {
                 return Err(PeerBlobError::Malformed("the response does not fit the request"));
             }

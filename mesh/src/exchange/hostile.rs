@@ -12,7 +12,7 @@ use protocol::tree::{GROUP, NODE, TreeHasher};
 use protocol::{ContentRoot, Digest, canonical};
 use tokio::sync::watch;
 
-use super::message::{HAVE, Question, Verdict, WANT, Want, head, said};
+use super::message::{HAVE, Question, RANGE, Verdict, Want, head, said};
 use super::*;
 use crate::endpoint::tests::Site;
 use crate::guard::{Guard, Guards};
@@ -234,6 +234,10 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
     assert_eq!(got, Ok(Some(bytes.to_vec())), "the guard left out");
 }
 
+fn range_head(want: &Want) -> Vec<u8> {
+    head(RANGE, &(want, SwarmTerms::default()))
+}
+
 /// Returns how the link ends when a peer opens an exchange with this head; `None` if it was answered.
 async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<LinkEnd> {
     let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
@@ -256,13 +260,13 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
     let digest = Digest::sha256(&content(3 * G));
     let want = |offset, length| Want { version: VERSION, scope: SCOPE, digest, root: None, offset, length };
     let refused = Some(LinkEnd::Theirs(CloseCode::MALFORMED));
-    for bad in [want(1, 5), want(0, MAX_RANGE + 1), want(0, 0), want(u64::MAX - G as u64 + 1, MAX_RANGE)] {
-        assert_eq!(opened_with(head(WANT, &bad), Guards::default()).await, refused, "{bad:?}");
-        assert_eq!(opened_with(head(WANT, &bad), Guards::without(&[Guard::Range])).await, None, "{bad:?}");
+    for bad in [want(1, 5), want(0, MAX_RANGE + 1), want(u64::MAX - G as u64 + 1, MAX_RANGE)] {
+        assert_eq!(opened_with(range_head(&bad), Guards::default()).await, refused, "{bad:?}");
+        assert_eq!(opened_with(range_head(&bad), Guards::without(&[Guard::Range])).await, None, "{bad:?}");
     }
-    assert_eq!(opened_with(head(WANT, &want(0, 1)), Guards::default()).await, None);
+    assert_eq!(opened_with(range_head(&want(0, 1)), Guards::default()).await, None);
     assert_eq!(opened_with(b"give me everything".to_vec(), Guards::default()).await, refused);
-    assert_eq!(opened_with([head(WANT, &want(0, 1)), vec![0]].concat(), Guards::default()).await, refused);
+    assert_eq!(opened_with([range_head(&want(0, 1)), vec![0]].concat(), Guards::default()).await, refused);
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let index = Shelf::of(&[]);
     let giver = Arc::new(BlobServer::new(Arc::clone(&index) as Arc<_>, Arc::clone(&index) as Arc<_>));
@@ -288,7 +292,7 @@ async fn read_at_once(guards: Guards) -> usize {
         for bytes in &many {
             let PeerBlobRequest { scope, digest, root, offset, length, .. } = wanted(bytes);
             let want = Want { version: VERSION, scope, digest, root, offset, length };
-            open.push(near.open(&head(WANT, &want)).await.unwrap());
+            open.push(near.open(&range_head(&want)).await.unwrap());
         }
         settled().await;
         index.waiting.load(Ordering::SeqCst)
@@ -370,7 +374,7 @@ async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, PeerBlo
     let request = wanted(&bytes);
     let giving = async {
         let exchange = far.accept().await.unwrap();
-        let want: Want = said(WANT, &exchange.head).unwrap();
+        let (want, _): (Want, SwarmTerms) = said(RANGE, &exchange.head).unwrap();
         let mut send = exchange.send;
         let mut size = bytes.len() as u64;
         let mut said_root = root;

@@ -11,15 +11,6 @@ use serde::{Deserialize, Serialize};
 /// The version of these exchanges.
 pub const VERSION: u16 = 1;
 
-/// The first link version with [`SwarmTerms`]. Sites of 0.3.0 speak version 1.
-pub const SWARM_VERSION: u16 = 2;
-
-/// The first version of a link whose peer makes recipes from several bases.
-pub const BASES_VERSION: u16 = 3;
-
-/// The first version of a link whose peer reads and makes token recipes.
-pub const TOKENS_VERSION: u16 = 4;
-
 /// The maximum length of a requested range in bytes.
 pub const MAX_RANGE: u64 = 64 << 20;
 
@@ -29,8 +20,7 @@ pub const MAX_ASKED: usize = 256;
 /// The maximum number of sites that a [`FetchOrder`] passes, counting the first.
 pub const MAX_HOPS: usize = 4;
 
-/// The head of a request for bytes begins with this, and with the next if it has [`SwarmTerms`].
-pub(super) const WANT: &[u8] = b"blob";
+/// The prefix of the head of a request for bytes.
 pub(super) const RANGE: &[u8] = b"range";
 
 /// The prefix of the head of a query for stored blobs.
@@ -55,11 +45,10 @@ pub(super) struct Want {
 }
 
 impl Want {
-    /// Whether the request is valid. Only a request with terms may be empty.
-    pub(super) fn is_sound(&self, terms: Option<&SwarmTerms>) -> bool {
-        let is_too_far =
-            |terms: &SwarmTerms| matches!(&terms.supply, Supply::Fetch(order) if order.passed.len() >= MAX_HOPS);
-        terms.map_or(self.length > 0, |terms| !is_too_far(terms))
+    /// Whether the request is valid. An empty range asks only for the verdict.
+    pub(super) fn is_sound(&self, terms: &SwarmTerms) -> bool {
+        let is_too_far = matches!(&terms.supply, Supply::Fetch(order) if order.passed.len() >= MAX_HOPS);
+        !is_too_far
             && self.length <= MAX_RANGE
             && self.offset.is_multiple_of(GROUP as u64)
             && self.offset.checked_add(self.length).is_some()
@@ -88,7 +77,7 @@ pub enum Supply {
     Fetch(Box<FetchOrder>),
 }
 
-/// The part of a request that is not sent to 0.3.0 sites.
+/// The part of a request that says which copies may serve it, and how urgently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmTerms {
     /// The copies that may serve it.
@@ -104,7 +93,7 @@ pub struct SwarmTerms {
 }
 
 impl Default for SwarmTerms {
-    /// The terms of a site of 0.3.0.
+    /// The terms of a pull that takes only a stored blob, and no referral.
     fn default() -> Self {
         let state = ReceiverState { insists: true, ..ReceiverState::default() };
         Self { supply: Supply::Stored, class: TransferClass::Pull, state, upload: 0, is_part: false }
@@ -137,7 +126,7 @@ impl BlobOffer {
     }
 }
 
-/// The first frame of an answer. A [`WANT`] gets only the first three.
+/// The first frame of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Verdict {
     /// The blob is stored complete; its pieces follow.

@@ -13,8 +13,5 @@ mod serve;
 mod uploads;
 
 pub use fetch::{ANSWER_TIME, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream, Piece, ask, have};
-pub use message::{
-    BASES_VERSION, BlobOffer, FetchOrder, MAX_ASKED, MAX_HOPS, MAX_RANGE, SWARM_VERSION, Supply, SwarmTerms,
-    TOKENS_VERSION, VERSION,
-};
+pub use message::{BlobOffer, FetchOrder, MAX_ASKED, MAX_HOPS, MAX_RANGE, Supply, SwarmTerms, VERSION};
 pub use serve::{AT_ONCE, BlobServer, LinkBlobServer, PIECE_TIME, QUESTIONS, is_about_blobs, serve};

@@ -17,11 +17,11 @@ use protocol::tree::{GROUP, NODE, outboard_len};
 use protocol::{Digest, canonical};
 use tokio::sync::{OnceCell, Semaphore};
 
+use super::PeerBlobRequest;
 use super::message::{
-    BlobOffer, HAVE, MAX_ASKED, MAX_LIST, Question, RANGE, Supply, SwarmTerms, VERSION, Verdict, WANT, Want, said,
+    BlobOffer, HAVE, MAX_ASKED, MAX_LIST, Question, RANGE, Supply, SwarmTerms, VERSION, Verdict, Want, said,
 };
 use super::uploads::Uploads;
-use super::{PeerBlobRequest, SWARM_VERSION};
 use crate::guard::Guard;
 use crate::link::{CloseCode, Exchange, Link, LinkEnd, Send, StreamError};
 use crate::ports::{ArrivingBlob, BlobArrival, BlobInfo, BlobRights, BlobSource};
@@ -201,7 +201,7 @@ impl Drop for Ending {
 /// Whether an exchange with this head is about blobs.
 #[must_use]
 pub fn is_about_blobs(head: &[u8]) -> bool {
-    [WANT, RANGE, HAVE].iter().any(|word| head.starts_with(word))
+    [RANGE, HAVE].iter().any(|word| head.starts_with(word))
 }
 
 /// The blob server of one link. Dropping it aborts the exchanges in progress.
@@ -232,7 +232,7 @@ impl Answers {
     }
 
     /// Orders the answer among the others of its link: small blobs and parts that a client waits for, then pulls, then
-    /// replication, each by arrival. Sites of 0.3.0 ask for ranges too long to wait behind, so theirs take turns.
+    /// replication, each by arrival.
     fn prioritise(&self, to: &mut Send, number: u32, &SwarmTerms { class, is_part, .. }: &SwarmTerms, size: u64) {
         let (now, mut last_pull) =
             (self.link.clock().monotonic(), self.last_pull.lock().unwrap_or_else(PoisonError::into_inner));
@@ -242,7 +242,7 @@ impl Answers {
             *last_pull = Some(now);
         }
         if !is_part || class != TransferClass::Pull {
-            let place = if self.link.version() < SWARM_VERSION { 0 } else { number % (1 << 29) };
+            let place = number % (1 << 29);
             to.set_priority(-1 - ((class as i32) << 30) - place as i32);
         }
         self.link.prepare_bulk(last_pull.is_some_and(|at| now < at + URGENT_FOR));
@@ -295,13 +295,12 @@ async fn answer(answers: &Answers, number: u32, exchange: Exchange) -> Result<()
         let _slot = answers.slot(Some(TransferClass::Pull)).await?;
         return tell(link, giver, questions, question, exchange).await;
     }
-    let with_terms = said::<(Want, SwarmTerms)>(RANGE, &exchange.head).map(|(want, terms)| (want, Some(terms)));
-    let (want, terms) = with_terms.or_else(|| Some((said(WANT, &exchange.head)?, None))).ok_or(Stopped::Malformed)?;
-    if !(want.is_sound(terms.as_ref()) && want.version == VERSION) && link.guards().has(Guard::Range) {
+    let (want, terms) = said::<(Want, SwarmTerms)>(RANGE, &exchange.head).ok_or(Stopped::Malformed)?;
+    if !(want.is_sound(&terms) && want.version == VERSION) && link.guards().has(Guard::Range) {
         return Err(Stopped::Malformed);
     }
     let Want { scope, digest, root, offset, length, .. } = want;
-    let request = PeerBlobRequest { scope, digest, size: None, root, offset, length, terms: terms.unwrap_or_default() };
+    let request = PeerBlobRequest { scope, digest, size: None, root, offset, length, terms };
     // The rest of the peer's stream is not read, and stays open.
     let Exchange { send: to, recv: _recv, .. } = exchange;
     give(answers, number, &request, to).await
@@ -345,7 +344,7 @@ async fn find(answers: &Answers, request: &PeerBlobRequest) -> Result<Result<Loc
         }
     }
     match held {
-        // A reset stream is a failure to every version. `NotHere` would become a 404.
+        // The peer takes a reset stream for a failure. `NotHere` would become a 404.
         None if giver.is_damaged_for(link, request).await? => Err(Stopped::Gone),
         held => Ok(held.map(LocalCopy::Stored).ok_or(Verdict::NotHere)),
     }
@@ -401,8 +400,7 @@ struct PieceSender<'a> {
 impl PieceSender<'_> {
     async fn send(&mut self, frame: Bytes, len: usize) -> Result<(), Stopped> {
         let Answers { link, writers, .. } = self.answers;
-        // A range of 0.3.0 is longer than its stream's window, and would hold the others up.
-        let _turn = if self.to.is_bulk && link.version() >= SWARM_VERSION { Some(writers.lock().await) } else { None };
+        let _turn = if self.to.is_bulk { Some(writers.lock().await) } else { None };
         send(link, self.to, frame).await?;
         self.sent += len as u64;
         Ok(())

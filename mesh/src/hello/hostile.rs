@@ -128,18 +128,38 @@ impl Admission for Named {
 }
 
 #[tokio::test]
-async fn names_reach_only_a_dialler_that_can_decode_them() {
+async fn names_reach_the_dialler() {
     let names = vec![(secret(SITE).key(), vec!["tcp:hub.example.org:443".to_owned()])];
-    let named = |node, newest, names: SiteNames| {
+    let named = |node, names: SiteNames| {
         let policy = TestAdmission::new(&MeshOf::root(1), node, &ManualClock::new());
         let admission = Arc::new(Named(policy.clone(), names.into()));
-        HelloContext { admission, ..host(policy, Versions { oldest: 1, newest }, Guards::default()) }
+        HelloContext { admission, ..host(policy, Versions::OURS, Guards::default()) }
     };
-    for (newest, expected) in [(2, Vec::new()), (3, names.clone())] {
-        let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
-        let (leaf, hub) = (named(PEER, newest, Vec::new()), named(SITE, 3, names.clone()));
-        let (met, _kept) = tokio::join!(soon(leaf.greet(near, late())), soon(hub.receive(far, late())));
-        assert_eq!((met.unwrap().version, leaf.admission.names()), (newest, expected));
+    let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
+    let leaf = named(PEER, Vec::new());
+    let hub = named(SITE, names.clone());
+    let (met, _kept) = tokio::join!(soon(leaf.greet(near, late())), soon(hub.receive(far, late())));
+    met.unwrap();
+    assert_eq!(leaf.admission.names(), names);
+}
+
+#[tokio::test]
+async fn sites_before_0_6_are_refused_in_both_roles() {
+    let speaking = |node, versions| {
+        host(TestAdmission::new(&MeshOf::root(1), node, &ManualClock::new()), versions, Guards::default())
+    };
+    // The newest versions of 0.3.0, 0.4.0 and 0.5.0.
+    for newest in 1..=3 {
+        let older = Versions { oldest: 1, newest };
+        for (of_dialler, of_responder) in [(older, Versions::OURS), (Versions::OURS, older)] {
+            let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
+            let dialler = speaking(PEER, of_dialler);
+            let responder = speaking(SITE, of_responder);
+            let (dialled, received) =
+                tokio::join!(soon(dialler.greet(near, late())), soon(responder.receive(far, late())));
+            assert_eq!(dialled.map(drop), Err(HelloError::RefusedByPeer(CloseCode::VERSION)));
+            assert_eq!(received.map(drop), Err(HelloError::Version));
+        }
     }
 }
 

@@ -36,9 +36,6 @@ pub const MAX_HELLO: usize = 64 * 1024;
 /// The timeout for admitting a peer, counted from its first datagram.
 pub const HELLO_TIME: Duration = protocol::liveness::DIAL_TIMEOUT;
 
-/// The first version whose welcome may carry DNS names.
-const NAMES_VERSION: u16 = 3;
-
 /// The DNS names of some sites, each as `quic:NAME:PORT` or `tcp:NAME:PORT`. They are unchecked hints.
 pub type SiteNames = Vec<(NodeKey, Vec<String>)>;
 
@@ -52,8 +49,8 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// The versions that this build supports.
-    pub const OURS: Self = Self { oldest: 1, newest: 4 };
+    /// The versions that this build supports. Portolan 0.6.0 was the first to speak version 4.
+    pub const OURS: Self = Self { oldest: 4, newest: 4 };
 
     /// Returns the highest version that both support.
     #[must_use]
@@ -82,7 +79,7 @@ enum Message {
         version: u16,
         received: PeerReception,
     },
-    /// The welcome for a fully admitted peer on the control lane, from [`NAMES_VERSION`] on.
+    /// The welcome for a fully admitted peer on the control lane.
     NamedWelcome {
         by: Introduction,
         version: u16,
@@ -180,7 +177,7 @@ pub enum HelloError {
     #[error("the peer belongs to another mesh")]
     Foreign,
     /// There is no common version, or the peer did not choose the highest.
-    #[error("no common protocol version, or the highest one was not chosen")]
+    #[error("the two sites agree on no protocol version")]
     Version,
     /// The grant chain is invalid.
     #[error(transparent)]
@@ -204,6 +201,12 @@ impl HelloError {
     #[must_use]
     pub const fn is_handshake(&self) -> bool {
         matches!(self, Self::NotProven | Self::ForeignCertificate)
+    }
+
+    /// Whether either side refused the other's versions of the protocol.
+    #[must_use]
+    pub const fn is_version(&self) -> bool {
+        matches!(self, Self::Version | Self::RefusedByPeer(CloseCode::VERSION))
     }
 
     /// Whether the peer is at fault, rather than the network or this site.
@@ -311,7 +314,7 @@ impl HelloContext {
         if version != common && self.guards.has(Guard::Version) {
             return Err(HelloError::Version);
         }
-        self.admit(link, grant, version, names);
+        self.admit(link, grant, names);
         Ok(Part { grant, received: Some(received), version, chain })
     }
 
@@ -324,10 +327,10 @@ impl HelloContext {
             return Err(HelloError::Malformed("expected a hello, received a welcome"));
         };
         let (grant, chain, version) = self.evaluate(link, by).await?;
-        self.admit(link, grant, version, Vec::new());
+        self.admit(link, grant, Vec::new());
         let received = if grant.is_some() { PeerReception::Full } else { PeerReception::RenewOnly };
         let by = self.introduction(link.peer());
-        let welcome = if version >= NAMES_VERSION && grant.is_some() && link.lane() == Lane::Control {
+        let welcome = if grant.is_some() && link.lane() == Lane::Control {
             Message::NamedWelcome { by, version, names: self.admission.names() }
         } else {
             Message::Welcome { by, version, received }
@@ -382,11 +385,10 @@ impl HelloContext {
         }
     }
 
-    fn admit(&self, link: &Link, grant: Option<RecordId>, version: u16, names: SiteNames) {
+    fn admit(&self, link: &Link, grant: Option<RecordId>, names: SiteNames) {
         if grant.is_some() {
             self.admission.linked(link, names);
         }
-        link.set_version(version);
         link.admit(&match grant {
             Some(_) if link.lane() == Lane::Blob && link.is_dialled() => self.limits.for_downloads(),
             Some(_) => self.limits,

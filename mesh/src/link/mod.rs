@@ -21,7 +21,6 @@ mod trace;
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -75,7 +74,6 @@ struct Shared {
     terms: Terms,
     carrier: Carrier,
     arrived: Mutex<mpsc::Receiver<Exchange>>,
-    version: AtomicU16,
 }
 
 /// The immutable properties of a link.
@@ -98,7 +96,7 @@ impl Link {
     fn new(facts: Facts, terms: Terms, carrier: Carrier, source: Source) -> Self {
         let (arrived, queue) = mpsc::channel(terms.limits.streams.max(1) as usize);
         terms.tasks.spawn("streams of a link", terms.clone().drive(facts.dialled, source, arrived));
-        Self(Arc::new(Shared { facts, terms, carrier, arrived: Mutex::new(queue), version: AtomicU16::new(1) }))
+        Self(Arc::new(Shared { facts, terms, carrier, arrived: Mutex::new(queue) }))
     }
 
     /// The peer's key, as proven by TLS.
@@ -129,16 +127,6 @@ impl Link {
     #[must_use]
     pub fn is_dialled(&self) -> bool {
         self.0.facts.dialled
-    }
-
-    /// The protocol version that the hello agreed on.
-    #[must_use]
-    pub fn version(&self) -> u16 {
-        self.0.version.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_version(&self, version: u16) {
-        self.0.version.store(version, Ordering::Relaxed);
     }
 
     const fn quic(carrier: &Carrier) -> Option<&quic::Carrier> {
@@ -214,7 +202,9 @@ impl Link {
         }
         .inspect_err(|error| span.fail("stream", error))?;
         let (mut send, mut recv) = (Send::new(send, terms.clone()), Recv::new(recv, terms.clone()));
-        let first = trace::first_frame(self.version(), span.context().to_bytes(), head);
+        // A stranger learns nothing of this site's traces.
+        let context = span.context().to_bytes().filter(|_| terms.is_admitted());
+        let first = trace::first_frame(context, head);
         send.send(first).await.inspect_err(|error| span.fail("stream", error))?;
         recv.span = span;
         Ok((send, recv))

@@ -5,9 +5,6 @@ use spans::{Span, SpanKind, TraceContext};
 
 use super::{Link, MAX_HEAD};
 
-/// The first link version that knows the mark. Sites of 0.3.0 speak version 1.
-const TRACE_VERSION: u16 = 2;
-
 /// No head begins with these bytes.
 const MARK: &[u8] = b"\0trace";
 const PREFIX_BYTES: usize = MARK.len() + TraceContext::BYTES;
@@ -32,9 +29,9 @@ impl Link {
     }
 }
 
-/// The first frame of an exchange on a link of this version.
-pub(super) fn first_frame(version: u16, context: Option<Vec<u8>>, head: &[u8]) -> Bytes {
-    match context.filter(|_| version >= TRACE_VERSION && PREFIX_BYTES + head.len() <= MAX_HEAD) {
+/// The first frame of an exchange.
+pub(super) fn first_frame(context: Option<Vec<u8>>, head: &[u8]) -> Bytes {
+    match context.filter(|_| PREFIX_BYTES + head.len() <= MAX_HEAD) {
         Some(context) => [MARK, &context, head].concat().into(),
         None => Bytes::copy_from_slice(head),
     }
@@ -54,11 +51,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_is_sent_only_if_the_peer_can_read_it() {
-        for (version, head, added) in
-            [(1, &b"blob"[..], 0), (2, b"blob", PREFIX_BYTES), (2, &[7; MAX_HEAD], 0), (1, b"\0trace, cut short", 0)]
+    fn a_context_is_sent_only_if_it_fits_beside_the_head() {
+        let context = || Some(vec![1; TraceContext::BYTES]);
+        for (context, head, added) in
+            [(context(), &b"range"[..], PREFIX_BYTES), (context(), &[7; MAX_HEAD], 0), (None, b"\0trace, cut short", 0)]
         {
-            let frame = first_frame(version, Some(vec![1; TraceContext::BYTES]), head);
+            let frame = first_frame(context, head);
             assert_eq!(frame.len(), head.len() + added);
             assert_eq!(split(frame).1, head);
         }

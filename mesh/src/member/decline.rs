@@ -1,7 +1,7 @@
 //! Statements of the records that a site declines, so that reconciliation does not keep resending them.
 //!
-//! Nothing is sent until a site declines something. The peer answers with its own statement, which shows that it
-//! supports the stream; version 0.2 drops it. Statements only save traffic: record ingestion enforces the limits.
+//! Nothing is sent until a site declines something. The peer answers with its own statement.
+//! Statements only save traffic: record ingestion enforces the limits.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

@@ -33,9 +33,6 @@ const SOUND: Duration = Duration::from_secs(10);
 /// The maximum number of peers asked for a site's address.
 const ASKED: usize = 3;
 
-/// The first link version with leaves and probes.
-pub(super) const LEAVES_VERSION: u16 = 3;
-
 /// The way in which a peer is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
@@ -261,10 +258,9 @@ impl Actor {
             self.nat_timeout.ceiling(now).inspect(|ceiling| link.limit_keep_alive(*ceiling));
         }
         self.look_into_mirror(&link);
-        let knows_leaves = link.version() >= LEAVES_VERSION;
         let conn = self.carrier.start(self.serial, link, now);
         self.conns.insert(peer, conn);
-        self.drive(SiteInput::Connected { peer, dialled, knows_leaves }, now);
+        self.drive(SiteInput::Connected { peer, dialled }, now);
     }
 
     /// Closes the connection to a peer, if there is one.

@@ -20,7 +20,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::actor::Actor;
 use super::conn::{Carrier, Conn};
-use super::peers::LEAVES_VERSION;
 use super::probes::probe_and_dial;
 use super::{Event, Network, wire};
 use crate::endpoint::{MAX_TRIED, PeerAddress};
@@ -343,8 +342,7 @@ impl Actor {
         let mut addresses = self.addresses(&peer);
         addresses.retain(|at| matches!(at, PeerAddress::Quic(_)));
         if !addresses.is_empty() && self.called < MAX_CALLED && self.site.role(&peer) != Some(Role::Leaf) {
-            let answers_probes = self.conns.get(&peer).is_some_and(|conn| conn.link.version() >= LEAVES_VERSION);
-            self.call(peer, addresses, answers_probes);
+            self.call(peer, addresses, true);
         }
     }
 

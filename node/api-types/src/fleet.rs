@@ -138,7 +138,7 @@ pub struct ListedSite {
     /// Null if no figures have arrived. Only authorities receive those of other sites.
     #[serde(default)]
     pub in_use: Option<SiteInUse>,
-    /// Null from a site before 0.6, and at a site that is no authority.
+    /// Null before the site's first report, and at a site that is no authority.
     #[serde(default)]
     pub report: Option<LastSiteReport>,
 }

@@ -38,10 +38,10 @@ pub struct NodeStatus {
     pub uptime_seconds: u64,
     /// The addresses that it listens on.
     pub listen: Vec<String>,
-    /// The URL for clients; with the machine's name if the configuration gives none. Null from nodes before 0.5.0.
+    /// The URL for clients; with the machine's name if the configuration gives none.
     #[serde(default)]
     pub client_url: Option<String>,
-    /// Null without TLS, and from nodes before 0.5.0.
+    /// Null without TLS.
     #[serde(default)]
     pub https: Option<CertificateStatus>,
     /// The data directory.
@@ -54,7 +54,7 @@ pub struct NodeStatus {
     pub uploads: u64,
     pub gc: Option<LastRun<GcReport>>,
     pub scrub: Option<LastRun<ScrubReport>>,
-    /// Blobs that were found damaged or missing, and have not been replaced. Null from nodes before 0.4.0.
+    /// Blobs that were found damaged or missing, and have not been replaced.
     #[serde(default)]
     pub damaged_blobs: Option<u64>,
     /// The time of the last metadata snapshot, in milliseconds since 1970.
@@ -110,13 +110,13 @@ pub struct NodeStatus {
     /// Null without `storage.bucket`.
     #[serde(default)]
     pub bucket: Option<BucketStatus>,
-    /// Null from nodes before 0.4.0.
+    /// The size of the history, and its cuts.
     #[serde(default)]
     pub history: Option<HistoryStatus>,
-    /// Null from followers, and from nodes before 0.5.0.
+    /// Null from followers.
     #[serde(default)]
     pub uplink: Option<UplinkUsage>,
-    /// The background workers. Empty from nodes before 0.5.0.
+    /// The background workers.
     #[serde(default)]
     pub workers: Vec<WorkerStatus>,
     /// Null without `upgrade.keys`.

@@ -282,7 +282,7 @@ problem_kinds! {
     Authorities = "authorities", "Authorities", local: false;
     /// This site can't run the version that it should upgrade to, or has gone back from it.
     Upgrade = "upgrade", "Failed upgrades", local: true;
-    /// Sites with an old version hold the level of the mesh back.
+    /// Sites run an old version: they are refused, or hold the level of the mesh back.
     OldVersion = "old_version", "Sites to upgrade", local: false;
     /// A setting of this site or of its database puts data at risk.
     UnsafeSetting = "unsafe_setting", "Unsafe settings", local: true;
@@ -295,7 +295,7 @@ problem_kinds! {
 pub struct MeshLinks {
     /// Each pair of connected sites once.
     pub links: Vec<MeshLink>,
-    /// Sites that have not reported their links: they are away, metered, of an older version, can't be dialled, or were
+    /// Sites that have not reported their links: they are away, metered, can't be dialled, or were
     /// not asked yet. Their links to other sites are listed if those report them.
     pub silent: Vec<String>,
 }

@@ -97,7 +97,7 @@ pub enum ReplicationState {
     CatchingUp,
     /// The site is offline.
     Away,
-    /// The site's version knows no replication policies.
+    /// Only a node of 0.6.0 gives it, for a site that ended its request without an answer.
     OldVersion,
     /// The site is metered, and was not asked.
     NotAsked,

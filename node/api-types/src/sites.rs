@@ -51,7 +51,7 @@ pub struct MeshOverview {
     pub level_held_back_by: Vec<String>,
     /// All sites that ever joined.
     pub sites: Vec<SiteOverview>,
-    /// Null from a node before 0.4.0.
+    /// The congestion control of the links, if it is known.
     pub congestion_control: Option<CongestionControl>,
 }
 

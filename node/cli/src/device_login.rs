@@ -21,7 +21,7 @@ const SLOWER: Duration = Duration::from_secs(5);
 /// The number of consecutive polls that may fail to reach the provider.
 const RETRIES: u32 = 3;
 
-/// The names of a node's providers. A node of an older version has none.
+/// The names of a node's providers.
 pub(super) fn providers(node: &Connection) -> Vec<String> {
     let all: Vec<LoginProvider> = node.get(&format!("{API}/identity/login-providers")).unwrap_or_default();
     all.into_iter().map(|provider| provider.name).collect()

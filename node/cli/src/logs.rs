@@ -5,7 +5,7 @@ use clap::Args;
 
 use crate::Session;
 use crate::exit::Exit;
-use crate::failure::{Code, Failure};
+use crate::failure::Failure;
 use crate::plain::line;
 use crate::transport::API;
 
@@ -25,13 +25,7 @@ pub(super) struct Logs {
 impl Logs {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let path = format!("{API}/mesh/node/log?lines={}&warnings={}", self.lines, self.warnings);
-        let log: NodeLog = session.connection()?.get(&path).map_err(if_too_old)?;
+        let log: NodeLog = session.connection()?.get(&path)?;
         session.print(&log.lines.iter().map(|text| format!("{}\n", line(text))).collect::<String>(), &log)
     }
-}
-
-/// Adds a hint for a route that nodes before 0.5.0 lack.
-pub(crate) fn if_too_old(failure: Failure) -> Failure {
-    let hint = "portolan mesh sites; for a node before 0.5.0, portolan support-bundle";
-    if failure.code == Code::NotFound { failure.next(hint) } else { failure }
 }

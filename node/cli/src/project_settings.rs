@@ -53,8 +53,6 @@ pub(crate) fn rules(node: &Connection, project: &str, answer: &Value) -> String 
                 text += &format!("\n{heading}:\n");
                 text.extend(rows(commands.columns, &items).lines().map(|row| format!("  {row}\n")));
             }
-            // A node before 0.5 has no default retention rules.
-            Err(failure) if failure.code == Code::NotFound && !spec.access.lives(true) => {}
             Err(failure) if failure.code == Code::Denied => denied.push(heading),
             Err(failure) => text += &format!("\n{heading}: unknown ({})\n", line(&failure.cause)),
         }

@@ -110,11 +110,8 @@ impl Release {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Move { to, at, hold, change } => {
-                let mut body = json!({ "to": to, "at": at, "dry_run": change.dry_run });
-                // Older nodes refuse unknown fields.
-                if *hold {
-                    body["hold"] = true.into();
-                }
+                // Without the flag, the node decides whether this is a hold.
+                let body = json!({ "to": to, "at": at, "hold": hold.then_some(true), "dry_run": change.dry_run });
                 change.run(session, "move", &body)
             }
             Self::Rollback { to, at, change } => {

@@ -2,11 +2,10 @@
 //! checked the caller's own password.
 
 use auth::ClientCredentials;
-use http::StatusCode;
 use protocol::{Reference, RepositoryName};
 use server::v2::route::Route;
 use server::{Response, refusals};
-use site::forward::{ForwardError, ForwardedIdentity, ForwardedResponse};
+use site::forward::{ForwardError, ForwardedIdentity};
 
 use crate::context::ApiContext;
 use crate::error::Error;
@@ -83,21 +82,10 @@ pub(super) async fn by_authority(
     };
     drop(place);
     refusals::log_forwarded_to(call, "an authority", answered.status);
-    if is_unsupported(&answered) {
-        return Err(crate::error::denied(format!(
-            "{why}, and the authority is too old for this request: delete it there"
-        )));
-    }
     if (200..300).contains(&answered.status) {
         call.services().projects.await_deleted(name, reference).await;
     }
     Ok(repeated(answered))
-}
-
-/// Version 0.2 answers 404 to a forwarded `/v2` request, which a client would take for "already deleted".
-fn is_unsupported(answered: &ForwardedResponse) -> bool {
-    let body: serde_json::Value = serde_json::from_slice(&answered.body).unwrap_or_default();
-    answered.status == StatusCode::NOT_FOUND && body.pointer("/errors/0/code").is_some_and(|code| code == "UNSUPPORTED")
 }
 
 #[cfg(test)]

@@ -126,7 +126,7 @@ pub(super) async fn by_name(
     }
     let _slot = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
-        // Counted here, because a refusal by that site costs it bytes too, and sites up to 0.5 refuse nothing.
+        // Counted here, because a refusal by that site costs it bytes too.
         let charge = |bytes| call.authorizer().is_administrator(&call.principal) || here.charge_forwarded(node, bytes);
         let request = asked(call, collected, false)?;
         let headers: usize = request.headers.iter().map(|(_, value)| value.len()).sum();

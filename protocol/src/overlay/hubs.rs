@@ -102,9 +102,7 @@ impl Overlay {
     /// Whether this site has a hub, and no equal whose link shows that it could have more. So a captured hub alone
     /// can't keep a site from choosing neighbours.
     pub(crate) fn depends_on_hubs(&self) -> bool {
-        let is_equal = |(peer, link): (&NodeKey, &Link)| {
-            link.role() == Some(Role::Peer) && link.reach == Reach::Dialable && !self.legacy.contains(peer)
-        };
+        let is_equal = |(_, link): (&NodeKey, &Link)| link.role() == Some(Role::Peer) && link.reach == Reach::Dialable;
         self.hubs.is_leaf && self.has_hub() && !self.uplinks().any(is_equal)
     }
 

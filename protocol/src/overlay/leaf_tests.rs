@@ -159,33 +159,12 @@ fn full_hub_refuses_with_the_cause() {
 }
 
 #[test]
-fn older_sites_become_leaves_by_the_messages_that_they_know() {
-    let network = TestNetwork::new(vec![place("one"); 40], 4);
-    let (mut hub, roster) = (Overlay::new(Slots::usual(), [1; 32]), View(&network.book, 0));
-    let mut effects = Vec::new();
-    // A site that the lottery displaces asks again.
-    for key in network.book.keys[1..].iter().cycle().take(2 * 39) {
-        if hub.role(key).is_none() {
-            effects.extend(hub.connected(*key, false, SECOND, &roster));
-            effects.extend(hub.receive(*key, &Message::Ask(Why::Alone).encode(), SECOND, &roster));
-        }
-    }
-    effects.extend(hub.tick(MINUTE, &roster));
-    assert_eq!(hub.neighbours().count(), 39);
-    for effect in effects {
-        if let OverlayEffect::Send(_, bytes) = effect {
-            assert!(matches!(Message::decode(&bytes), Some(Message::Yes | Message::Shuffle(_))));
-        }
-    }
-}
-
-#[test]
 fn inbound_peer_can_not_appoint_itself_by_an_offer() {
     let network = TestNetwork::new(vec![place("one"); 40], 5);
     let (mut site, roster) = (Overlay::new(Slots::usual(), [1; 32]), View(&network.book, 0));
     for (number, key) in network.book.keys.iter().enumerate().skip(1) {
         site.connected(*key, false, SECOND, &roster);
-        site.supports_leaves(*key);
+        site.test_reach(*key);
         site.dialled_back(*key, number % 2 == 0, SECOND, &roster);
         for message in [Message::Ask(Why::Alone), Message::Leaf(LeafOffer { is_permanent: true, hubs: Vec::new() })] {
             site.receive(*key, &message.encode(), SECOND, &roster);

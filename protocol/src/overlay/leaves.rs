@@ -40,10 +40,8 @@ pub(super) struct Leaves {
 }
 
 impl Overlay {
-    /// Notes that a new connection's peer understands leaves, which versions before 0.5.0 do not.
-    pub fn supports_leaves(&mut self, peer: NodeKey) -> Vec<OverlayEffect> {
-        self.legacy.remove(&peer);
-        self.modern.insert(peer);
+    /// Starts the test whether the peer of a new connection can be dialled.
+    pub fn test_reach(&mut self, peer: NodeKey) -> Vec<OverlayEffect> {
         let Some(link) = self.links.get_mut(&peer) else { return Vec::new() };
         if link.is_local || link.is_metered || self.plan.is_metered {
             return Vec::new();
@@ -128,9 +126,9 @@ impl Overlay {
         }
         // Half of the capacity is reserved for sites that have no other hub.
         let limit = if why == Why::Slot { MAX_LEAVES / 2 } else { MAX_LEAVES };
-        let (hubs, is_legacy) = (self.other_hubs(now), self.legacy.contains(&peer));
+        let hubs = self.other_hubs(now);
         if self.leaf_count() < limit {
-            let offer = if is_legacy { None } else { self.offer(&peer, &hubs, now) };
+            let offer = self.offer(&peer, &hubs, now);
             effects.push(OverlayEffect::Send(peer, offer.unwrap_or(Message::Yes).encode()));
             self.leaves.refused.remove(&peer);
             self.accept(peer, Origin::Leaf, now, effects);
@@ -141,8 +139,7 @@ impl Overlay {
         }
         self.leaves.refused.insert(peer, now + 2 * TURNED_AWAY);
         let hubs = self.pick_hubs(&hubs, &peer);
-        let refusal = if is_legacy { Message::No(hubs) } else { Message::Full(hubs) };
-        effects.push(OverlayEffect::Send(peer, refusal.encode()));
+        effects.push(OverlayEffect::Send(peer, Message::Full(hubs).encode()));
         true
     }
 
@@ -174,7 +171,7 @@ impl Overlay {
                 }
                 Some(Role::Leaf) | None => {}
             }
-            if let Some(offer) = self.offer(&peer, &hubs, now).filter(|_| !self.legacy.contains(&peer)) {
+            if let Some(offer) = self.offer(&peer, &hubs, now) {
                 effects.push(OverlayEffect::Send(peer, offer.encode()));
             }
         }

@@ -94,10 +94,8 @@ pub struct Overlay {
     pub(super) admission: Admission,
     pub(super) leaves: Leaves,
     pub(super) hubs: Hubs,
-    /// The peers that last ran a version without leaves and probes. Bounded by the roster.
-    pub(super) legacy: BTreeSet<NodeKey>,
-    /// The peers that last ran a version with them.
-    pub(super) modern: BTreeSet<NodeKey>,
+    /// The peers that have been connected since the start. Bounded by the roster.
+    met: BTreeSet<NodeKey>,
     /// The remaining [`PUNCHES`].
     pub(super) punches: u32,
     /// Members this site wants links with now, for its audiences.
@@ -142,8 +140,7 @@ impl Overlay {
             admission,
             leaves: Leaves::default(),
             hubs: Hubs::default(),
-            legacy: BTreeSet::new(),
-            modern: BTreeSet::new(),
+            met: BTreeSet::new(),
             punches: PUNCHES,
             held: BTreeSet::new(),
             audiences_at: Duration::ZERO,
@@ -184,8 +181,7 @@ impl Overlay {
         effects
     }
 
-    /// Handles a new authenticated connection. `initiated` is whether this site dialled. [`Self::supports_leaves`]
-    /// follows, unless the peer runs an older version.
+    /// Handles a new authenticated connection. `initiated` is whether this site dialled. [`Self::test_reach`] follows.
     pub fn connected(
         &mut self,
         peer: NodeKey,
@@ -205,8 +201,7 @@ impl Overlay {
             return effects;
         };
         self.away.came(&peer);
-        self.legacy.insert(peer);
-        self.modern.remove(&peer);
+        self.met.insert(peer);
         let alone = self.is_alone(&peer, kind, is_metered);
         let mut new = Link::new(kind, is_metered, self.is_local(&peer, kind), State::Waiting, now);
         new.reach = if initiated { Reach::Dialable } else { Reach::Untested };
@@ -310,8 +305,7 @@ impl Overlay {
             self.away.forget(Did::Surplus);
         }
         self.review_hubs(roster);
-        self.modern.retain(|site| roster.place(site).is_some());
-        self.legacy.retain(|site| roster.place(site).is_some());
+        self.met.retain(|site| roster.place(site).is_some());
         self.leaves.known.retain(|site, _| roster.place(site).is_some());
         let peers: Vec<NodeKey> = self.links.keys().copied().collect();
         for peer in peers {
@@ -320,7 +314,7 @@ impl Overlay {
                 Some((kind, is_metered)) => {
                     let is_local = self.is_local(&peer, kind);
                     if let Some(link) = self.links.get_mut(&peer) {
-                        if link.is_metered && !is_metered && !is_local && !self.legacy.contains(&peer) {
+                        if link.is_metered && !is_metered && !is_local {
                             effects.push(OverlayEffect::DialBack(peer));
                         }
                         (link.kind, link.is_metered, link.is_local) = (kind, is_metered, is_local);
@@ -432,19 +426,17 @@ impl Overlay {
             let is_dial = match aim {
                 _ if link.is_local => true,
                 Aim::Hub if !self.is_isolated() => false,
-                // An older hub answers no probe over UDP.
-                Aim::Hub if self.legacy.contains(&peer) && !self.plan.is_metered => true,
-                Aim::Hub if !self.modern.contains(&peer) && self.is_first_hub(&peer) => {
+                // Only a dial shows that a hub refuses this site, or that its answers to probes are lost.
+                Aim::Hub if !self.met.contains(&peer) && self.is_first_hub(&peer) => {
                     failures.is_power_of_two() || failures.is_multiple_of(if self.plan.is_metered { 64 } else { 4 })
                 }
-                // In case the hub has gone back to such a version.
                 Aim::Hub => failures > 0 && failures.is_multiple_of(if self.plan.is_metered { 256 } else { 16 }),
                 Aim::Audience => !self.plan.is_metered && failures == 0 || failures.is_power_of_two(),
                 Aim::Slot | Aim::Improve if is_metered || self.is_known_leaf(&peer, now) => false,
-                Aim::Slot | Aim::Improve if self.is_isolated() => failures == 0 || self.legacy.contains(&peer),
+                Aim::Slot | Aim::Improve if self.is_isolated() => failures == 0,
                 Aim::Slot | Aim::Improve => {
                     link.took_credit = self.punches > 0;
-                    link.took_credit || self.legacy.contains(&peer)
+                    link.took_credit
                 }
             };
             self.punches -= u32::from(link.took_credit);

@@ -30,9 +30,9 @@ pub(super) enum Message {
     Shuffle(Vec<NodeKey>),
     /// The response to a shuffle.
     Shuffled(Vec<NodeKey>),
-    /// An acceptance as a leaf, or an update of it. Since 0.5.0.
+    /// An acceptance as a leaf, or an update of it.
     Leaf(LeafOffer),
-    /// A rejection by a hub that has the most leaves, with other hubs to try. Since 0.5.0.
+    /// A rejection by a hub that has the most leaves, with other hubs to try.
     Full(Vec<NodeKey>),
 }
 

@@ -372,7 +372,7 @@ impl TestNetwork {
     fn begin(&mut self, site: usize, peer: usize, initiated: bool) {
         let key = self.book.keys[peer];
         self.with(site, |overlay, now, roster| overlay.connected(key, initiated, now, roster));
-        self.with(site, |overlay, _, _| overlay.supports_leaves(key));
+        self.with(site, |overlay, _, _| overlay.test_reach(key));
     }
 
     fn gang(&mut self) -> Vec<NodeKey> {

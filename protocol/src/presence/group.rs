@@ -128,7 +128,6 @@ impl Group {
         for (one, other) in [(a, b), (b, a)] {
             self.links[one].push(other);
             let roster = self.roster(one);
-            self.sites[one].set_counting(self.keys[other], true);
             self.sites[one].up(self.keys[other], self.now, &roster);
         }
     }

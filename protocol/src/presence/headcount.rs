@@ -41,8 +41,6 @@ fn message(to: NodeKey, prefixes: &[Prefix]) -> PresenceEffect {
 
 #[derive(Debug, Default)]
 pub(super) struct Headcount {
-    /// The sites whose version takes part.
-    capable: BTreeSet<NodeKey>,
     running: Option<Count>,
     /// The time at which to start one, and whether a return calls for it.
     due: Option<(Duration, bool)>,
@@ -75,10 +73,6 @@ impl Headcount {
         self.due = if is_return { Some((now, true)) } else { self.due };
     }
 
-    pub(super) fn forget(&mut self, site: &NodeKey) {
-        self.capable.remove(site);
-    }
-
     fn begin(&mut self, burst: u32, sites: usize, now: Duration) {
         let interval = INTERVAL_PER_SITE * u32::try_from(sites).unwrap_or(u32::MAX);
         if self.running.is_none() && self.refilled < now + interval * burst {
@@ -103,12 +97,6 @@ impl Headcount {
 }
 
 impl Presence {
-    /// Notes whether the version of a connected site takes part in headcounts.
-    pub fn set_counting(&mut self, peer: NodeKey, takes_part: bool) {
-        self.headcount.forget(&peer);
-        self.headcount.capable.extend(takes_part.then_some(peer));
-    }
-
     pub(super) fn receive_headcount(
         &mut self,
         peer: NodeKey,
@@ -141,14 +129,13 @@ impl Presence {
         // Of hundreds of leaves one is always silent, and its hub speaks for it.
         let is_incomplete = self.links.iter().any(|(peer, link)| {
             let is_overdue = count.sent.get(peer).is_some_and(|(_, at)| now >= *at + RESPONSE_TIMEOUT);
-            !state.capable.contains(peer)
-                || is_overdue && link.role != Some(Role::Leaf) && !count.responded.contains(peer)
+            is_overdue && link.role != Some(Role::Leaf) && !count.responded.contains(peer)
         });
         let own = self.links.keys().chain([&self.me]).map(prefix).chain(is_incomplete.then_some(INCOMPLETE));
         state.add(self.me, own.collect(), roster.count(), now);
         let Some(count) = &mut state.running else { return effects };
         if now < state.grown + RESPONSE_TIMEOUT {
-            for peer in self.links.keys().filter(|peer| state.capable.contains(peer)) {
+            for peer in self.links.keys() {
                 let (sent, _) = count.sent.entry(*peer).or_insert((0, now));
                 let unsent =
                     count.batches[*sent..].iter().filter(|(from, _)| from != peer).flat_map(|(_, batch)| batch);

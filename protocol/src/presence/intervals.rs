@@ -88,8 +88,6 @@ pub(super) struct Census {
     members: usize,
     /// The size of the roster when the walk last started over.
     count: usize,
-    /// The number of statuses held whose sites run an older version.
-    legacy: usize,
     /// Bytes and number of the statuses held.
     bytes: usize,
     held: usize,
@@ -152,13 +150,11 @@ impl Census {
         }
         self.bytes += canonical::encode(status).len();
         self.held += 1;
-        self.legacy += usize::from(status.said.fields.is_legacy());
     }
 
     pub(super) fn drops(&mut self, status: &SignedStatement<PresenceStatus>) {
         self.bytes = self.bytes.saturating_sub(canonical::encode(status).len());
         self.held = self.held.saturating_sub(1);
-        self.legacy = self.legacy.saturating_sub(usize::from(status.said.fields.is_legacy()));
     }
 
     /// The number of stored statuses.
@@ -174,11 +170,6 @@ impl Census {
     /// The longest interval between unchanged statuses. Losses are reported, so these are only a safety net.
     pub(super) fn idle_period(&self, plan: &PresencePlan) -> Duration {
         plan.slow.max(self.round(self.members, plan) * IDLE_SHARE)
-    }
-
-    /// Whether a site is known that would take the idle period for an outage.
-    pub(super) const fn has_legacy(&self) -> bool {
-        self.legacy > 0
     }
 
     /// The time that one status of each of so many sites takes within the budget.

@@ -365,13 +365,7 @@ impl Presence {
         let quick = if is_metered && !is_error_new { self.plan.metered } else { self.plan.quick };
         // A hub holds back what its region has no budget for.
         let quick = if self.links.values().all(|link| link.role == Some(Role::Hub)) { quick } else { quick.max(floor) };
-        let slow = if is_metered {
-            self.plan.metered.max(floor)
-        } else if self.census.has_legacy() {
-            self.period()
-        } else {
-            self.census.idle_period(&self.plan)
-        };
+        let slow = if is_metered { self.plan.metered.max(floor) } else { self.census.idle_period(&self.plan) };
         let is_due = match (self.signed, own) {
             (Some((at, percent)), Some(own)) => {
                 now >= at + (slow * percent / 100).max(floor)
@@ -409,7 +403,6 @@ impl Presence {
                     self.census.drops(status);
                 }
                 self.links.remove(&site);
-                self.headcount.forget(&site);
             }
         }
     }

@@ -157,7 +157,6 @@ impl Presence {
     fn is_relayed_lately(&self, site: &NodeKey, now: Duration) -> bool {
         let relayed = self.known.get(site).and_then(|about| about.relayed);
         self.links.get(site).is_some_and(|link| link.is_metered)
-            && !self.census.has_legacy()
             && relayed.is_some_and(|at| {
                 at >= self.last_loss && now + self.plan.metered < at + self.census.idle_period(&self.plan)
             })

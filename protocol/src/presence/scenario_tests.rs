@@ -481,13 +481,10 @@ fn cut_off_group_is_lost_within_a_minute_and_back_with_its_link() {
 }
 
 #[test]
-fn headcount_concludes_nothing_beside_an_older_or_a_silent_site() {
-    for is_older in [true, false] {
-        let mut group = chain(["north"; 2]);
-        group.sites[3].set_counting(group.keys[2], !is_older);
-        group.asleep[2] = !is_older;
-        break_link(&mut group, 5, 6);
-        group.run(secs(120));
-        assert!(!group.sites[5].is_lost(&group.keys[1]) && group.faults.is_empty());
-    }
+fn headcount_concludes_nothing_beside_a_silent_site() {
+    let mut group = chain(["north"; 2]);
+    group.asleep[2] = true;
+    break_link(&mut group, 5, 6);
+    group.run(secs(120));
+    assert!(!group.sites[5].is_lost(&group.keys[1]) && group.faults.is_empty());
 }

@@ -85,11 +85,6 @@ impl PresenceFields {
             && self.addresses.iter().all(|address| address.len() <= MAX_ADDRESS)
     }
 
-    /// Whether the site runs a version that expects a status of every site in each period.
-    pub(super) fn is_legacy(&self) -> bool {
-        ["0.2.", "0.3.", "0.4."].iter().any(|old| self.version.starts_with(old))
-    }
-
     /// Whether the change is significant enough to publish at once.
     pub(super) fn differs_noticeably(&self, from: &Self) -> bool {
         let words = |fields: &Self| {
@@ -123,7 +118,7 @@ impl Ills {
     /// Its links ended and it is unreachable. Its next signed status shows that it is back.
     pub const LOST: Self = Self(16);
     /// It is the sender's leaf; together with [`Self::LOST`], it was some hub's leaf. Of the sender itself: it
-    /// has a hub in its region. Since 0.5.0.
+    /// has a hub in its region.
     pub const LEAF: Self = Self(32);
 
     /// Whether all flags of `other` are set.

@@ -173,15 +173,12 @@ impl SiteMachine {
                 on_presence(self.presence.roster_changed(now, roster), step);
                 on_holdings(self.holdings.roster_changed(now, roster), step);
             }
-            SiteInput::Connected { peer, dialled, knows_leaves } => {
-                self.presence.set_counting(peer, knows_leaves);
+            SiteInput::Connected { peer, dialled } => {
                 if !self.connected.insert(peer) {
                     self.end_all_with(peer, step);
                 }
                 self.with_overlay(step, |overlay| overlay.connected(peer, dialled, now, roster));
-                if knows_leaves {
-                    self.with_overlay(step, |overlay| overlay.supports_leaves(peer));
-                }
+                self.with_overlay(step, |overlay| overlay.test_reach(peer));
             }
             SiteInput::DialRejected(peer) => self.overlay.dial_rejected(peer, now),
             SiteInput::DialledBack(peer, is_reached) => {

@@ -62,8 +62,6 @@ pub enum SiteInput<'a> {
         peer: NodeKey,
         /// Whether this site dialled.
         dialled: bool,
-        /// Whether the peer understands leaves and answers probes, as all do since 0.5.0.
-        knows_leaves: bool,
     },
     /// A [`SiteEffect::Dial`] has failed.
     DialFailed(NodeKey),

@@ -195,7 +195,7 @@ impl Site {
     /// Handles a new connection.
     pub fn connect(&mut self, peer: NodeKey, dialled: bool, at: Context<'_>) {
         self.paused.remove(&peer);
-        self.drive(SiteInput::Connected { peer, dialled, knows_leaves: true }, at);
+        self.drive(SiteInput::Connected { peer, dialled }, at);
     }
 
     /// Handles a closed connection.

@@ -53,10 +53,10 @@ fn show_the_same(sites: [(&Site, &Web); 2]) {
     }
 }
 
-fn has_level(site: &Site, level: u64, held_back_by: &[&str]) {
+fn has_level(site: &Site, level: u64) {
     wait::until(&format!("level {level} at {}", site.name), SOON, || {
         let status = said(&site.node, &["mesh", "status"]);
-        (status["level"] == level && status["level_held_back_by"] == json!(held_back_by)).then_some(())
+        (status["level"] == level && status["level_held_back_by"] == json!([])).then_some(())
     });
 }
 
@@ -70,7 +70,6 @@ fn a_node_and_the_version_before_it_are_one_mesh() {
         let first = Site::start(host(), None, program(older_first));
         let token = invite(&first.node, "second", &["--authority"]);
         let second = Site::start(host(), Some(token), program(!older_first));
-        // A 0.3.0 site takes a push before it has the records, and then makes the project a second time.
         wait::until("the project", SOON, || crate::mesh::has_project(&second.node, "library").then_some(()));
         let (one, other) = (first.node.admin(), second.captain());
         push::image(&one, "library/app", "1", "of the first");
@@ -83,22 +82,15 @@ fn a_node_and_the_version_before_it_are_one_mesh() {
         show_the_same([(&first, &one), (&second, &other)]);
 
         let [mut older, newer] = if older_first { [first, second] } else { [second, first] };
-        let (before, current) = (
-            said(&older.node, &["mesh", "status"])["level"].as_u64().unwrap_or(1).max(1),
-            FormatLevel::CURRENT.0.into(),
-        );
-        if before < current {
-            has_level(&newer, before, &[&older.name]);
-            let status = newer.node.cli(&["mesh", "status"]).stdout();
-            assert!(status.contains(&format!("held back by {}", older.name)), "{status}");
-        }
+        let current = FormatLevel::CURRENT.0.into();
+        [&older, &newer].iter().for_each(|site| has_level(site, current));
         older.node.stop();
         older.node.setup_mut().program = None;
         older.node.restart();
         push::image(if older_first { &other } else { &one }, "library/app", "3", "after the change");
         older.has_tags("library/app", &["1", "2", "3"]);
         ["1", "2", "3"].iter().for_each(|tag| older.serves("library/app", tag));
-        [&older, &newer].iter().for_each(|site| has_level(site, current, &[]));
+        [&older, &newer].iter().for_each(|site| has_level(site, current));
         let (one, other) = if older_first { (&one, &other) } else { (&other, &one) };
         show_the_same([(&older, one), (&newer, other)]);
     }
@@ -177,41 +169,4 @@ fn both_versions_pull_from_each_other_and_agree_on_deletes_and_revocations() {
             pull(node, "old", &old);
         }
     }
-}
-
-#[test]
-#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
-fn a_limited_site_reports_no_delete_that_an_older_authority_did_not_make() {
-    let mut first = found(false);
-    let (hub, at_hub) = join(&first, "hub", &["--authority"], true);
-    let (shop, ann) = join(&first, "shop", &[], false);
-    let image = push::image(&at_hub, "library/app", "1", "of the hub");
-    pull(&shop, "1", &image);
-    first.stop();
-    let answer = wait::until("an answer of the hub", SOON, || {
-        Some(ann.send("DELETE", "/v2/library/app/manifests/1", &[], &[])).filter(|answer| answer.status != 503)
-    });
-    if answer.status == 202 {
-        wait::until("the delete", SOON, || (hub.web().get("/v2/library/app/manifests/1").status == 404).then_some(()));
-    } else {
-        assert!(answer.status == 403 && answer.text().contains("too old"), "{answer:?}");
-        [&hub, &shop].into_iter().for_each(|node| pull(node, "1", &image));
-    }
-}
-
-#[test]
-#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
-fn an_older_site_gains_a_project_and_is_named_when_one_is_taken() {
-    let hub = TestNode::with(setup(None));
-    said(&hub, &["user", "login-at", "admin", "old-shop"]);
-    said(&hub, &["project", "create", "kiosk"]);
-    let token = invite(&hub, "old-shop", &["--project", "library"]);
-    let shop = TestNode::with(Setup { program: Some(previous()), ..setup(Some(token)) });
-    crate::mesh::until_administered(&shop);
-    said(&hub, &["mesh", "edit", "old-shop", "--add-project", "kiosk"]);
-    for (from, to, tag) in [(&hub, &shop, "1"), (&shop, &hub, "2")] {
-        crate::mesh::prune::pull(to, "kiosk/app", &push::image(&from.admin(), "kiosk/app", tag, tag));
-    }
-    let refused = hub.cli(&["mesh", "edit", "old-shop", "--remove-project", "kiosk"]);
-    assert!(!refused.succeeded() && refused.everything().contains("have reported: old-shop"), "{refused:?}");
 }

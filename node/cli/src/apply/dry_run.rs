@@ -33,7 +33,7 @@ impl Check<'_> {
         RealEntropy.fill(&mut id);
         let id = u32::from_le_bytes(id);
         match node.send(&format!("{API}/mesh/dry-runs"), &json!({ "id": id })) {
-            Err(failure) if matches!(failure.code, Code::NotFound | Code::Denied) => return Ok(None),
+            Err(failure) if failure.code == Code::Denied => return Ok(None),
             started => started?,
         }
         node.dry_run = Some(id);

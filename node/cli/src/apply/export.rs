@@ -13,7 +13,7 @@ use super::plan::{Desired, EXPIRED, Fields, Key, Kind, SITE_PROJECTS, State};
 use super::{items, node, projects, shape, yaml};
 use crate::Session;
 use crate::exit::Exit;
-use crate::failure::{Code, Failure};
+use crate::failure::Failure;
 use crate::transport::{API, absent, raw};
 
 /// Print projects, accounts, rules and settings as a file for `portolan apply`.
@@ -50,12 +50,8 @@ impl Export {
         }
         let document = document(&state);
         let mut text = yaml::document(&document, &shape::document());
-        let is_partial = self.project.is_empty()
-            && match node.get::<SiteProjects>(&format!("{API}/mesh/site-projects")) {
-                // An older node can't tell.
-                Err(failure) if failure.code == Code::NotFound => false,
-                projects => !projects?.all,
-            };
+        let is_partial =
+            self.project.is_empty() && !node.get::<SiteProjects>(&format!("{API}/mesh/site-projects"))?.all;
         if is_partial {
             let warning = "this export is partial: the site lacks other projects and the details of accounts";
             session.terminal.warn(&format!("{warning}. Export at an authority"));

@@ -63,12 +63,7 @@ pub(super) fn current(node: &Connection, desired: &Desired, project: Option<&str
         if !desired.mentions(kind, project) {
             continue;
         }
-        let items = match Collection::open(node, spec, project)?.list() {
-            // An older node lacks the newer kinds.
-            Err(failure) if failure.code == Code::NotFound && project.is_none() => Vec::new(),
-            items => items?,
-        };
-        for item in items {
+        for item in Collection::open(node, spec, project)?.list()? {
             let key = Key { kind, project: project.map(str::to_owned), name: raw(&item, "/name") };
             // A built-in item can't be pruned, so it counts only if the file names it.
             if item[BUILT_IN] != true || desired.things.contains_key(&key) {

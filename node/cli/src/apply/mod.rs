@@ -42,7 +42,7 @@ pub(super) use import_config::{Taken, Takeover};
 /// The most errors that are listed.
 const MAX_ERRORS: usize = 50;
 
-const UNCHECKED: &str = "the values were not checked in advance: that needs an authority of version 0.4 or newer";
+const UNCHECKED: &str = "the values were not checked in advance: that needs an authority";
 
 /// Create and change projects, accounts, rules and settings to match files.
 ///
@@ -174,7 +174,7 @@ impl Apply {
         let checked = if is_empty(&steps) { Some(Vec::new()) } else { check.run(node, &mut steps)? };
         let is_checked = checked.is_some();
         if self.strict && !is_checked {
-            let cause = "--strict needs an authority of version 0.4 or newer, which checks the changes first";
+            let cause = "--strict needs an authority, which checks the changes first";
             return Err(Failure::new(Code::Refused, cause).next("portolan mesh sites"));
         }
         let mut warnings = checked.unwrap_or_else(|| vec![UNCHECKED.to_owned()]);

@@ -7,7 +7,7 @@ use super::checks::Check;
 use crate::connection::Connection;
 use crate::transport::API;
 
-/// Returns the most urgent item of each kind. Empty for an older node, and for non-administrators.
+/// Returns the most urgent item of each kind. Empty for non-administrators.
 pub(super) fn look(node: &Connection) -> Vec<Expiry> {
     node.get::<MeshProblems>(&format!("{API}/mesh/problems")).map(|all| all.expiries).unwrap_or_default()
 }

@@ -18,11 +18,8 @@ pub(super) fn check(mesh: &MeshOverview) -> Check {
     }
     let links = parts.join("; ");
     let Some(problem) = links::problem(mesh) else { return Check::ok(NAME, links) };
-    let fix = match &mesh.congestion_control {
-        None => "upgrade the node to 0.4.0 or later",
-        Some(control) if control.tcp.is_none() => "run the node on Linux if its links over TCP lose packets",
-        Some(_) => ALLOW_BBR,
-    };
+    let is_known = mesh.congestion_control.as_ref().is_some_and(|control| control.tcp.is_some());
+    let fix = if is_known { ALLOW_BBR } else { "run the node on Linux if its links over TCP lose packets" };
     Check::warn(NAME, format!("{problem}; {links}"), EFFECT, fix)
 }
 

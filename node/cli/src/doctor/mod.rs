@@ -41,7 +41,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
 
 /// Has a node run the checks on its own machine.
 pub(crate) fn ask(session: &Session<'_>) -> Result<NodeChecks, Failure> {
-    session.connection()?.get(&format!("{API}/mesh/node/checks")).map_err(crate::logs::if_too_old)
+    session.connection()?.get(&format!("{API}/mesh/node/checks"))
 }
 
 /// Runs the checks in a node's process, and reads its configuration files as its next start would. Blocks.

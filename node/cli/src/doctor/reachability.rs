@@ -27,7 +27,7 @@ fn reachability(test: &Result<SiteReachability, Failure>) -> Check {
     let test = match test {
         Ok(test) => test,
         Err(failure) => {
-            return unknown(&failure.cause, "portolan mesh status; the test needs a node of 0.4.0 or later");
+            return unknown(&failure.cause, "portolan mesh status");
         }
     };
     match test.state {
@@ -43,9 +43,7 @@ fn reachability(test: &Result<SiteReachability, Failure>) -> Check {
         ReachabilityState::NoNeighbour => {
             unknown("no site is connected that could dial back", "portolan mesh sites, then portolan mesh ping SITE")
         }
-        ReachabilityState::NoAnswer => {
-            unknown("no neighbour ran the test", "try again in a minute; a neighbour needs version 0.4.0 or later")
-        }
+        ReachabilityState::NoAnswer => unknown("no neighbour ran the test", "try again in a minute"),
     }
 }
 

@@ -6,7 +6,7 @@ use super::checks::Check;
 use crate::connection::Connection;
 use crate::transport::API;
 
-/// Returns the sources with a problem. Empty for an older node, and for non-administrators.
+/// Returns the sources with a problem. Empty for non-administrators.
 pub(super) fn look(node: &Connection) -> Vec<IdentitySourceResp> {
     let all: Vec<IdentitySourceResp> = node.get(&format!("{API}/identity/sources")).unwrap_or_default();
     all.into_iter().filter(|source| source.has_problem).collect()

@@ -44,10 +44,9 @@ impl LastCopyFlags {
         let request = LastCopiesReq { site: site.map(str::to_owned) };
         let found = match session.connection()?.call::<LastCopies>(&format!("{API}/mesh/last-copies"), &request, LONG) {
             Ok(found) => found,
-            // A node before 0.4 has neither the route nor the field `force`.
-            Err(failure) if !self.dry_run && (self.force || failure.code == Code::NotFound) => {
+            Err(failure) if self.force => {
                 session.sure(&format!("{question} It could not be checked for last copies."))?;
-                let exit = depart(session, failure.code != Code::NotFound)?;
+                let exit = depart(session, true)?;
                 session.terminal.warn(&format!("the site was not checked for last copies: {}", failure.cause));
                 return Ok(exit);
             }

@@ -73,12 +73,6 @@ fn ago(seconds: u64) -> String {
     format!("{} ago", period(Duration::from_secs(seconds)))
 }
 
-/// A node of version 0.3 tells only what the site last reported.
-pub(super) fn lag(site: &SiteOverview) -> Option<u64> {
-    site.lag
-        .or_else(|| site.status.as_ref().filter(|_| site.fresh && site.last_contact.is_none()).map(|status| status.lag))
-}
-
 pub(super) fn last_error(site: &SiteOverview) -> String {
     or_empty(site.status.as_ref().map(|status| &status.last_error))
 }
@@ -105,10 +99,10 @@ fn glance(mesh: &MeshOverview) -> String {
     }
     if !mesh.level_held_back_by.is_empty() {
         let older = mesh.level_held_back_by.join(", ");
-        lines.push(format!("newer features are held back by {older} (older version, or not heard from yet)"));
+        lines.push(format!("to upgrade: {older} (older version, or not heard from yet)"));
     }
     let others = mesh.sites.iter().filter(|site| site.is_member() && !site.here);
-    if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((lag(site)?, &site.site))).max() {
+    if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((site.lag?, &site.site))).max() {
         lines.push(format!("furthest behind: {site}, {lag} s"));
     }
     for site in &mesh.sites {

@@ -132,13 +132,6 @@ fn preview_text(site: &str, preview: &RemovalPreview, now: Timestamp) -> String 
             text.push_str(&format!("\n{heading:<10}  and {} more", list.total - SHOWN as u64));
         }
     }
-    // An older node does not say which of them stay.
-    if since.is_none() && !preview.issued.is_empty() {
-        text.push_str(&format!(
-            "\nsites it admitted that may need a new invitation: {}",
-            line(&preview.issued.join(" "))
-        ));
-    }
     text
 }
 

@@ -9,9 +9,9 @@ use resources::word_of;
 use site::SiteFilter;
 
 use super::editing::{label_list, project_list};
-use super::overview::{lag, last_error, overview};
+use super::overview::last_error;
 use crate::exit::Exit;
-use crate::failure::{Code, Failure};
+use crate::failure::Failure;
 use crate::format::{count, moment, period};
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
@@ -24,7 +24,7 @@ const SITES: [Field<ListedSite>; 10] = [
     ("REPLICATION", replication),
     ("AUTHORITY", |site| yes_no(site.overview.authority)),
     ("PATH", |site| or_empty(site.overview.path.as_ref())),
-    ("LAG", |site| or_empty(lag(&site.overview).map(|lag| period(Duration::from_secs(lag))))),
+    ("LAG", |site| or_empty(site.overview.lag.map(|lag| period(Duration::from_secs(lag))))),
     ("LABELS", |site| label_list(&site.overview.labels)),
     ("PROJECTS", |ListedSite { overview: site, .. }| {
         site.projects.as_ref().map_or_else(|| "unknown".into(), |all| project_list(all, &site.leaving_projects))
@@ -38,7 +38,7 @@ const BRIEF: [Field<ListedSite>; 7] = [
     SITES[1],
     SITES[2],
     SITES[3],
-    ("LAG", |site| or_empty(lag(&site.overview).filter(|lag| *lag > 0).map(|lag| period(Duration::from_secs(lag))))),
+    ("LAG", |site| or_empty(site.overview.lag.filter(|lag| *lag > 0).map(|lag| period(Duration::from_secs(lag))))),
     ("LABELS", |site| {
         let mut labels = site.overview.labels.clone();
         labels.retain(|name, _| name.split('.').next() != Some("https"));
@@ -83,17 +83,9 @@ impl Sites {
         let query: Vec<_> =
             given.iter().filter_map(|(key, it)| Some(format!("{key}={}", segment(it.as_ref()?)))).collect();
         let path = format!("{API}/mesh/site-list?{}", query.join("&"));
-        match node.read::<SiteList>(path.trim_end_matches('?')) {
-            Ok(list) if list.sites.is_empty() => session.print("No site matches.\n", &list.json["sites"]),
-            Ok(list) => session.print(&self.text(&list.sites), &list.json["sites"]),
-            // A node before 0.4 has only the overview.
-            Err(failure) if failure.code == Code::NotFound && query.is_empty() => {
-                let mesh = overview(&node)?;
-                let sites: Vec<_> = mesh.sites.iter().cloned().map(ListedSite::from).collect();
-                session.print(&self.text(&sites), &mesh.json["sites"])
-            }
-            Err(failure) => Err(failure),
-        }
+        let list = node.read::<SiteList>(path.trim_end_matches('?'))?;
+        let text = if list.sites.is_empty() { "No site matches.\n".to_owned() } else { self.text(&list.sites) };
+        session.print(&text, &list.json["sites"])
     }
 
     fn text(&self, sites: &[ListedSite]) -> String {

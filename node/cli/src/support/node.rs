@@ -46,7 +46,7 @@ pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<()
         let answer = node.get::<Value>(&format!("/api/v2.0/{path}"));
         answer.inspect_err(|failure| timeouts += usize::from(failure.code == Code::Late))
     };
-    // Either is enough: diagnostics work with a broken store, and a node of 0.3.0 has only a status.
+    // Either is enough. Diagnostics work even with a broken store.
     let (diagnostics, status) = match (get("mesh/node/diagnostics"), get("mesh/node/status")) {
         (Err(_), Err(failure)) => return Err(failure),
         answers => answers,

@@ -351,7 +351,7 @@ impl Copying<'_> {
             };
             let Some((peer, outcome)) = ended else { return };
             expected.remove(&peer);
-            if let Err(reason) = outcome.unwrap_or_else(|| Err("offline, or older than version 0.4".into())) {
+            if let Err(reason) = outcome.unwrap_or_else(|| Err("offline".into())) {
                 self.states.insert(site.name_of(&peer), reason);
             } else {
                 self.states.remove(&site.name_of(&peer));

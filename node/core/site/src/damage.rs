@@ -1,6 +1,6 @@
 //! The exchange by which a site reports that another sent it a bad piece of a blob. The sender then checks its own copy.
 //!
-//! One frame and no answer. A site of 0.3.0 drops the stream. State: [`DamageChecks`], in memory.
+//! One frame and no answer. State: [`DamageChecks`], in memory.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -46,15 +46,14 @@ pub struct HomeTagRequest {
 
 impl HomeTagRequest {
     /// Adds the project's scope, because at the home the name may belong to another project by now. It is appended to
-    /// the request id, which homes of an earlier version log unchanged.
+    /// the request id, since the message has no field for it.
     #[must_use]
     pub fn within(mut self, project: &ScopeId) -> Self {
         self.request = format!("{}@{project}", self.request);
         self
     }
 
-    /// Removes the project's scope from the request id and returns it; `None` for a request of an earlier version,
-    /// which has only the name.
+    /// Removes the project's scope from the request id and returns it; `None` if the request has only the name.
     fn take_project(&mut self) -> Option<String> {
         let (request, project) = self.request.rsplit_once('@')?;
         let is_scope = project.len() == 64 && project.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -148,7 +147,7 @@ mod tests {
             let mut sent = tagging.clone().within(&ScopeId([7; 32]));
             assert_eq!(sent.take_project(), Some(ScopeId([7; 32]).to_string()));
             assert_eq!(sent, tagging);
-            assert_eq!(sent.take_project(), None, "as an earlier version asks");
+            assert_eq!(sent.take_project(), None);
         }
     }
 }

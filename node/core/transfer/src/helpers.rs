@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh::exchange::{FetchOrder, MAX_HOPS, PeerBlobAnswer, PeerBlobRequest, SWARM_VERSION, Supply};
+use mesh::exchange::{FetchOrder, MAX_HOPS, PeerBlobAnswer, PeerBlobRequest, Supply};
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::overlay::Role;
@@ -164,7 +164,7 @@ impl Peers {
                     clock.sleep(ASK_AGAIN).await;
                     continue;
                 }
-                Ok((link, PeerBlobAnswer::Searching | PeerBlobAnswer::NotHere)) if link.version() >= SWARM_VERSION => {
+                Ok((_, PeerBlobAnswer::Searching | PeerBlobAnswer::NotHere)) => {
                     break (SourceReply::FoundNoSource, Ordered::Failed);
                 }
                 Ok(_) => break (SourceReply::Declined, Ordered::Declined),

@@ -192,25 +192,12 @@ impl PlanWarnings {
     }
 
     /// All warnings, those about the whole plan first. `estimated` is the number of images of unknown platforms.
-    pub(super) fn finish(
-        self,
-        placement: &Placement,
-        plan: &PolicyPlan,
-        estimated: usize,
-        offline: bool,
-    ) -> Vec<String> {
-        let meta = placement.store.meta();
-        let older = some(meta.trust().levels(meta.author()).held_back_by().iter().map(String::as_str));
+    pub(super) fn finish(self, plan: &PolicyPlan, estimated: usize, offline: bool) -> Vec<String> {
         let silent = some(plan.sites.iter().filter(|site| site.missing_bytes.is_none()).map(|site| site.site.as_str()));
         let nowhere = some(self.nowhere.iter().map(String::as_str));
         let general = [
             plan.truncated
                 .then(|| "there are too many images for one request: the figures cover only a part".to_owned()),
-            (!older.is_empty()).then(|| {
-                format!(
-                    "sites that run an older version follow no policy, and keep no residency: {older}. Upgrade them"
-                )
-            }),
             (!nowhere.is_empty())
                 .then(|| format!("the policies of {nowhere} allow no region in common, so no site can fetch them")),
             (!silent.is_empty() && !offline).then(|| format!("it is not known what these sites store: {silent}")),

@@ -170,7 +170,6 @@ impl Content {
             match reply {
                 Ok(records) if !records.is_empty() => return records,
                 Err(CallError::TimedOut) => _ = self.lookups.silent.lock().insert(link.peer(), link.received()),
-                // A site before version 0.6 drops the request. Its records have had a round trip to arrive.
                 Ok(_) | Err(_) => {}
             }
         }

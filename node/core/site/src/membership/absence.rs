@@ -42,7 +42,13 @@ pub(super) fn explained(seen: &SitePresence, now: Timestamp) -> SiteAbsence {
 fn failed_dial(dial: &FailedDial) -> String {
     let addresses: Vec<String> = dial.addresses.iter().map(ToString::to_string).collect();
     let at = if addresses.is_empty() { String::new() } else { format!(" ({})", addresses.join(", ")) };
-    let hint = if dial.error == HelloError::NotProven { "; another machine may have its address now" } else { "" };
+    let hint = if dial.error.is_version() {
+        "; the versions are incompatible, so upgrade the older of the two sites"
+    } else if dial.error == HelloError::NotProven {
+        "; another machine may have its address now"
+    } else {
+        ""
+    };
     format!("The last attempt to connect, {} ago, failed: {}{at}{hint}.", period(dial.ago.as_secs()), dial.error)
 }
 
@@ -70,6 +76,13 @@ mod tests {
             is_lost,
             absence: PeerAbsence::default(),
         }
+    }
+
+    #[test]
+    fn a_refused_version_asks_for_an_upgrade() {
+        let error = HelloError::RefusedByPeer(CloseCode::VERSION);
+        let cause = failed_dial(&FailedDial { ago: Duration::ZERO, error, addresses: Vec::new() });
+        assert!(cause.ends_with("upgrade the older of the two sites."), "{cause}");
     }
 
     #[test]

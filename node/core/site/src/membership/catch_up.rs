@@ -16,7 +16,6 @@ use futures::{StreamExt, stream};
 use mesh::member::SitePresence;
 use model::ProjectSet;
 use protocol::identity::NodeKey;
-use protocol::overlay::Role;
 use protocol::roster::Roster as _;
 use protocol::trust::RightExtent;
 use storage::meta::local_table::Unreadable;
@@ -28,7 +27,7 @@ use super::Site;
 use super::leaving::has_left;
 use crate::accounts::At;
 use crate::roster::SiteRoster;
-use crate::rpc::{CallError, Callers, Message, PeerProtocol, Route};
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
 const SETTING: &str = "mesh.catching_up";
 const PROJECTS: &str = "mesh.caught_up";
@@ -208,16 +207,8 @@ impl Site {
     }
 
     async fn ask_caught_up(&self, roster: &SiteRoster, site: SitePresence) -> Option<(NodeKey, ProjectSet)> {
-        let projects = match self.call(&CAUGHT_UP, site.key, &(roster.rights_version(&roster.me()), site.agreed?)).await
-        {
-            // A site before 0.6 can't tell. It is no source if it may have just joined, or regained a project.
-            Err(CallError::Dropped) => {
-                let is_steady = roster.rights_version(&site.key).0 == 0 || site.role == Some(Role::Hub);
-                let is_source = roster.administers(&site.key) || is_steady && !roster.names.is_empty();
-                if is_source { ProjectSet::all() } else { ProjectSet::default() }
-            }
-            reply => reply.ok()??,
-        };
+        let question = (roster.rights_version(&roster.me()), site.agreed?);
+        let projects = self.call(&CAUGHT_UP, site.key, &question).await.ok()??;
         Some((site.key, roster.shared_with(&site.key, &projects)))
     }
 

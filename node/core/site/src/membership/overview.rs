@@ -67,18 +67,6 @@ fn cut_off_note(mesh: &MeshOverview) -> Option<String> {
     Some(format!("this site has been cut off from all other sites since {since:.19}Z ({})", period(seconds)))
 }
 
-/// Adds the sites that report version 0.2 to those that hold the level back. That version states no level, so a site
-/// that went back to it can't withdraw what it stated before.
-fn with_downgraded(mut names: Vec<String>, sites: &[SiteOverview]) -> Vec<String> {
-    for site in sites.iter().filter(|site| site.standing != "ended") {
-        let is_older = site.status.as_ref().is_some_and(|status| status.version.starts_with("0.2."));
-        if is_older && !names.contains(&site.site) {
-            names.push(site.site.clone());
-        }
-    }
-    names
-}
-
 /// An online site's lag in seconds. Its first status precedes any reconciliation, and so proves nothing.
 fn lag(seen: &SitePresence) -> Option<u64> {
     let stated = seen.status.as_ref().filter(|status| status.seq > 1).map(|status| status.fields.lag);
@@ -174,7 +162,7 @@ impl Site {
         let levels = trust.levels(self.store.meta().author());
         let mut shown = MeshOverview {
             level: levels.level().0,
-            level_held_back_by: with_downgraded(levels.held_back_by(), &sites),
+            level_held_back_by: levels.held_back_by(),
             alone: picture.as_ref().and_then(|picture| Some(picture.alone?.as_secs())),
             cut_off_since: None,
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
@@ -347,16 +335,6 @@ mod tests {
         };
         note(&mut shown);
         shown.notes
-    }
-
-    #[test]
-    fn a_site_that_went_back_to_the_first_level_is_named() {
-        let versions = [("gone", "0.2.0"), ("hub", "0.20.0"), ("shop", "0.2.0"), ("van", "0.2.0")];
-        let sites = versions.map(|(name, version)| SiteOverview {
-            status: Some(SiteReport { version: version.into(), ..SiteReport::default() }),
-            ..site(name, Some(0))
-        });
-        assert_eq!(with_downgraded(vec!["shop".into()], &sites), ["shop", "van"]);
     }
 
     #[test]

@@ -59,8 +59,7 @@ impl Site {
             || trust.lasting(peer).is_some_and(|grant| trust.is_above(&grant, site))
     }
 
-    /// Whether a site answers, and all that it has written so far arrives here in time. A site of version 0.3 or older
-    /// only has to answer.
+    /// Whether a site answers, and all that it has written so far arrives here in time.
     ///
     /// # Errors
     /// Faults of the store.
@@ -68,24 +67,15 @@ impl Site {
         if self.ping(&node.to_string()).await.is_err() {
             return Ok(false);
         }
-        let last = self.call(&POSITIONS, node, &()).await.ok();
+        let Ok(last) = self.call(&POSITIONS, node, &()).await else { return Ok(false) };
         let end = self.clock.monotonic() + WITHIN;
         loop {
-            let is_here = match &last {
-                Some(last) => self.has_records_up_to(node, last).await?,
-                None => self.predates_exchange(node).await,
-            };
+            let is_here = self.has_records_up_to(node, &last).await?;
             if is_here || self.clock.monotonic() >= end {
                 return Ok(is_here);
             }
             self.clock.sleep(AGAIN).await;
         }
-    }
-
-    async fn predates_exchange(&self, node: NodeKey) -> bool {
-        let site = self.shown().await.sites.into_iter().find(|site| site.node == node.to_string());
-        let version = site.and_then(|site| site.status).map(|status| status.version);
-        version.is_some_and(|version| version.starts_with("0.2.") || version.starts_with("0.3."))
     }
 
     /// Whether all records of a site up to these positions are here.

@@ -57,8 +57,8 @@ pub enum CallError {
     /// The timeout passed.
     #[error("it did not answer in time")]
     TimedOut,
-    /// It ended the stream early.
-    #[error("it refused the request, or its version does not know it")]
+    /// It ended the stream early. That says nothing about its state or its version.
+    #[error("it ended the request without an answer")]
     Dropped,
     /// The link failed.
     #[error("the connection broke: {0}")]

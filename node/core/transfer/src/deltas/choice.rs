@@ -14,8 +14,9 @@ pub(crate) enum NoDelta {
     FastLink,
     #[error("its source is behind the same uplink")]
     SameUplink,
-    #[error("its source runs an older version")]
-    OldSource,
+    /// No site states it. It keeps the numbers of the following variants.
+    #[error("its source gave no reason")]
+    Reserved,
     #[error("no authority fetched it for this site, and upstreams send no deltas")]
     FromUpstream,
     #[error("most of it had already arrived")]

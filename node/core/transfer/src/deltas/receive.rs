@@ -20,7 +20,7 @@ use super::choice::{NoDelta, TOKEN_PERCENTS, is_fast, longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, RECIPE_V2, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
 use crate::peers::{Found, Peers, Search};
 use crate::rate_limited::AllowedRange;
 use crate::request::{PeerSource, RequestError};
@@ -58,7 +58,8 @@ fn given_up(why: impl Display) -> Stop {
 /// The terms on which a site is asked for a recipe.
 pub(crate) struct DeltaTerms {
     pub(super) target: Target,
-    pub(super) format: Format,
+    /// The percentage of [`Format::V3`].
+    pub(super) percent: u8,
     pub(super) bases: Vec<Base>,
     /// Whether these are the bases of a recipe that has begun, and no mere candidates.
     pub(super) is_agreed: bool,
@@ -177,15 +178,18 @@ impl Delta {
                     let recipe = self
                         .peers
                         .fetch
-                        .open_recipe(&self.terms.target, self.terms.format, &bases, offered, Stage::Receiving)
+                        .open_recipe(
+                            &self.terms.target,
+                            Format::V3(self.terms.percent),
+                            &bases,
+                            offered,
+                            Stage::Receiving,
+                        )
                         .await;
                     return Ok((bases, recipe.map_err(given_up)?));
                 }
-                Some(Reply::Needs(percent))
-                    if TOKEN_PERCENTS.contains(&percent)
-                        && matches!(self.terms.format, Format::V3(asked) if asked < percent) =>
-                {
-                    self.terms.format = Format::V3(percent);
+                Some(Reply::Needs(percent)) if TOKEN_PERCENTS.contains(&percent) && self.terms.percent < percent => {
+                    self.terms.percent = percent;
                 }
                 Some(Reply::Declined(NoDelta::TooSlow)) => return Err(Stop::TooSlow),
                 Some(Reply::Declined(cause)) => return Err(given_up(cause)),
@@ -229,20 +233,14 @@ impl Delta {
         let bases = tags(bases);
         let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
         let is_agreed = self.terms.is_agreed || length > 0;
-        let (head, frame) = match self.terms.format {
-            Format::V1 => (RECIPE_V1.head, canonical::encode(&request)),
-            Format::V2 => (RECIPE_V2.head, canonical::encode(&(request, is_agreed))),
-            Format::V3(percent) => (RECIPE.head, canonical::encode(&(request, is_agreed, percent))),
-        };
-        let (mut send, mut recv) = link.open(head.as_bytes()).await?;
+        let frame = canonical::encode(&(request, is_agreed, self.terms.percent));
+        let (mut send, mut recv) = link.open(RECIPE.head.as_bytes()).await?;
         send.send(frame.into()).await?;
         send.finish().await?;
         // The sender says once a second that it is still comparing.
         for _ in 0..self.patience().as_secs() {
             let (reply, _) = self.next_reply(&mut recv).await?.ok_or(PeerBlobError::Truncated)?;
-            if let Reply::OfferV1(tag, root) = reply {
-                return Ok((Reply::Offer(vec![tag], root), recv));
-            } else if reply != Reply::Comparing {
+            if reply != Reply::Comparing {
                 return Ok((reply, recv));
             }
         }

@@ -15,7 +15,7 @@ use site::rpc::{PeerProtocols, Responder};
 use super::bases::{Base, tagged, tags};
 use super::choice::{METERED, NoDelta, is_worth_asking};
 use super::recipes::{Recipe, Stage, Target};
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, RECIPE_V1, RECIPE_V2, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
 use crate::{TrafficDirection, Transfers};
 
 /// The pause before a receiver is told to wait, which paces its requests.
@@ -35,45 +35,28 @@ impl Transfers {
     /// Adds the handler of requests for recipes.
     pub fn register(&self, protocols: &mut PeerProtocols) {
         let this = Arc::new(self.clone());
-        protocols.add_streaming(&RECIPE, &this, |this, peer, (request, is_agreed, percent), send| {
-            this.serve_recipe(peer, Format::V3(percent), (request, is_agreed), send)
-        });
-        protocols.add_streaming(&RECIPE_V2, &this, |this, peer, request, send| {
-            this.serve_recipe(peer, Format::V2, request, send)
-        });
-        protocols.add_streaming(&RECIPE_V1, &this, |this, peer, request, send| {
-            let is_agreed = request.length > 0 && request.bases.len() == 1;
-            this.serve_recipe(peer, Format::V1, (request, is_agreed), send)
-        });
+        protocols.add_streaming(&RECIPE, &this, Self::serve_recipe);
     }
 
     async fn serve_recipe(
         self: Arc<Self>,
         peer: NodeKey,
-        format: Format,
-        (request, is_agreed): (Request, bool),
+        (request, is_agreed, percent): (Request, bool, u8),
         mut send: Responder<Vec<u8>>,
     ) -> io::Result<()> {
-        let mut search = Box::pin(self.recipe_for(&peer, format, &request, is_agreed));
+        let mut search = Box::pin(self.recipe_for(&peer, percent, &request, is_agreed));
         // A silent link would count as dead.
         let found = loop {
             match self.0.parts.clock.within(ARRIVAL_WAIT / 2, &mut search).await {
                 Some(found) => break found?,
-                None if format > Format::V1 => reply(&mut send, Reply::Comparing, &[]).await?,
-                None if is_agreed => {}
-                None => break Err(Reply::Pending),
+                None => reply(&mut send, Reply::Comparing, &[]).await?,
             }
         };
         match found {
             Ok((bases, recipe)) => {
-                let offer = match (format, &bases[..]) {
-                    (Format::V1, [base]) => Reply::OfferV1(base.tag, recipe.root),
-                    _ => Reply::Offer(tags(&bases), recipe.root),
-                };
-                reply(&mut send, offer, &[]).await?;
+                reply(&mut send, Reply::Offer(tags(&bases), recipe.root), &[]).await?;
                 self.send_range(&peer, &request, &recipe, &mut send).await?;
             }
-            Err(Reply::Declined(_)) if format == Format::V1 => reply(&mut send, Reply::Refused, &[]).await?,
             Err(answer) => reply(&mut send, answer, &[]).await?,
         }
         send.finish(Vec::new()).await
@@ -84,11 +67,12 @@ impl Transfers {
     async fn recipe_for(
         &self,
         peer: &NodeKey,
-        format: Format,
+        percent: u8,
         request: &Request,
         is_agreed: bool,
     ) -> io::Result<Result<(Vec<Base>, Arc<Recipe>), Reply>> {
         let Request { scope, ref repository, layer: digest, size, class, .. } = *request;
+        let format = Format::V3(percent);
         // A policy that came with the image may be stored and not yet in the model.
         self.0.parts.model.refresh().map_err(io::Error::other)?;
         let is_allowed = self.may_serve(peer, &scope, repository) && is_worth_asking(size, 0);
@@ -143,9 +127,7 @@ impl Transfers {
             self.choose_bases(&target, format, candidates, request.rate).await
         };
         match chosen {
-            Ok((_, Some(percent))) if matches!(format, Format::V3(asked) if asked < percent) => {
-                Ok(Err(Reply::Needs(percent)))
-            }
+            Ok((_, Some(needed))) if percent < needed => Ok(Err(Reply::Needs(needed))),
             Ok((bases, _)) => match self.open_recipe(&target, format, &bases, root, Stage::Making).await {
                 Ok(recipe) if recipe.stage() == Stage::Useless => declined(NoDelta::Unrelated),
                 Ok(recipe) => Ok(Ok((bases, recipe))),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use delta::Format;
-use mesh::exchange::{BASES_VERSION, SWARM_VERSION, TOKENS_VERSION};
 use mesh::link::Link;
 use protocol::identity::NodeKey;
 use protocol::transfer::SMALL_BLOB;
@@ -14,7 +13,6 @@ use super::bases::Base;
 use super::choice::{FAST, METERED, NoDelta, Receiver, SMALL_LAYER, TOKEN_PERCENTS, choose, is_worth_asking};
 use super::receive::{Delta, DeltaTerms};
 use super::recipes::{Stage, Target};
-use super::wire::MAX_NAMED_V1;
 use crate::background::is_authority;
 use crate::helpers::Ordered;
 use crate::peers::{Found, Peers, Search};
@@ -59,8 +57,7 @@ impl Peers {
             return Err(NoDelta::FastLink);
         }
         let bases = self.fetch.candidates(&target, |_| true).await.unwrap_or_default();
-        let mut formats = [Format::V1, Format::V2].into_iter().chain(TOKEN_PERCENTS.map(Format::V3));
-        let is_begun = formats.any(|it| !self.fetch.recipes(&target, it).is_empty());
+        let is_begun = self.begun_percent(&target).is_some();
         if !is_begun && self.is_first_image(wanted, &bases, false) {
             return Err(NoDelta::NoBase);
         }
@@ -85,14 +82,14 @@ impl Peers {
             && bases.iter().all(|base| kind(base.digest).is_some() && self.rate_limit() != METERED)
     }
 
-    /// The format of the content recipes on a link.
-    pub(super) fn recipe_format(&self, link: &Link) -> Result<Format, NoDelta> {
-        match link.version() {
-            _ if self.fetch.traffic_link(link) == TrafficLink::Lan => Err(NoDelta::SameUplink),
-            BASES_VERSION.. => Ok(Format::V2),
-            SWARM_VERSION => Ok(Format::V1),
-            _ => Err(NoDelta::OldSource),
-        }
+    /// The percentage of a token recipe for this layer that has begun to arrive.
+    fn begun_percent(&self, target: &Target) -> Option<u8> {
+        TOKEN_PERCENTS.into_iter().find(|percent| !self.fetch.recipes(target, Format::V3(*percent)).is_empty())
+    }
+
+    /// Whether the peer of a link is behind this site's uplink, where a delta saves nothing.
+    pub(super) fn shares_uplink(&self, link: &Link) -> bool {
+        self.fetch.traffic_link(link) == TrafficLink::Lan
     }
 
     /// The terms of a delta over a link, if that is better than the whole layer. Otherwise the trail gets the reason.
@@ -105,7 +102,10 @@ impl Peers {
     ) -> Option<DeltaTerms> {
         let terms = || {
             let (target, mut bases, link) = (target(wanted)?, bases?, link.ok_or(NoDelta::FromUpstream)?);
-            let (mut format, site) = (self.recipe_format(link)?, link.peer());
+            if self.shares_uplink(link) {
+                return Err(NoDelta::SameUplink);
+            }
+            let site = link.peer();
             let limit = if self.fetch.is_metered(&site) { METERED } else { self.rate_limit() };
             let rate = self
                 .fetch
@@ -118,28 +118,19 @@ impl Peers {
             bases.retain(|base| self.fetch.may_share(&site, &target, base));
             if rate >= FAST {
                 return Err(NoDelta::FastLink);
-            } else if format == Format::V1 {
-                let is_taken = |base: &Base| {
-                    base.repository == target.repository
-                        && (target.size / 4..=target.size.saturating_mul(4)).contains(&base.size)
-                };
-                bases = bases.into_iter().filter(is_taken).take(MAX_NAMED_V1).collect();
-                bases.first().ok_or(NoDelta::OldSource)?;
-            } else if link.version() >= TOKENS_VERSION {
-                // A recipe that has begun is resumed, although the rate or the free space has changed.
-                let is_begun = |format: &Format| !self.fetch.recipes(&target, *format).is_empty();
-                let here =
-                    Receiver { speed: self.fetch.codec_speed(), scratch_bytes: self.fetch.limits(0).scratch_bytes };
-                let chosen = choose(target.size, rate, Some(here), None);
-                format =
-                    TOKEN_PERCENTS.map(Format::V3).into_iter().find(is_begun).map_or(chosen.map(Format::V3), Ok)?;
             }
-            let mut known = self.fetch.recipes(&target, format).into_iter();
+            let here = Receiver { speed: self.fetch.codec_speed(), scratch_bytes: self.fetch.limits(0).scratch_bytes };
+            // A recipe that has begun is resumed, although the rate or the free space has changed.
+            let percent = match self.begun_percent(&target) {
+                Some(percent) => percent,
+                None => choose(target.size, rate, Some(here), None)?,
+            };
+            let mut known = self.fetch.recipes(&target, Format::V3(percent)).into_iter();
             let begun =
                 known.find(|(used, it)| it.stage() != Stage::Useless && used.iter().all(|base| bases.contains(base)));
             Ok(DeltaTerms {
                 target,
-                format,
+                percent,
                 is_agreed: begun.is_some(),
                 bases: begun.map_or(bases, |(used, _)| used),
                 rate,

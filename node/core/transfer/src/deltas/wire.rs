@@ -25,27 +25,6 @@ pub(super) const RECIPE: PeerProtocol<(Request, bool, u8), Vec<u8>> = PeerProtoc
     timeout: ANSWER_LASTS,
 };
 
-/// The same with sites of 0.5.0.
-pub(super) const RECIPE_V2: PeerProtocol<(Request, bool), Vec<u8>> = PeerProtocol {
-    head: "recipe/2",
-    callers: Callers::Members,
-    request: Message::<(Request, bool)>::canonical(4096).checked(|(request, is_agreed)| request.is_bounded(*is_agreed)),
-    reply: Message::raw(2 * MAX_DATA),
-    route: Route::Separate,
-    timeout: ANSWER_LASTS,
-};
-
-/// The same with sites of 0.4.0, and the most candidates in their requests.
-pub(super) const MAX_NAMED_V1: usize = 8;
-pub(super) const RECIPE_V1: PeerProtocol<Request, Vec<u8>> = PeerProtocol {
-    head: "recipe/1",
-    callers: Callers::Members,
-    request: Message::<Request>::canonical(1024).checked(|request| request.bases.len() <= MAX_NAMED_V1),
-    reply: Message::raw(2 * MAX_DATA),
-    route: Route::Separate,
-    timeout: ANSWER_LASTS,
-};
-
 /// Most bytes of the recipe in one reply.
 pub(super) const MAX_DATA: usize = 32 << 10;
 
@@ -76,7 +55,7 @@ impl Request {
     }
 }
 
-/// A frame of the answer.
+/// A frame of the answer. Variants are numbered by position, so new ones go last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reply {
     /// There is no recipe, or none for this peer.
@@ -85,17 +64,63 @@ pub(super) enum Reply {
     LacksLayer,
     /// The same, and the layer is arriving.
     Pending,
-    /// There is a recipe for this base, which rebuilds a layer with this root. Its range follows.
-    OfferV1(BaseTag, ContentRoot),
+    /// No site sends it. It keeps the numbers of the following variants.
+    Reserved,
     /// The rest of the frame holds the next bytes.
     Data,
     /// The recipe has no further bytes.
     End,
-    /// An offer with any number of bases, in their order. This and the following are unknown to 0.4.0.
+    /// An offer with any number of bases, in their order.
     Offer(Vec<BaseTag>, ContentRoot),
     Declined(NoDelta),
     /// The sender is choosing the bases, and a further frame follows.
     Comparing,
-    /// The sender is in time only with token recipes of up to this percentage. Only in [`RECIPE`].
+    /// The sender is in time only with token recipes of up to this percentage.
     Needs(u8),
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::canonical;
+
+    use super::*;
+
+    #[test]
+    fn replies_have_the_bytes_that_0_6_0_reads() {
+        let offer = [&[6, 0][..], &[9; 32]].concat();
+        for (reply, bytes) in [
+            (Reply::Refused, &[0][..]),
+            (Reply::LacksLayer, &[1]),
+            (Reply::Pending, &[2]),
+            (Reply::Data, &[4]),
+            (Reply::End, &[5]),
+            (Reply::Offer(Vec::new(), ContentRoot([9; 32])), &offer),
+            (Reply::Declined(NoDelta::Small), &[7, 0]),
+            (Reply::Comparing, &[8]),
+            (Reply::Needs(25), &[9, 25]),
+        ] {
+            assert_eq!(canonical::encode(&reply), bytes, "{reply:?}");
+        }
+    }
+
+    #[test]
+    fn reasons_for_a_whole_layer_have_the_bytes_that_0_6_0_reads() {
+        for (reason, byte) in [
+            (NoDelta::Small, 0),
+            (NoDelta::FastLink, 1),
+            (NoDelta::SameUplink, 2),
+            (NoDelta::FromUpstream, 4),
+            (NoDelta::MostlyHere, 5),
+            (NoDelta::NoBase, 6),
+            (NoDelta::Unrelated, 7),
+            (NoDelta::TooSlow, 8),
+            (NoDelta::Arriving, 9),
+            (NoDelta::NoRoom, 10),
+            (NoDelta::Unreadable, 11),
+            (NoDelta::Failed, 12),
+            (NoDelta::SlowProcessor, 13),
+        ] {
+            assert_eq!(canonical::encode(&reason), [byte], "{reason:?}");
+        }
+    }
 }

@@ -97,13 +97,24 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
         Problem::found(Kind::Authorities, &finding, format!("The mesh has {summary}."), advice)
             .command(&format!("portolan mesh {command}"))
     }));
-    if !mesh.level_held_back_by.is_empty() {
-        let sites = &mesh.level_held_back_by;
-        let summary = format!("{} an older version.", counted(sites.len(), "site runs", "sites run"));
-        let advice = format!("Newer features stay off until you upgrade {}.", some(sites.iter().map(String::as_str)));
-        found.push(Problem::new(Kind::OldVersion, Notice, summary, advice).command("portolan mesh sites"));
-    }
+    found.extend(outdated(mesh));
     found
+}
+
+/// The sites whose last stated level is below that of others. Without a link, such a site may be one that is refused.
+fn outdated(mesh: &MeshOverview) -> Option<Problem> {
+    let names = &mesh.level_held_back_by;
+    if names.is_empty() {
+        return None;
+    }
+    let linked = mesh.sites.iter().filter(|site| site.here || site.path.is_some());
+    let linked: BTreeSet<&String> = linked.map(|site| &site.site).collect();
+    let severity = if names.iter().all(|name| linked.contains(name)) { Notice } else { Warning };
+    let summary = format!("{} an older version.", counted(names.len(), "site runs", "sites run"));
+    let cause = "Sites before 0.6.0 are refused. A site counts as old until it has connected with a newer version";
+    let advice =
+        format!("Upgrade and start {}, or remove what is gone for good.", some(names.iter().map(String::as_str)));
+    Some(Problem::new(Kind::OldVersion, severity, summary, advice).because([cause]).command("portolan mesh sites"))
 }
 
 /// The sites that are offline; or, if this site has lost them all without notice, that it is cut off.

@@ -144,9 +144,7 @@ impl<'a> HandOver<'a> {
     fn refusal(&self) -> Option<String> {
         let names = Vec::from_iter(self.silent.iter().map(|it| self.placement.site.name_of(it)));
         let (sites, count) = (site::some(names.iter().map(String::as_str)), self.unread);
-        (count > 0).then(|| {
-            format!("images whose other copies were not read: {count} ({sites}: offline, or older than version 0.4)")
-        })
+        (count > 0).then(|| format!("images whose other copies were not read: {count} ({sites}: offline)"))
     }
 
     /// Has the remaining sites read their copies, so that the check finds the damaged ones missing, and adds copies up to
@@ -264,7 +262,7 @@ impl<'a> HandOver<'a> {
         }
         if !silent.is_empty() {
             let sites = site::some(silent.iter().map(String::as_str));
-            refusals.push(format!("{sites}: offline, or older than version 0.4"));
+            refusals.push(format!("{sites}: offline"));
         }
         Err(if refusals.is_empty() { "no other site may hold it".into() } else { refusals.join("; ") })
     }

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
-use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{FleetPermit, ProjectPermit};
 use base::backoff::Backoff;
@@ -43,8 +42,6 @@ const IN_USE: PeerProtocol<Request, Frame> = PeerProtocol {
 local_table!(FIGURES: SiteInUse = "site-in-use ", JSON, Assume(SiteInUse { figures: InUseFigures::default(), as_of: Timestamp(0) }));
 // By project and node.
 local_table!(LAST_KEPT: LastKept = "site-kept ", JSON, Fail);
-// Only versions before 0.6 write it.
-local_table!(HAS_SENT: bool = "sent-in-use", POSTCARD, Assume(true));
 
 const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(15) };
 
@@ -54,13 +51,11 @@ const MAX_DIGESTS: usize = 500_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
-    /// The sender's figures, where either site is before 0.6; `None` once it has no sets.
-    Figures(Option<InUseFigures>),
     /// Asks for the manifests and blocked layers in use, in one project or in all. A block may not have arrived yet.
     InUse { project: Option<ScopeId>, blocked: BTreeSet<Digest> },
     /// Asks for the versions that the sets protect.
     Kept(ScopeId),
-    /// Those versions have changed at the sender, in these projects. An authority asks for them. Since 0.5.0.
+    /// Those versions have changed at the sender, in these projects. An authority asks for them.
     Changed(Vec<ScopeId>),
 }
 
@@ -102,8 +97,6 @@ pub(crate) struct Announced {
     versions: BTreeSet<(ScopeId, Digest)>,
     due: Duration,
     delay: Duration,
-    /// Whether it is before 0.6, and knows that there are no sets.
-    knows_of_none: bool,
 }
 
 /// The row for a site's reported figures, unless they are stored.
@@ -306,23 +299,6 @@ impl Placement {
         }
     }
 
-    /// Sends an authority before 0.6 the one part of a report that it takes.
-    pub(crate) async fn send_figures(
-        &self,
-        site: NodeKey,
-        figures: Option<InUseFigures>,
-        last: &mut Announced,
-    ) -> Result<(), CallError> {
-        if figures.is_some() || !last.knows_of_none {
-            match self.ask_one_about_use(site, &Request::Figures(figures), &AtomicUsize::new(0)).await {
-                Err(CallError::Dropped) if figures.is_none() => {}
-                outcome => drop(outcome?),
-            }
-            last.knows_of_none = figures.is_none();
-        }
-        Ok(())
-    }
-
     /// Asks a site for its protected versions in a project, and stores the answer.
     async fn fetch_kept(&self, site: NodeKey, project: ScopeId) -> io::Result<()> {
         let is_known = self.model.read(|snapshot| snapshot.project_of(&project).is_some());
@@ -411,7 +387,7 @@ impl Placement {
                 digests.extend(self.kept_versions(*project).await?.iter().map(|version| version.digest));
                 reporters.extend(self.received_figures()?.into_keys());
             }
-            Request::Figures(_) | Request::Kept(_) | Request::Changed(_) => {}
+            Request::Kept(_) | Request::Changed(_) => {}
             Request::InUse { project, blocked } => {
                 is_stale |= self.has_unknown_in_use();
                 for (scope, used) in self.digests_in_use(blocked).await? {
@@ -442,13 +418,7 @@ impl Placement {
         request: Request,
         responder: Responder<Frame>,
     ) -> io::Result<()> {
-        if let Request::Figures(figures) = &request {
-            let as_of = self.clock.now();
-            let row = figures.map_or(FIGURES.removal(peer), |figures| FIGURES.row(peer, &SiteInUse { figures, as_of }));
-            self.store.meta().put_locals(vec![row]).await.map_err(io::Error::other)?;
-            self.expire_report(peer).await.map_err(io::Error::other)?;
-            self.audit.announce(ChangeTopic::Mesh);
-        } else if let Request::Changed(projects) = &request {
+        if let Request::Changed(projects) = &request {
             for project in projects.iter().take(MAX_CHANGED) {
                 self.fetch_kept(peer, *project).await?;
             }

@@ -303,7 +303,7 @@ impl Planner<'_> {
                 }
             }
         }
-        plan.warnings = warnings.finish(placement, &plan, self.estimated, offline);
+        plan.warnings = warnings.finish(&plan, self.estimated, offline);
         plan
     }
 }

@@ -199,7 +199,7 @@ pub(crate) struct ReceivedReport {
     pub(crate) at: Timestamp,
     /// Whether all its sections are stored.
     pub(crate) is_complete: bool,
-    /// Whether its repeats have stopped, or the site has gone back to an older version.
+    /// Whether its repeats have stopped.
     pub(crate) is_overdue: bool,
     /// The monotonic time of its arrival, unless that was before this node's start.
     #[serde(skip)]

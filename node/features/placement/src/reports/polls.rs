@@ -1,17 +1,12 @@
-//! Polls the sites that send no reports to this one: those before 0.6, or all if this site is no authority.
-//!
-//! State: one local value with their last known versions.
+//! Polls the sites that send no reports to this one: those whose reports are overdue, or all if this site is no authority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::live::ChangeTopic;
 use api_types::sites::SiteOverview;
 use base::workers::report;
 use base::workers::slot_pools::without_slot;
-use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use storage::local_table;
 
 use crate::Placement;
 use crate::sync::sites::Asked;
@@ -26,11 +21,6 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The interval at which a waiting or failing site is polled: in routine rounds, and while somebody watches.
 const ASK_AGAIN: Duration = Duration::from_secs(600);
 const ASK_AGAIN_WATCHED: Duration = Duration::from_secs(5);
-
-/// The interval at which a distant site is asked for its version. After an upgrade it reports that itself.
-const ASK_VERSION: Duration = Duration::from_secs(3600);
-
-local_table!(VERSIONS: BTreeMap<String, String> = "placement.versions", JSON, Discard);
 
 /// The version of this site.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -62,19 +52,13 @@ impl Placement {
     /// Polls at an authority always, so that a site that goes offline has figures, and elsewhere on request. No report is
     /// asked for while all sites are complete.
     pub(super) async fn poll_sites(&self) {
-        let mut asked = BTreeMap::new();
         loop {
             let wait = ROUTINE.max(Duration::from_secs(self.site.records().present().count() as u64));
             let is_watched = self.clock.within(wait, self.reports.poll.notified()).await.is_some();
             let (is_authority, policies) = (self.site.administers(), self.policies_named(None, None));
-            if self.has_sites_to_poll() {
-                if (is_watched || is_authority) && !policies.is_empty() {
-                    let again = if is_watched { ASK_AGAIN_WATCHED } else { ASK_AGAIN };
-                    self.ask_sites(policies, None, Asked::Outdated(again), None).await;
-                }
-                if is_authority {
-                    self.poll_versions(&mut asked, is_watched).await;
-                }
+            if (is_watched || is_authority) && !policies.is_empty() && self.has_sites_to_poll() {
+                let again = if is_watched { ASK_AGAIN_WATCHED } else { ASK_AGAIN };
+                self.ask_sites(policies, None, Asked::Outdated(again), None).await;
             }
             report("the stored reports can't be reviewed", self.review_reports().await);
             self.reports.polled.send_replace(Some(self.clock.monotonic()));
@@ -101,43 +85,14 @@ impl Placement {
     }
 
     pub(crate) fn site_versions(&self) -> SiteVersions {
-        let mut versions = VERSIONS.get(self.store.meta(), "").ok().flatten().unwrap_or_default();
+        let mut versions = BTreeMap::new();
         let (mut recent, now) = (BTreeSet::new(), self.clock.monotonic());
         for (site, report) in self.received_reports() {
             let is_recent = report.arrived.as_ref().is_some_and(|(at, _)| now < *at + super::STATUS_DELAY);
             recent.extend((is_recent && !report.is_overdue).then(|| site.to_string()));
-            // A site whose reports have stopped may have gone back to an older version.
-            if !report.is_overdue || !versions.contains_key(&site.to_string()) {
-                versions.insert(site.to_string(), report.node.version.clone());
-            }
+            versions.insert(site.to_string(), report.node.version.clone());
         }
         versions.insert(self.store.meta().author().to_string(), self.confirmed_version());
         SiteVersions(versions, recent)
-    }
-
-    /// Stores the versions of the polled sites. Those without a recent status are asked; `asked` has the times.
-    async fn poll_versions(&self, asked: &mut BTreeMap<NodeKey, Duration>, is_watched: bool) {
-        let (before, received, now) = (self.site_versions(), self.received_reports(), self.clock.monotonic());
-        let (mut versions, mut due) = (BTreeMap::new(), Vec::new());
-        for site in self.site.site_states().await.sites {
-            let Ok(key) = site.node.parse::<NodeKey>() else { continue };
-            if site.here || received.get(&key).is_some_and(|it| !it.is_overdue) {
-                continue;
-            }
-            let may_ask = site.is_online() && (is_watched || !site.metered && !self.site.is_metered_here());
-            if may_ask && current_version(&site).is_none() && asked.get(&key).is_none_or(|at| now >= *at + ASK_VERSION)
-            {
-                due.push(key);
-            }
-            versions.extend(before.of(&site).map(|version| (site.node, version)));
-        }
-        for (site, version) in self.ask_versions(due).await {
-            asked.insert(site, now);
-            versions.extend(version.map(|version| (site.to_string(), version)));
-        }
-        if versions.iter().any(|(site, version)| before.0.get(site) != Some(version)) {
-            report("the versions of other sites can't be stored", VERSIONS.put(self.store.meta(), "", &versions).await);
-            self.audit.announce(ChangeTopic::Mesh);
-        }
     }
 }

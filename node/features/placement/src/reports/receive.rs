@@ -84,7 +84,7 @@ fn amounts(now: &Counters, before: Option<&Counters>, ago: Duration) -> Option<R
 }
 
 impl Placement {
-    /// A site takes a dropped request for the sign of an older version, so a refusal is a reply too.
+    /// A refusal is a reply too, so that the site need not wait before it sends newer contents.
     pub(super) async fn receive_report(&self, site: NodeKey, request: Request) -> io::Result<Lacking> {
         let all = request.policy_hashes.iter().chain(request.section_hashes.iter().flatten());
         let refusal = all.copied().chain([0]).collect();
@@ -144,7 +144,7 @@ impl Placement {
     }
 
     /// Marks a site's report as overdue, until its next one.
-    pub(crate) async fn expire_report(&self, site: NodeKey) -> Result<(), MetaError> {
+    async fn expire_report(&self, site: NodeKey) -> Result<(), MetaError> {
         let row = self.with_received(|all| {
             let report = Arc::make_mut(all.get_mut(&site).filter(|it| !it.is_overdue)?);
             report.is_overdue = true;

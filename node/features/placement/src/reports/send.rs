@@ -170,10 +170,9 @@ impl Placement {
         let is_metered = self.site.is_metered_here() || self.site.is_metered(&site);
         let ((request, mut contents), sites) =
             (self.request_for(&site, &self.own_report().await), self.site.records().present().count());
-        let (figures, is_read) = (request.node.sets, request.section_hashes.is_some());
         // Retention must learn that the site has sets, whatever the allowance.
         if request.node.is_paused {
-            contents.urgent = fingerprint(&figures);
+            contents.urgent = fingerprint(&request.node.sets);
         }
         let (now, next) = (self.clock.monotonic(), delivery.next(contents, sites, is_metered));
         if now < next && delivery.failures == 0 {
@@ -185,12 +184,7 @@ impl Placement {
         } else if now < next {
             return next;
         }
-        let outcome = match self.send_parts(site, request, &mut delivery.stored).await {
-            Err(CallError::Dropped) if is_read => {
-                self.send_figures(site, figures, &mut delivery.announced).await.map(|()| true)
-            }
-            outcome => outcome,
-        };
+        let outcome = self.send_parts(site, request, &mut delivery.stored).await;
         let now = self.clock.monotonic();
         if matches!(outcome, Ok(true)) {
             (delivery.last, delivery.failures) = (Some((contents, now)), 0);
@@ -207,8 +201,7 @@ impl Placement {
         !self.site.waits_for_link().await && !self.reachable(vec![site]).await.is_empty()
     }
 
-    /// Sends each part that is not `stored` once. Returns whether the authority has all now. Only one that does not know
-    /// the protocol gives [`CallError::Dropped`].
+    /// Sends each part that is not `stored` once. Returns whether the authority has all now.
     async fn send_parts(
         &self,
         site: NodeKey,
@@ -231,8 +224,8 @@ impl Placement {
                 policies.iter().filter(|it| fits(it.0, &|| json!(it).to_string().len())).cloned().collect();
             let is_empty = request.sections.is_empty() && request.policies.is_empty();
             let mut call = self.site.open_call(&REPORT, site).await?;
-            call.send(&request, true).await.map_err(|_| CallError::Malformed)?;
-            let lacking = call.reply().await.map_err(|_| CallError::Malformed)?;
+            call.send(&request, true).await?;
+            let lacking = call.reply().await?;
             let has_lost_parts = !stored.is_disjoint(&lacking);
             *stored = &all - &lacking;
             if (&lacking & &all).is_subset(&sent) || is_empty && !has_lost_parts {

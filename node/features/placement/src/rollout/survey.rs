@@ -22,7 +22,6 @@ use crate::Placement;
 use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
 use crate::part_survey::TIMEOUT;
 use crate::reports::ReceivedReports;
-use crate::reports::polls::SiteVersions;
 use crate::site_list::natural;
 use crate::sync::last_known::{LastReports, SoughtImage};
 
@@ -64,7 +63,6 @@ pub(super) struct Survey<'a> {
     pub(super) overviews: BTreeMap<NodeKey, SiteOverview>,
     reports: LastReports,
     received: ReceivedReports,
-    versions: SiteVersions,
 }
 
 /// The sites that count for a release. Finding them costs more than judging an image, so releases share them.
@@ -128,9 +126,9 @@ impl<'a> Survey<'a> {
         reach: Reach,
         fleet: Option<&FleetPermit>,
     ) -> Self {
-        let (reports, versions) = (placement.known_reports(view).await, placement.site_versions());
+        let reports = placement.known_reports(view).await;
         let (overviews, received) = (placement.site_overviews().await, placement.received_reports());
-        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, received, versions }
+        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, received }
     }
 
     /// Finds the sites that count for a release.
@@ -168,12 +166,8 @@ impl<'a> Survey<'a> {
             if counts {
                 let (overview, platforms) =
                     (self.overview(site), platforms_of(rules.iter().map(|it| &it.policy().platforms)));
-                let obstacle = if is_allowed {
-                    (!rules.is_empty() && self.is_too_old(&overview, project))
-                        .then_some("it needs an upgrade to follow the policy")
-                } else {
-                    Some("it was not invited for the project, or is outside the allowed regions")
-                };
+                let obstacle =
+                    (!is_allowed).then_some("it was not invited for the project, or is outside the allowed regions");
                 let form = audience.forms.iter().position(|it| *it == platforms).unwrap_or(audience.forms.len());
                 audience.forms.extend((form == audience.forms.len()).then_some(platforms));
                 let (key, region, is_reporting) = (site.key, site.region(), self.is_reporting(&site.key));
@@ -334,12 +328,6 @@ impl<'a> Survey<'a> {
             ..SiteOverview::default()
         };
         self.overviews.get(&site.key).map_or_else(|| Cow::Owned(lone()), Cow::Borrowed)
-    }
-
-    /// Policies came with 0.3, and those of proxy caches with 0.4.
-    fn is_too_old(&self, site: &SiteOverview, project: &ProjectEntry) -> bool {
-        let version = self.versions.of(site).unwrap_or_default();
-        version.starts_with("0.2.") || version.starts_with("0.3.") && project.proxied.is_some()
     }
 
     /// Rules may want different platforms, so the image is stored only if the reports on all of them say so.

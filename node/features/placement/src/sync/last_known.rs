@@ -110,7 +110,7 @@ pub(super) struct LastReport {
     pub(super) at: Timestamp,
     pub(super) basis: u64,
     pub(super) figures: PolicyAtSite,
-    /// `None` from a site of version 0.3.
+    /// `None` in a stored report of a site that ran version 0.3.
     stored: Option<StoredImages>,
 }
 

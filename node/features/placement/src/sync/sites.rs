@@ -22,10 +22,10 @@ use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 
+use super::PolicyKey;
 use super::last_known::{LastReport, StoredImages, is_moving};
 use super::status::MAX_LAGGING;
 use super::work_queue::{PolicyWork, WorkQueue};
-use super::{NO_POLICY, PolicyKey};
 use crate::reports::polls::VERSION;
 use crate::{Placement, Reach};
 
@@ -83,7 +83,7 @@ pub(crate) struct Report {
     pub(crate) basis: Option<u64>,
     pub(super) figures: PolicyAtSite,
     pub(super) stored: Option<StoredImages>,
-    /// The version of the site. Only 0.3.0 answers without it.
+    /// The version of the site. An authority of 0.6.0 reads it from a site whose reports are overdue.
     version: Option<String>,
 }
 
@@ -155,17 +155,6 @@ impl Placement {
             return None;
         }
         Some(self.ask_sites(policies, None, Asked::Within(query.reach), Some(turn)).await)
-    }
-
-    /// Asks sites for their versions, which come with any report. Sites that the round did not get to are left out.
-    pub(crate) async fn ask_versions(&self, sites: Vec<NodeKey>) -> Vec<(NodeKey, Option<String>)> {
-        let question = Question { policies: vec![(NO_POLICY, Timestamp(0))], start: None };
-        let questions = sites.into_iter().map(|site| (site, question.clone())).collect();
-        let version = |answer: Answer| {
-            let version = answer.ok()?.remove(&NO_POLICY)?.version.unwrap_or_else(|| "0.3.0".into());
-            (version.len() <= MAX_VERSION).then_some(version)
-        };
-        self.ask_all(questions, None).await.into_iter().map(|(site, answer)| (site, version(answer))).collect()
     }
 
     /// Starts a policy now: at all its responding sites if this site is an authority, else only here. `None`: no such
@@ -370,7 +359,6 @@ impl Placement {
         let answer = |(site, response)| match response {
             Ok(reports) => Some((site, Ok(reports))),
             Err(CallError::NotAsked) if self.site.member().is_some() => None,
-            Err(CallError::Dropped) => Some((site, Err(State::OldVersion))),
             Err(_) => Some((site, Err(State::Silent))),
         };
         round.await.unwrap_or_default().into_iter().filter_map(answer).collect()

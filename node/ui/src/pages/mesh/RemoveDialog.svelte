@@ -23,8 +23,6 @@
   onDestroy(() => (isOpen = false));
 
   const found = $derived(remaining ?? check.data);
-  // An authority before 0.4 has neither the route nor the field `force`.
-  const isOld = $derived(check.error?.status === 404);
   const handsOver = $derived(!remaining && !!found?.reachable && found.total > 0);
   const needsForce = $derived(found ? !!found.refusal && !handsOver : !!check.error);
   const isReady = $derived(needsForce ? force : !!found);
@@ -47,7 +45,7 @@
       remaining = await handOver(found!.checked_by).finally(() => (progress = undefined));
       if (remaining.refusal || !isOpen) return;
     }
-    await api.POST('/mesh/endings', { body: { site: name, how: 'retired', force: (force && !isOld) || undefined } });
+    await api.POST('/mesh/endings', { body: { site: name, how: 'retired', force: force || undefined } });
     notify(mesh.removed(name));
     onclose();
   }
@@ -65,7 +63,7 @@
     <div class="stack tight" role="status">
       {#if !found}
         {#if check.error}
-          <Notice tone="error">{isOld ? t.unchecked : check.error.message}</Notice>
+          <Notice tone="error">{check.error.message}</Notice>
         {:else}
           <p class="muted">{t.checking}</p>
         {/if}

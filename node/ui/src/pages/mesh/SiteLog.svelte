@@ -22,15 +22,13 @@
     <Check label={t.warnings} bind:checked={warnings} />
     <button class="small" onclick={log.reload}>{t.reload}</button>
   {/snippet}
-  {#if log.error?.status === 404}
-    <Empty text={t.tooOld} />
-  {:else}
-    <Load from={log}>
-      {#snippet children({ lines })}
-        {#if lines.length}<Code label={words.siteTabs.log} text={lines.toReversed().join('\n')} />{:else}<Empty
-            text={t.none}
-          />{/if}
-      {/snippet}
-    </Load>
-  {/if}
+  <Load from={log}>
+    {#snippet children({ lines })}
+      {#if lines.length}
+        <Code label={words.siteTabs.log} text={lines.toReversed().join('\n')} />
+      {:else}
+        <Empty text={t.none} />
+      {/if}
+    {/snippet}
+  </Load>
 </Card>

@@ -9,7 +9,6 @@ export default {
   unreachable: (count: number) =>
     'The site is offline, and may have pushes that no other site has received.' +
     (count ? ` No online site has a copy of ${images(count)}.` : ''),
-  unchecked: 'The authority is too old to check for last copies.',
   offline: (sites: string[]) => `Offline, so their copies do not count: ${sites.join(', ')}.`,
   andMore: (count: number) => `and ${count} more`,
   force: 'Remove it anyway, and lose what only it has',

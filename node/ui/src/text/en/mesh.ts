@@ -197,7 +197,6 @@ export default {
     warnings: 'Only warnings and errors',
     reload: 'Refresh',
     none: 'There are no such lines.',
-    tooOld: 'A site before 0.5.0 gives its log only in a support bundle.',
   },
   lastSeen: 'Last contact',
   lastReport: 'Last report',
