@@ -65,7 +65,7 @@ pub struct ConfigureSitesReq {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfiguredSites {
     pub sites: Vec<String>,
-    /// Those of them that are not known to run 0.5.0 or later. Earlier versions ignore the values.
+    /// Always empty: every site that can connect applies the values.
     pub too_old: Vec<String>,
 }
 

@@ -133,7 +133,7 @@ pub struct HistoryStatus {
     /// The time of the newest cut, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub last_cut: Option<Timestamp>,
-    /// Sites whose version can't read cuts. None is written until they are upgraded or removed.
+    /// Always empty: every site that can connect reads cuts.
     pub older_sites: Vec<String>,
     /// An authority that must be reached before more records are cut.
     pub awaited_authority: Option<String>,

@@ -108,10 +108,6 @@ fn change(
     let node = session.connection()?.at(None);
     // `call` would leave out the nulls.
     let done = node.send_for::<ConfiguredSites>(&format!("{API}/mesh/site-configuration"), &json!(request), SHORT)?;
-    if !done.too_old.is_empty() {
-        let names = site::some(done.too_old.iter().map(String::as_str));
-        session.terminal.warn(&line(&format!("ignored until they run 0.5.0 or later: {names}")));
-    }
     let sites = count(done.sites.len() as u64, "site", "sites");
     let text = format!("{verb} for {sites}. A site's own file wins: see portolan config show --site SITE\n");
     session.terminal.answer(&text, &done)

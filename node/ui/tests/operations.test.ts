@@ -47,16 +47,10 @@ test('storage shows the history, and the nodes, database and bucket of a cluster
   const unsafe_settings = [{ name: 'sslmode', risk: 'the connection has no TLS' }];
   json.cluster = { nodes, database: { address: 'db/portolan', log_bytes: 1 << 20, unsafe_settings } };
   json.bucket = { url: 's3://images/hq', failure: 'it answers 503', objects: 9, local_bytes: 0, local_limit: 1 << 30 };
-  json.history.older_sites = ['ship'];
   await page.route('**/mesh/node/status', (route) => route.fulfill({ json }));
   await page.reload();
   await expect(page.getByRole('row', { name: /^node\d/ })).toContainText(['Leader', '7 log entries', 'Offline']);
-  for (const text of [
-    /db\/portolan\s*State\s*Available/,
-    /sslmode: the/,
-    /State\s*it answers 503/,
-    /upgrade of\s*ship/,
-  ])
+  for (const text of [/db\/portolan\s*State\s*Available/, /sslmode: the/, /State\s*it answers 503/])
     await expect(main).toContainText(text);
   expect(await violations(page)).toEqual([]);
 });

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PATIENCE;
 use crate::identity::NodeKey;
-use crate::record::{FormatLevel, RecordId};
+use crate::record::RecordId;
 use crate::trust::MeshTrust;
 
 /// A site's durable notes on the events that hold ages back.
@@ -31,8 +31,6 @@ struct Contact {
 pub enum CutRefusal {
     /// It is no authority over everything, or is revoked or suspended.
     NoAuthority,
-    /// These sites can't read cuts.
-    Level(Vec<String>),
 }
 
 /// The border between old and young records at one moment.
@@ -87,10 +85,6 @@ impl CutAges {
     ) -> Result<Horizon, CutRefusal> {
         if !trust.may_cut(&me, grant) {
             return Err(CutRefusal::NoAuthority);
-        }
-        let levels = trust.levels(me);
-        if levels.level() < FormatLevel::CUTS {
-            return Err(CutRefusal::Level(levels.others_below(FormatLevel::CUTS)));
         }
         let others = trust.revokers().filter(|node| *node != me).map(|node| {
             let contact =

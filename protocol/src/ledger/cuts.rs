@@ -45,8 +45,6 @@ pub enum CutRule {
     Endorse,
     /// A revocation spares the cuts that have counted for a window.
     Final,
-    /// No cut is written before all sites read cuts.
-    Level,
 }
 
 /// The ledger's state for cuts. Times are running time.

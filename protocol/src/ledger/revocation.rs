@@ -2,32 +2,15 @@
 
 use super::{CutRule, Ledger, Say, WriteError};
 use crate::Timestamp;
-use crate::identity::NodeKey;
-use crate::record::{FormatLevel, RecordId, RecordKey, RecordKind, ScopeId};
+use crate::record::{RecordId, RecordKey, RecordKind, ScopeId};
 use crate::trust::{Revocation, VerdictDraft, VerdictOrder};
 
 impl Ledger {
-    /// Does what `mesh revoke` does, and returns the ids of the revocations. See [`Ledger::prepare_verdict`].
-    pub fn declare_compromised(
-        &mut self,
-        node: NodeKey,
-        since: Option<Timestamp>,
-        level: FormatLevel,
-        list: u64,
-        arrived: impl Fn(&RecordId) -> Option<Timestamp>,
-        now: Timestamp,
-    ) -> Result<Vec<RecordId>, WriteError> {
-        let order = VerdictOrder { node, by: self.key(), grant: Some(self.identity.grant), since, now };
-        let revocations = self.prepare_verdict(order, level, list, arrived)?;
-        revocations.iter().map(|revocation| self.revoke(revocation, "admin", now)).collect()
-    }
-
-    /// Writes the endorsement lists of a revocation for a mesh of this level, and returns the revocations to sign.
+    /// Writes the endorsement lists of a revocation, and returns the revocations to sign.
     /// `list` is a fresh random number. `arrived` returns the time a record reached this site.
     pub fn prepare_verdict(
         &mut self,
         order: VerdictOrder,
-        level: FormatLevel,
         list: u64,
         arrived: impl Fn(&RecordId) -> Option<Timestamp>,
     ) -> Result<Vec<Revocation>, WriteError> {
@@ -40,7 +23,7 @@ impl Ledger {
                 draft.see(held, arrived(&held.record.id()).map(|at| at < since));
             }
         }
-        let Some(mut plan) = draft.plan(level, list) else { return Ok(Vec::new()) };
+        let Some(mut plan) = draft.plan(list) else { return Ok(Vec::new()) };
         while let Some((scope, list)) = plan.next_list() {
             plan.wrote_list(scope, self.endorse(scope, &list, "admin", order.now)?);
         }

@@ -32,6 +32,8 @@ impl FormatLevel {
     pub const RULE_SELECTION: Self = Self(4);
     /// Renewals replace most grants, rank matters only among authorities, and a directory confirms its people at once.
     pub const RENEWALS: Self = Self(5);
+    /// The lowest level of a mesh. Records of lower levels are still read, but no site that reads less is a peer.
+    pub const FLOOR: Self = Self::RENEWALS;
     /// The level this version reads.
     pub const CURRENT: Self = Self::RENEWALS;
 }

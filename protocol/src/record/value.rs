@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::governed::Metadata;
 use super::layout::layout;
 pub use super::list::Value;
-use super::{FormatLevel, KindValue, RecordId, ValueLayout as _};
+use super::{FormatLevel, KindValue, RecordId};
 use crate::tag_line::TagLine;
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
@@ -198,15 +198,6 @@ layout!(ManifestValue {
     1 => withdrawn, level 2, optional;
     2 => source_pushed, level 2, optional;
 });
-
-impl ManifestValue {
-    /// An encoded value without its `source_pushed`, for a mesh at the first level; `None` if it has none.
-    #[must_use]
-    pub fn undated(bytes: &[u8]) -> Option<Vec<u8>> {
-        let (mut value, _) = Self::decode(bytes).ok()?;
-        value.source_pushed.take().map(|_| value.to_bytes())
-    }
-}
 
 impl KindValue for ManifestValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;

@@ -1,9 +1,10 @@
 //! The level of the mesh, which limits the record formats that may be written so that all sites compute one view.
 //!
 //! Every site states the level it reads. Until its first start, the level recorded at its join applies. The level of
-//! the mesh is the lowest among the admitted sites, so it rises when the last site is upgraded. Once a site has written
-//! a record of a level, an authority pins that level: the mesh no longer falls below it, and older versions cannot
-//! join.
+//! the mesh is the lowest among the admitted sites, so it rises when the last site is upgraded. It is never below
+//! [`FormatLevel::FLOOR`]: a site that last stated less is named, and holds nothing back. An authority pins the floor,
+//! and each higher level once a site has written a record of it. The mesh then no longer falls below that level, and
+//! older versions cannot join.
 //!
 //! The level limits what sites write and is not an input of the view. A site that lies about its level can delay new
 //! features, and is named as the cause, but it cannot change the meaning of a record.
@@ -62,7 +63,7 @@ pub struct LevelSurvey<'a> {
     trust: &'a MeshTrust,
     me: NodeKey,
     /// The highest level that this node states and writes.
-    limit: FormatLevel,
+    pub(super) limit: FormatLevel,
 }
 
 /// The number of nodes at each level, so that no write walks all sites.
@@ -161,20 +162,16 @@ impl LevelSurvey<'_> {
     /// The level of the mesh.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        self.levels_of_others().fold(self.limit, Ord::min).max(self.trust.pinned)
+        self.levels_of_others().fold(self.limit, Ord::min).max(self.pinned_or_floor())
     }
 
-    /// Whether an edit keeps the unknown fields of the versions it follows. At the first level it must not: older sites
-    /// would treat the edit as void. A node that has missed some sites' statements learns the level from the pin, which
-    /// an authority writes before its first field.
-    #[must_use]
-    pub fn keeps_unknown_fields(&self) -> bool {
-        self.level() >= FormatLevel::NUMBERED_FIELDS
+    fn pinned_or_floor(&self) -> FormatLevel {
+        self.trust.pinned.max(FormatLevel::FLOOR)
     }
 
-    /// The highest level that any site has written. A site's claim counts only up to the level of the mesh.
+    /// The highest level that any site has written, and at least the floor. A site's claim counts only up to the level of the mesh.
     fn written(&self) -> FormatLevel {
-        self.trust.level_counts.wrote.keys().copied().fold(self.trust.pinned, Ord::max).min(self.level())
+        self.trust.level_counts.wrote.keys().copied().fold(self.pinned_or_floor(), Ord::max).min(self.level())
     }
 
     /// The level that a new site must read to be admitted by this node.
@@ -184,8 +181,7 @@ impl LevelSurvey<'_> {
     }
 
     /// The names of the other sites that do not read a level, sorted.
-    #[must_use]
-    pub fn others_below(&self, level: FormatLevel) -> Vec<String> {
+    fn others_below(&self, level: FormatLevel) -> Vec<String> {
         if self.levels_of_others().all(|reads| reads >= level) {
             return Vec::new();
         }
@@ -225,10 +221,20 @@ impl LevelSurvey<'_> {
         kind: RecordKind,
         value: Option<&[u8]>,
     ) -> Result<Vec<(RecordKind, Vec<u8>)>, LevelRefusal> {
-        match kind.level_of(value) {
+        self.check_level(grant, kind, kind.level_of(value))
+    }
+
+    /// The same for a record that needs this level.
+    pub(super) fn check_level(
+        &self,
+        grant: &RecordId,
+        kind: RecordKind,
+        needed: FormatLevel,
+    ) -> Result<Vec<(RecordKind, Vec<u8>)>, LevelRefusal> {
+        match needed {
             FormatLevel::FIRST => Ok(Vec::new()),
             needed if needed <= self.level() => Ok(self.due_after(grant, needed)),
-            needed if needed > self.limit && self.limit < FormatLevel::CURRENT => Err(LevelRefusal::OnTrial(kind)),
+            needed if needed > self.limit => Err(LevelRefusal::OnTrial(kind)),
             needed => Err(LevelRefusal::HeldBack { kind, needed, sites: self.others_below(needed) }),
         }
     }

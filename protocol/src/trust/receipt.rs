@@ -53,7 +53,6 @@ impl MeshTrust {
     pub fn receipt_due(&self, me: &NodeKey, grant: &RecordId, now: Timestamp) -> Option<ActsReceipt> {
         if !self.allows(grant, GrantAction::Issue, &ScopeId::trust(&self.mesh), None)
             || !self.sound_grants(me).any(|sound| sound == *grant)
-            || self.levels(*me).level() < ActsReceipt::SINCE
         {
             return None;
         }

@@ -3,19 +3,18 @@
 //! A [`VerdictDraft`] sees every record of the site and decides which of the node's stay valid. Its [`VerdictPlan`] hands
 //! out the endorsement lists to write, and then the revocations that name them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::standing::{Ending, Extent, Judged, UpTo, positions, raise, reaches};
+use super::standing::{Ending, Extent, Judged};
 use super::{
     Compromise, Endorsement, EndorsementLists, MAX_ENDORSED, MeshTrust, Revocation, RevocationVerdict, Target,
-    TrustImpact, VerdictTerms, list_digest,
+    TrustImpact, VerdictTerms,
 };
 use crate::Timestamp;
 use crate::cut::is_cut;
 use crate::identity::NodeKey;
-use crate::record::value::Value;
-use crate::record::{FormatLevel, Position, Record, RecordId, RecordKind, ScopeId, StoredRecord};
+use crate::record::{Record, RecordId, ScopeId, StoredRecord};
 
 /// Most scopes that one revocation names. Further scopes follow in further revocations.
 const MAX_SCOPES: usize = 400;
@@ -42,11 +41,8 @@ pub struct VerdictOrder {
 #[derive(Debug)]
 struct Candidate {
     id: RecordId,
-    position: Position,
     /// Whether it should stay valid.
     stays: bool,
-    /// Whether an earlier verdict voids it.
-    is_void: bool,
 }
 
 /// A draft that decides which records of a compromised node stay valid.
@@ -90,7 +86,9 @@ impl<'a> VerdictDraft<'a> {
             self.acts.push(held.clone());
         }
         let written = self.written.entry(record.scope()).or_default();
-        let Some(body) = record.body().filter(|_| record.author() == self.order.node) else { return };
+        if record.body().is_none() || record.author() != self.order.node {
+            return;
+        }
         let in_time = had_arrived.unwrap_or_else(|| !is_cut(record) && record.time().moment() < since);
         let ruling = self.trust.ruling(record);
         let is_void = ruling == Some(false);
@@ -101,14 +99,14 @@ impl<'a> VerdictDraft<'a> {
             None => ruling.unwrap_or(in_time),
             Some(_) => in_time && (!is_void || may_return),
         };
-        written.push(Candidate { id: record.id(), position: body.position, stays, is_void });
+        written.push(Candidate { id: record.id(), stays });
     }
 
     /// Adds a cut that has counted here for a window. It stays valid whatever the time of the theft: its deletes are
     /// erased, so without it an absent site would bring back what they deleted.
     pub fn see_final(&mut self, cut: &Record) {
         let own = cut.body().filter(|_| cut.author() == self.order.node);
-        let spared = own.map(|body| Candidate { id: cut.id(), position: body.position, stays: true, is_void: false });
+        let spared = own.map(|_| Candidate { id: cut.id(), stays: true });
         self.written.entry(cut.scope()).or_default().extend(spared);
     }
 
@@ -128,10 +126,8 @@ impl<'a> VerdictDraft<'a> {
     }
 
     /// The earlier verdicts to replace, those still in force first.
-    fn replaced(&self, level: FormatLevel) -> Vec<RecordId> {
-        let is_verdict = |ending: &Ending| {
-            ending.compromise().is_some() || (ending.narrows && self.earlier.is_some() && level >= VerdictTerms::LEVEL)
-        };
+    fn replaced(&self) -> Vec<RecordId> {
+        let is_verdict = |ending: &Ending| ending.compromise().is_some() || (ending.narrows && self.earlier.is_some());
         let node = &self.order.node;
         let verdicts = self.trust.endings(node).filter(|(_, ending)| is_verdict(ending));
         let mut verdicts: Vec<_> =
@@ -140,80 +136,22 @@ impl<'a> VerdictDraft<'a> {
         verdicts.into_iter().take(MAX_REPLACED).map(|(_, id)| id).collect()
     }
 
-    fn values(&self, kind: RecordKind) -> impl Iterator<Item = (&StoredRecord, Value)> {
-        let acts = self.acts.iter().filter(move |held| held.record.body().is_some_and(|body| body.kind == kind));
-        acts.filter_map(move |held| Some((held, Value::read(kind, held.value.as_deref()?).ok()?)))
-    }
-
-    /// Without terms no list can be withdrawn. If an earlier list has records that must go, this returns the positions at
-    /// which to cut the node's records off, and the listed records that survive that.
-    fn cutoff(&self, level: FormatLevel) -> Option<(UpTo, BTreeSet<RecordId>)> {
-        if level >= VerdictTerms::LEVEL {
-            return None;
-        }
-        let mut listed = BTreeSet::new();
-        for (held, value) in self.values(RecordKind::ENDORSEMENT) {
-            let author = held.record.author();
-            if let Value::Endorsement(list) = value
-                && list.node == self.order.node
-                && author != list.node
-                && self.trust.may_admit(&author)
-            {
-                listed.extend(list.records);
-            }
-        }
-        let (mut last, all) = (UpTo::new(), || self.written.values().flatten());
-        raise(&mut last, all().filter(|one| one.stays).map(|one| one.position));
-        let unwanted: Vec<_> = all().filter(|one| !one.stays && !one.is_void && listed.contains(&one.id)).collect();
-        let survivors = unwanted.iter().filter(|one| reaches(&last, one.position)).map(|one| one.id).collect();
-        (!unwanted.is_empty()).then_some((last, survivors))
-    }
-
-    /// Whether the verdict voids records in a way that only a verdict with terms can undo.
-    #[must_use]
-    pub fn cuts_off(&self, level: FormatLevel) -> bool {
-        self.cutoff(level).is_some()
-    }
-
     /// The node's records that should stay valid.
     pub fn kept(&self) -> impl Iterator<Item = RecordId> {
         self.written.values().flatten().filter(|one| one.stays).map(|one| one.id)
     }
 
-    /// The suspensions in force that the node wrote, by suspended node.
-    #[must_use]
-    pub fn suspensions(&self) -> BTreeMap<NodeKey, Vec<RecordId>> {
-        let mut suspensions: BTreeMap<NodeKey, Vec<RecordId>> = BTreeMap::new();
-        for (StoredRecord { record, .. }, value) in self.values(RecordKind::SUSPENSION) {
-            if let Value::Suspension(suspension) = value
-                && record.author() == self.order.node
-                && self.trust.nodes.get(&suspension.node).is_some_and(|of| of.suspended.contains_key(&record.id()))
-            {
-                suspensions.entry(suspension.node).or_default().push(record.id());
-            }
-        }
-        suspensions
-    }
-
-    /// The level of the mesh after the verdict. The thief's machines can't hold it back.
-    #[must_use]
-    pub fn level_afterwards(&self) -> FormatLevel {
-        self.outcome(VerdictTerms::LEVEL).levels(self.order.by).level()
-    }
-
     /// Returns the trust state after the verdict, for the records that the draft has seen.
     #[must_use]
-    pub fn outcome(&self, level: FormatLevel) -> MeshTrust {
+    pub fn outcome(&self) -> MeshTrust {
         if self.is_repeat() {
             return self.trust.clone();
         }
         let VerdictOrder { node, by, grant, now, .. } = self.order;
-        let survivors = self.cutoff(level).into_iter().flat_map(|(_, survivors)| survivors);
-        let evaluated = Judged { complete: true, endorsed: Arc::new(self.kept().chain(survivors).collect()) };
+        let evaluated = Judged { complete: true, endorsed: Arc::new(self.kept().collect()) };
         let scopes = self.written.keys().map(|scope| (*scope, evaluated.clone())).collect();
         let ending = Ending {
-            // Without terms, an authority's lists also count for verdicts of a higher rank.
-            level: if level >= VerdictTerms::LEVEL { self.rank() } else { 0 },
+            level: self.rank(),
             by_root: grant.is_none(),
             author: by,
             written: now,
@@ -221,7 +159,7 @@ impl<'a> VerdictDraft<'a> {
             below: grant.filter(|grant| !self.trust.issues_everywhere(grant)),
             narrows: false,
             extent: Extent::Endorsed(self.compromise(), scopes),
-            terms: Some(VerdictTerms { replaces: self.replaced(level), ..VerdictTerms::default() }),
+            terms: Some(VerdictTerms { replaces: self.replaced(), ..VerdictTerms::default() }),
         };
         MeshTrust::evaluate_with(self.trust.root, &self.acts, Some(&(node, ending)))
     }
@@ -231,26 +169,26 @@ impl<'a> VerdictDraft<'a> {
         Compromise { since: self.since(), scopes: BTreeMap::new(), endorsers }
     }
 
-    /// Returns the records to write in a mesh of this level, or `None` if there are none. `list` is a fresh random
-    /// number.
+    /// Returns the records to write, or `None` if there are none. `list` is a fresh random number.
     #[must_use]
-    pub fn plan(&self, level: FormatLevel, list: u64) -> Option<VerdictPlan> {
+    pub fn plan(&self, list: u64) -> Option<VerdictPlan> {
         if self.is_repeat() {
             return None;
         }
-        let replaces = (level >= VerdictTerms::LEVEL).then(|| self.replaced(level));
-        let (mut pending, mut lists) = (Vec::new(), BTreeMap::new());
+        let mut pending = Vec::new();
         for (scope, written) in &self.written {
             let mut kept: Vec<RecordId> = written.iter().filter(|one| one.stays).map(|one| one.id).collect();
             kept.sort_unstable();
             pending.extend(kept.chunks(MAX_ENDORSED - 1).map(|part| (*scope, part.to_vec())));
-            // Without terms a verdict reaches only the scopes that it names.
-            if replaces.is_none() {
-                lists.insert(*scope, Vec::new());
-            }
         }
-        let cutoff = self.cutoff(level).map(|(last, _)| positions(&last).collect());
-        Some(VerdictPlan { order: self.order, compromise: self.compromise(), list, replaces, cutoff, pending, lists })
+        Some(VerdictPlan {
+            order: self.order,
+            compromise: self.compromise(),
+            list,
+            replaces: self.replaced(),
+            pending,
+            lists: BTreeMap::new(),
+        })
     }
 }
 
@@ -260,36 +198,32 @@ pub struct VerdictPlan {
     order: VerdictOrder,
     compromise: Compromise,
     list: u64,
-    /// `None` for a verdict without terms.
-    replaces: Option<Vec<RecordId>>,
-    cutoff: Option<Vec<Position>>,
+    replaces: Vec<RecordId>,
     pending: Vec<(ScopeId, Vec<RecordId>)>,
-    /// The ids of the lists written so far.
-    lists: BTreeMap<ScopeId, Vec<RecordId>>,
+    /// The number of lists written so far in each scope, and the id of the last.
+    lists: BTreeMap<ScopeId, (u32, RecordId)>,
 }
 
 impl VerdictPlan {
     /// The next endorsement to write, with its scope.
     pub fn next_list(&mut self) -> Option<(ScopeId, Endorsement)> {
         let (scope, part) = self.pending.pop()?;
-        let previous = self.lists.get(&scope).and_then(|ids| ids.last()).filter(|_| self.replaces.is_some());
-        let records = previous.copied().into_iter().chain(part).collect();
+        let previous = self.lists.get(&scope).map(|(_, last)| *last);
+        let records = previous.into_iter().chain(part).collect();
         Some((scope, Endorsement { node: self.order.node, list: self.list, records }))
     }
 
     /// Reports the id under which that endorsement was written.
     pub fn wrote_list(&mut self, scope: ScopeId, id: RecordId) {
-        self.lists.entry(scope).or_default().push(id);
+        let before = self.lists.get(&scope).map_or(0, |(count, _)| *count);
+        self.lists.insert(scope, (before.saturating_add(1), id));
     }
 
     /// The revocations that name the lists.
     #[must_use]
     pub fn revocations(self) -> Vec<Revocation> {
-        let name = |(scope, ids): (&ScopeId, &Vec<RecordId>)| {
-            let last = ids.last().filter(|_| self.replaces.is_some());
-            let digest = last.map_or_else(|| list_digest(ids), |last| last.0);
-            let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-            (*scope, EndorsementLists { by: self.order.by, list: self.list, count, digest })
+        let name = |(scope, &(count, last)): (&ScopeId, &(u32, RecordId))| {
+            (*scope, EndorsementLists { by: self.order.by, list: self.list, count, digest: last.0 })
         };
         let mut named = self.lists.iter().map(name).peekable();
         let (target, mut from, mut revocations) = (Target::Node(self.order.node), None, Vec::new());
@@ -297,15 +231,13 @@ impl VerdictPlan {
             let scopes = named.by_ref().take(MAX_SCOPES).collect();
             let until = named.peek().map(|(scope, _)| *scope);
             let verdict = RevocationVerdict::Compromised(Compromise { scopes, ..self.compromise.clone() });
-            let terms = self.replaces.clone().map(|replaces| VerdictTerms { from, until, replaces });
+            let terms = Some(VerdictTerms { from, until, replaces: self.replaces.clone() });
             revocations.push(Revocation { target, verdict, terms, any_rank: false });
             if until.is_none() {
                 break;
             }
             from = until;
         }
-        revocations
-            .extend(self.cutoff.clone().map(|last| Revocation::new(target, RevocationVerdict::Narrowed { last })));
         revocations
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Compromise, Grant, GrantRight, IdBlock, Judge, MeshTrust, RightExtent, Target, VerdictTerms, VoidReason};
 use crate::identity::NodeKey;
-use crate::record::{FormatLevel, KindValue};
+use crate::record::KindValue;
 use crate::record::{GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId};
 use crate::{ProjectName, Timestamp};
 
@@ -358,11 +358,10 @@ impl MeshTrust {
         if any_rank { as_authority.map(|it| it.level).min().unwrap_or(u32::MAX) } else { standing.level }
     }
 
-    /// Whether the holder of this grant sets [`super::Revocation::any_rank`]: it admits everywhere, and all sites read it.
+    /// Whether the holder of this grant sets [`super::Revocation::any_rank`]: it admits everywhere.
     #[must_use]
     pub fn acts_at_any_rank(&self, grant: &RecordId) -> bool {
-        let level = self.grant(grant).map(|grant| self.levels(grant.node).level());
-        level >= Some(FormatLevel::RENEWALS) && self.issues_everywhere(grant)
+        self.issues_everywhere(grant)
     }
 
     /// Whether an authority with this grant can revoke the node, or take rights from it.

@@ -142,7 +142,7 @@ pub struct Revocation {
 }
 
 impl Revocation {
-    /// A revocation without terms, which every version reads.
+    /// A revocation without terms.
     #[must_use]
     pub const fn new(target: Target, verdict: RevocationVerdict) -> Self {
         Self { target, verdict, terms: None, any_rank: false }
@@ -165,7 +165,7 @@ pub struct VerdictTerms {
 }
 
 impl VerdictTerms {
-    /// The level of the mesh from which verdicts have terms.
+    /// The level that a verdict with terms needs.
     pub const LEVEL: FormatLevel = FormatLevel::NUMBERED_FIELDS;
 
     pub(super) fn reaches(&self, scope: &ScopeId) -> bool {
@@ -354,8 +354,7 @@ layout!(LevelStatement {
 });
 
 impl LevelStatement {
-    /// The statement for a newcomer that reads this level. Version 0.3 ignores the key and takes it for the author's, so
-    /// it never names a level above the author's, and loses against each statement that the author makes for itself.
+    /// The statement for a newcomer that reads this level. It names no level above the author's.
     #[must_use]
     pub fn at_join(reads: FormatLevel) -> Self {
         Self { serial: 0, reads: reads.min(FormatLevel::CURRENT), wrote: FormatLevel::FIRST }

@@ -8,7 +8,7 @@ use super::{Topic, View, ViewStore};
 use crate::identity::NodeKey;
 use crate::record::KindValue;
 use crate::record::value::{ManifestValue, TagValue, Value};
-use crate::record::{FormatLevel, GrantAction, MAX_PREV, RecordId, RecordKind, RecordLookup, ValueLayout as _};
+use crate::record::{GrantAction, MAX_PREV, RecordId, RecordKind, RecordLookup, ValueLayout as _};
 use crate::trust::MeshTrust;
 use crate::trust::Renewal;
 
@@ -18,9 +18,6 @@ pub enum ContentRefusal {
     /// The site has no right to delete, and another site wrote the tag or manifest.
     #[error("this site may not delete what another site pushed")]
     OthersContent,
-    /// The site has no right to delete, and the mesh can't read withdrawals.
-    #[error("this site may not delete until the mesh reaches level 2 (see `portolan mesh status`)")]
-    WithdrawalHeldBack,
     /// Concurrent edits of the project put an earlier tag mode back in force.
     #[error("this tag was set by a home site that the project's settings no longer name: set the tag mode again")]
     EpochOver,
@@ -30,7 +27,7 @@ impl ContentRefusal {
     /// Whether an authority could make the change.
     #[must_use]
     pub const fn is_for_authority(self) -> bool {
-        matches!(self, Self::OthersContent | Self::WithdrawalHeldBack)
+        matches!(self, Self::OthersContent)
     }
 }
 
@@ -46,7 +43,6 @@ impl<K: ViewStore> View<K> {
         topic: &Topic,
         value: Option<&[u8]>,
     ) -> Result<Option<Vec<u8>>, ContentRefusal> {
-        let reads_fields = || trust.levels(author).level() >= FormatLevel::NUMBERED_FIELDS;
         let must_withdraw = || {
             let name = self.facts(&topic.scope).name;
             trust.grant(grant).is_some() && !trust.allows(grant, GrantAction::Delete, &topic.scope, name.as_ref())
@@ -57,12 +53,11 @@ impl<K: ViewStore> View<K> {
                 if self.is_guarded_against(records, topic, tag.epoch) {
                     return Err(ContentRefusal::EpochOver);
                 }
-                // A lone node has nobody to guard against, and would keep older versions from joining it.
-                let guarded = tag.home && trust.nodes().any(|node| node != author) && reads_fields();
+                // A lone node has nobody to guard against.
+                let guarded = tag.home && trust.nodes().any(|node| node != author);
                 let withdrawn = tag.digest.is_none() && must_withdraw();
                 if !guarded && !withdrawn {
-                    let drops_line = !tag.line.is_empty() && !reads_fields();
-                    return Ok(drops_line.then(|| TagValue::new(tag.digest, tag.epoch, tag.home).to_bytes()));
+                    return Ok(None);
                 }
                 Value::Tagged(TagValue { guarded, withdrawn, ..tag })
             }
@@ -75,13 +70,10 @@ impl<K: ViewStore> View<K> {
                 let renewal = topic.key.as_bytes().try_into().ok().zip(Renewal::from_bytes(bytes).ok());
                 return Ok(renewal.map(|(node, renewal)| trust.completed(&NodeKey(node), renewal).to_bytes()));
             }
-            // The first level can't read the time of a copy, and the image matters more than its age.
-            (RecordKind::MANIFEST, Some(bytes)) if !reads_fields() => return Ok(ManifestValue::undated(bytes)),
             _ => return Ok(None),
         };
         match Ownership::of(author, &fitted) {
             Some(own) if !self.owns(records, trust, topic, own) => Err(ContentRefusal::OthersContent),
-            Some(_) if !reads_fields() => Err(ContentRefusal::WithdrawalHeldBack),
             Some(_) | None => Ok(Some(fitted.encode())),
         }
     }

@@ -38,7 +38,7 @@ enum Command {
         /// A built-in name or a path; all built-in ones without it.
         scenario: Option<String>,
     },
-    /// Run schedules of cuts, holds, restores, wrong clocks, thefts and upgrades, and print what was counted.
+    /// Run schedules of cuts, holds, restores, wrong clocks, thefts and revocations, and print what was counted.
     Schedules(Schedules),
     /// Push and delete at one site for three years, and print what it keeps after each.
     Years {

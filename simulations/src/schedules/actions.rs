@@ -5,7 +5,7 @@ use protocol::ledger::Say;
 use protocol::record::governed::{PullGate, ScanEpoch};
 use protocol::record::value::{TagMode, TagValue};
 use protocol::record::{
-    FormatLevel, GrantAction, HybridTime, Incarnation, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind,
+    GrantAction, HybridTime, Incarnation, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind,
     RecordLookup as _, ScopeId, Timeliness, ValueLayout as _,
 };
 use protocol::view::{Topic, ViewStore as _};
@@ -118,23 +118,21 @@ impl World {
         if !is_lying && (site.shuns(site) || (deletes && ledger.view().topic(&topic).live.is_none())) {
             return Ok(());
         }
-        if site.reads > FormatLevel::FIRST {
-            let Ok(fitted) =
-                ledger.view().fit(ledger.set(), ledger.trust(), ledger.key(), &grant, &topic, value.as_deref())
-            else {
-                self.run.count("writes refused", 1);
-                return if deletes || self.profile != Profile::Upgrades {
-                    Ok(())
-                } else {
-                    Err("a push was refused".into())
-                };
+        let Ok(fitted) =
+            ledger.view().fit(ledger.set(), ledger.trust(), ledger.key(), &grant, &topic, value.as_deref())
+        else {
+            self.run.count("writes refused", 1);
+            return if deletes || self.profile != Profile::Corrections {
+                Ok(())
+            } else {
+                Err("a push was refused".into())
             };
-            self.run.count(if deletes { "withdrawals" } else { "guarded tags" }, fitted.is_some().into());
-            value = fitted.or(value);
-        }
+        };
+        self.run.count(if deletes { "withdrawals" } else { "guarded tags" }, fitted.is_some().into());
+        value = fitted.or(value);
         let (past, may_delete) =
             (self.journal.past(site, &topic), ledger.trust().allows(&grant, GrantAction::Delete, &scope, None));
-        if self.profile == Profile::Upgrades && site.is_upgraded() {
+        if self.profile == Profile::Corrections {
             let due = ledger.trust().levels(ledger.key()).check_write(&grant, kind, value.as_deref())?;
             self.sites[at].ledger.state_levels(due, now)?;
         }
@@ -180,11 +178,11 @@ impl World {
             let done = site.ledger.reopen_project(scope, "admin", now);
             self.journal.closings.retain(|(closed, id)| done.is_err() || *closed != scope || !site.has(id));
             done.map(|()| "projects restored")
-        } else if self.rng.chance(if self.profile == Profile::Upgrades { 0.5 } else { 0.2 }) {
+        } else if self.rng.chance(if self.profile == Profile::Corrections { 0.5 } else { 0.2 }) {
             let done = site.ledger.close_project(scope, "admin", now);
             self.journal.closings.extend(done.iter().map(|id| (scope, *id)));
             done.map(|_| "projects deleted")
-        } else if self.profile == Profile::Upgrades {
+        } else if self.profile == Profile::Corrections {
             let scope = site.create_project(site.scopes.len().try_into()?, mode, self.now)?;
             self.sites.iter_mut().for_each(|site| site.scopes.push(scope));
             Ok("projects created")
@@ -220,7 +218,7 @@ impl World {
     pub(super) fn deliver(&mut self, mut offer: Offer, to: usize, is_reliable: bool) -> Step<bool> {
         let (breaks, now) = (!is_reliable && self.rng.chance(0.3), self.sites[to].time(self.now));
         let is_due = |id: &RecordId| matches!(Timeliness::of(self.oracle.record(id).time(), now), Timeliness::Due);
-        if self.profile == Profile::Upgrades {
+        if self.profile == Profile::Corrections {
             offer.content.append(&mut offer.trust);
             self.rng.shuffle(&mut offer.content);
             offer.content.truncate(if breaks { self.rng.index(offer.content.len()) } else { usize::MAX });
@@ -285,12 +283,11 @@ impl World {
         self.compare_views(at, other)
     }
 
-    /// Checks that honest sites with the same records agree. An older site can't follow a forged cut.
+    /// Checks that honest sites with the same records agree.
     pub(super) fn compare_views(&mut self, at: usize, other: usize) -> Step {
         let (a, b) = (&self.sites[at], &self.sites[other]);
-        let is_comparable = a.reads == b.reads || self.oracle.cuts.is_empty();
-        if is_comparable && !self.is_captured(at) && !self.is_captured(other) && a.has_same_records(b) {
-            self.run.count(if a.reads == b.reads { "views compared" } else { "views compared across versions" }, 1);
+        if !self.is_captured(at) && !self.is_captured(other) && a.has_same_records(b) {
+            self.run.count("views compared", 1);
             if a.ledger.view().kept() != b.ledger.view().kept() || a.ledger.trust() != b.ledger.trust() {
                 return Err(format!("views differ: sites {} and {}", a.name, b.name).into());
             }
@@ -307,7 +304,7 @@ impl World {
             *name < self.authorities && met + PATIENCE < self.now && !self.is_revoked(*name, at)
         };
         let is_stuck = !self.follows(CutRule::Patience) && self.sites[at].met.iter().any(is_silent);
-        let horizon = self.sites[at].ledger.horizon().ok().filter(|_| self.sites[at].is_upgraded() && !is_stuck);
+        let horizon = self.sites[at].ledger.horizon().ok().filter(|_| !is_stuck);
         let Some(mut horizon) = horizon else { return Ok(()) };
         horizon.restarted.retain(|_| self.follows(CutRule::Restart));
         let repository = self.repository.clone();
@@ -376,7 +373,7 @@ impl World {
         let what = self.rng.below(100);
         if !self.is_authority(thief) || what < 50 {
             self.write_any(thief, true)?;
-        } else if what < 85 && self.sites[thief].is_upgraded() {
+        } else if what < 85 {
             let scope = self.sites[thief].scopes[self.rng.index(2)];
             let mut here = self.sites[thief].ids(&scope);
             here.retain(|id| is_content(self.oracle.record(id)));

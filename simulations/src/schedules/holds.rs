@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::cut::is_cut;
 use protocol::delete_hold::{HoldCause, HoldClock};
-use protocol::record::{FormatLevel, ScopeId};
+use protocol::record::ScopeId;
 use protocol::view::Topic;
 use protocol::{Digest, Timestamp};
 
@@ -49,7 +49,6 @@ impl World {
                     *hold = Some(Hold { start, died: (self.now, wall) });
                 }
             }
-            images.retain(|_, hold| hold.is_none() || site.reads > FormatLevel::FIRST);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Seeded schedules of faults on simulated sites.
 //!
 //! Sites write, reconcile over links that break, exchange bundles of any age, are cut off for up to 400 days, die, go
-//! back to snapshots, run twice, have wrong clocks, are upgraded, captured and revoked. Authorities cut, and thieves forge cuts.
+//! back to snapshots, run twice, have wrong clocks, are captured and revoked. Authorities cut, and thieves forge cuts.
 //!
 //! Two oracles check them. The *shadow* has the records that a site would hold without cuts, and the site must show
 //! the same. The *journal* has the acknowledged writes, of which none may be lost or return. Delete holds must last.
@@ -48,8 +48,8 @@ enum Profile {
     Thefts,
     /// Cuts, holds, restores and wrong clocks, over years.
     Combined,
-    /// One theft among sites of level 1 and later, which receive trust records in any order. It has no cuts.
-    Upgrades,
+    /// One theft whose revocation is repeated and corrected. Trust records arrive in any order, and there are no cuts.
+    Corrections,
 }
 
 /// A planted fault, which an oracle must find.
@@ -57,8 +57,6 @@ enum Profile {
 pub enum Defect {
     /// A rule of cuts is switched off.
     Without(CutRule),
-    /// Revocations are written at level 2 while older sites are in the mesh.
-    IgnoresLevel,
     /// Bytes are held for a day.
     ShortHold,
     /// Holds end right after a jump of the clock.

@@ -2,13 +2,13 @@
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, Incarnation, RecordId, RecordKey, RecordKind, ValueLayout as _};
-use protocol::trust::{RevocationVerdict, RootStatement, VerdictDraft, VerdictOrder};
+use protocol::record::{Incarnation, RecordId, RecordKey, RecordKind, ValueLayout as _};
+use protocol::trust::{RootStatement, VerdictOrder};
 
 use super::schedule::{SAFE, STOLEN, World};
 use super::shadow::{Oracle, is_content};
 use super::site::{Site, root, secret};
-use super::{DAY, Defect, Ids, PATIENCE, Profile, START, Step, WINDOW};
+use super::{DAY, Defect, Ids, PATIENCE, START, Step, WINDOW};
 
 pub(super) struct Verdict {
     id: RecordId,
@@ -67,16 +67,12 @@ impl World {
     /// Revokes the stolen site: without a time, with the right one, with one in 1970, or with a guess.
     pub(super) fn revoke_stolen(&mut self, at: usize) -> Step {
         let Some(theft) = self.captured.get(&STOLEN).copied() else { return Ok(()) };
-        if !self.sites[at].is_upgraded() {
-            return self.upgrade(at);
-        }
         let guess = START + self.rng.below(self.now - START);
         let since = self.pick(&[None, None, Some(theft), Some(theft), Some(START / 1000), Some(guess)]);
         let order = self.order(at, STOLEN, since);
-        let (id, level, narrows, _) = self.write_revocation(at, order, None)?;
-        for kind in self.bounds.add(&self.sites[at], order, id, level, narrows)? {
-            self.note(at, kind, format_args!("{id:?} since {since:?}"));
-        }
+        let (id, _) = self.write_revocation(at, order, None)?;
+        let kind = self.bounds.add(&self.sites[at], order, id)?;
+        self.note(at, kind, format_args!("{id:?} since {since:?}"));
         self.run.count("revocations over a week late", (self.now - theft > 7 * DAY).into());
         self.write_due_records(at)
     }
@@ -87,36 +83,26 @@ impl World {
         VerdictOrder { node, by: site.ledger.key(), grant, since: since.map(Timestamp), now: site.time(self.now) }
     }
 
-    /// Does what `mesh revoke` does, or keeps the `chosen` records. Returns the revocation's id, its level, whether it
-    /// narrows the grant, and those that it replaces.
+    /// Does what `mesh revoke` does, or keeps the `chosen` records. Returns the revocation's id, and those that it replaces.
     fn write_revocation(
         &mut self,
         at: usize,
         mut order: VerdictOrder,
         chosen: Option<&Ids>,
-    ) -> Step<(Option<RecordId>, FormatLevel, bool, Vec<RecordId>)> {
+    ) -> Step<(Option<RecordId>, Vec<RecordId>)> {
         let (site, random, now) = (&mut self.sites[at], self.rng.next_u64(), order.now);
         order.since = order.since.or((self.defect == Some(Defect::RepeatsAsOfNow)).then_some(now));
         let arrived = |id: &RecordId| match chosen {
             Some(chosen) => Some(Timestamp(if chosen.contains(id) { 0 } else { u64::MAX })),
             None => site.arrived.get(id).copied().map(Timestamp),
         };
-        let (ledger, mut level) = (&mut site.sim.ledger, FormatLevel::CURRENT);
-        if self.profile == Profile::Upgrades && self.defect != Some(Defect::IgnoresLevel) {
-            let mut draft = VerdictDraft::new(ledger.trust(), order);
-            ledger
-                .set()
-                .iter()
-                .for_each(|held| draft.see(held, arrived(&held.record.id()).map(|at| at < draft.since())));
-            level = draft.level_afterwards();
-        }
-        let (mut first, mut narrows, mut replaces) = (None, false, Vec::new());
-        for mut revocation in ledger.prepare_verdict(order, level, random, arrived)? {
+        let ledger = &mut site.sim.ledger;
+        let (mut first, mut replaces) = (None, Vec::new());
+        for mut revocation in ledger.prepare_verdict(order, random, arrived)? {
             if let Some(terms) = &mut revocation.terms {
                 replaces.clone_from(&terms.replaces);
                 terms.replaces.retain(|_| self.defect != Some(Defect::CorrectsNothing));
             }
-            narrows |= matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
             let id = if order.grant.is_some() {
                 ledger.revoke(&revocation, "admin", now)?
             } else {
@@ -130,7 +116,7 @@ impl World {
             first = first.or(Some(id));
         }
         self.note_records(at);
-        Ok((first, level, narrows, replaces))
+        Ok((first, replaces))
     }
 
     /// Revokes a site. The root signs if that is an authority. A liar keeps any records.
@@ -144,7 +130,7 @@ impl World {
             in_shadow.clone_from(&had);
         }
         let order = self.order(at, name, Some(since));
-        let (id, _, _, replaces) = self.write_revocation(at, order, is_lying.then_some(&had))?;
+        let (id, replaces) = self.write_revocation(at, order, is_lying.then_some(&had))?;
         let id = id.ok_or("no revocation")?;
 
         let is_here = |id: &RecordId| site.has(id) || site.ledger.set().aside().any(|held| held.record.id() == *id);

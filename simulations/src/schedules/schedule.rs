@@ -21,7 +21,7 @@ use crate::site::Clock;
 /// The greatest error of a clock that dates records.
 const MAX_SKEW: u64 = 5 * DAY;
 
-/// The site that is stolen in [`Profile::Upgrades`].
+/// The site that is stolen in [`Profile::Corrections`].
 pub(super) const STOLEN: u8 = 4;
 
 /// The number and place of the authority that is never captured or lost.
@@ -43,7 +43,7 @@ enum Action {
     RollBack,
     Twin,
     ClockJump,
-    Upgrade,
+    Idle,
     Capture,
     Abuse,
     Revoke,
@@ -71,7 +71,7 @@ const RATES: [(Action, [u64; 3]); 24] = [
     (Action::RollBack, [25, 60, 0]),
     (Action::Twin, [5, 5, 0]),
     (Action::ClockJump, [30, 80, 0]),
-    (Action::Upgrade, [60, 60, 4]),
+    (Action::Idle, [60, 60, 4]),
     (Action::Capture, [15, 15, 0]),
     (Action::Abuse, [200, 200, 0]),
     (Action::Revoke, [50, 50, 9]),
@@ -122,7 +122,7 @@ impl World {
             bounds: RevocationBounds::default(),
             repository: "team/app".parse()?,
             defect,
-            profile: [Profile::Thefts, Profile::Combined, Profile::Upgrades][(seed % 3) as usize],
+            profile: [Profile::Thefts, Profile::Combined, Profile::Corrections][(seed % 3) as usize],
             spares: Vec::new(),
             snapshots: Vec::new(),
             bundles: Vec::new(),
@@ -135,28 +135,22 @@ impl World {
         let (sizes, authorities): (&[u8], &[u8]) = match self.profile {
             Profile::Thefts => (&[4, 5, 6], &[2, 3]),
             Profile::Combined => (&[1, 2, 3, 4, 4, 5, 5, 5, 6, 6], &[1, 2, 2, 3]),
-            Profile::Upgrades => (&[STOLEN + 1], &[2]),
+            Profile::Corrections => (&[STOLEN + 1], &[2]),
         };
-        let (size, has_cuts) = (self.pick(sizes), self.profile != Profile::Upgrades);
+        let (size, has_cuts) = (self.pick(sizes), self.profile != Profile::Corrections);
         self.authorities = size.min(self.pick(authorities));
         self.deleting = self.pick(&[0.15, 0.3, 0.5]);
-        let has_level_2 = self.profile == Profile::Combined && self.rng.chance(0.15);
-        let share_of_level_1 = if has_cuts { 0.0 } else { self.pick(&[0.0, 0.3, 0.7]) };
         let create = |nonce| self.sites[SAFE].create_project(nonce, TagMode::Converge, START);
         let scopes = (0..=has_cuts.into()).map(create).collect::<Step<Vec<_>>>()?;
         for name in 0..size + if has_cuts { 2.min(size - 1) } else { 0 } {
-            let is_level_1 = !has_cuts && self.rng.chance(share_of_level_1);
             if name > 0 {
-                let (mut grant, may_delete) = (grant(name, false), is_level_1 || self.rng.chance(0.6));
+                let (mut grant, may_delete) = (grant(name, false), self.rng.chance(0.6));
                 grant.rights.retain(|right| may_delete || right.action != GrantAction::Delete);
                 let site = match name < self.authorities {
                     true => Site::authority(name)?,
                     false => Site::new(name, self.sites[SAFE].ledger.grant(&grant, "admin", Timestamp(START))?),
                 };
                 self.sites.push(site);
-            }
-            if is_level_1 {
-                self.sites[usize::from(name)].reads = FormatLevel::FIRST;
             }
         }
         for at in 0..self.sites.len() {
@@ -173,9 +167,6 @@ impl World {
             return self.pass(HOUR);
         }
         for at in 0..self.sites.len() {
-            if has_level_2 && at < size.into() && self.rng.chance(0.5) {
-                self.sites[at].reads = FormatLevel::NUMBERED_FIELDS;
-            }
             self.state_level(at)?;
         }
         self.oracle.rights = self.sites[SAFE].ledger.trust().clone();
@@ -223,7 +214,7 @@ impl World {
             let Entry::Record(record, value) = entry else { continue };
             site.arrived.entry(record.id()).or_insert(time);
             let held = self.oracle.archive(record.clone(), value.clone(), self.now);
-            if self.profile != Profile::Upgrades {
+            if self.profile != Profile::Corrections {
                 site.shadow.learn(held, time);
             }
             if at == SAFE {
@@ -238,7 +229,7 @@ impl World {
 
     /// Writes the records that a node writes automatically: its level, a pin, a receipt.
     pub(super) fn write_due_records(&mut self, at: usize) -> Step {
-        if self.profile == Profile::Upgrades && self.sites[at].is_upgraded() {
+        if self.profile == Profile::Corrections {
             let (now, site) = (self.sites[at].time(self.now), &mut self.sites[at].sim);
             site.ledger.state_levels(site.ledger.trust().levels(site.ledger.key()).due(&site.identity.grant), now)?;
             site.ledger.confirm_acts(now)?;
@@ -248,8 +239,7 @@ impl World {
     }
 
     fn state_level(&mut self, at: usize) -> Step {
-        let reads = if self.follows(CutRule::Level) { self.sites[at].reads } else { FormatLevel::CUTS };
-        let statement = LevelStatement { serial: self.now, reads, wrote: FormatLevel::FIRST };
+        let statement = LevelStatement { serial: self.now, reads: FormatLevel::CURRENT, wrote: FormatLevel::FIRST };
         let (now, site) = (self.sites[at].time(self.now), &mut self.sites[at]);
         if !site.shuns(site) {
             site.ledger.state_levels(vec![(RecordKind::LEVEL, statement.to_bytes())], now)?;
@@ -258,28 +248,15 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn upgrade(&mut self, at: usize) -> Step {
-        if self.sites[at].is_upgraded() {
-            return Ok(());
-        }
-        self.restart(at, "upgrades");
-        let site = &mut self.sites[at];
-        site.reads = FormatLevel::CURRENT;
-        let unread = site.ledger.set().iter().filter(|held| held.value.is_none());
-        let unread: Vec<_> = unread.map(|held| self.oracle.all[&held.record.id()].held.clone()).collect();
-        site.receive(unread, self.now);
-        if self.profile == Profile::Upgrades { self.write_due_records(at) } else { self.state_level(at) }
-    }
-
-    fn restart(&mut self, at: usize, event: &'static str) {
+    fn restart(&mut self, at: usize) {
         let (site, life) = (&mut self.sites[at], Incarnation(self.now));
         // Unlike the store, a reopened ledger forgets the ages that cuts need.
-        if self.profile == Profile::Upgrades {
+        if self.profile == Profile::Corrections {
             site.reopen(life);
         }
         site.ledger.begin(life);
         site.holds.clock = None;
-        self.note(at, event, format_args!(""));
+        self.note(at, "restarts", format_args!(""));
     }
 
     fn pass(&mut self, time: u64) -> Step {
@@ -302,7 +279,7 @@ impl World {
     }
 
     pub(super) fn play(&mut self) -> Step {
-        let has_cuts = self.profile != Profile::Upgrades;
+        let has_cuts = self.profile != Profile::Corrections;
         let mut rates = BTreeMap::from(RATES.map(|(action, rates)| (action, rates[self.profile as usize])));
         for rate in rates.values_mut().filter(|rate| has_cuts && **rate > 0) {
             *rate = *rate * self.pick(if *rate > 200 { &[1, 2, 4] } else { &[0, 2, 2, 6] }) / 2;
@@ -314,7 +291,7 @@ impl World {
                 (200, DAY * self.pick(&[1, 2]), None)
             }
             Profile::Combined => (200, DAY * self.pick(&[1, 2, 3, 5]), None),
-            Profile::Upgrades => (100, 2 * MINUTE, Some(15 + self.rng.below(35))),
+            Profile::Corrections => (100, 2 * MINUTE, Some(15 + self.rng.below(35))),
         };
         let noticed = theft.map_or(0, |theft| theft + self.rng.below(35));
         for step in 0..steps {
@@ -380,7 +357,7 @@ impl World {
                     (self.now, self.now + DAY * self.pick(&[10, 40, 80, 200, 400]));
                 self.note(at, "absences", format_args!(""));
             }
-            Action::Split if self.profile == Profile::Upgrades => {
+            Action::Split if self.profile == Profile::Corrections => {
                 let sides = self.pick(&[1, 1, 2, 3]);
                 self.sites.iter_mut().for_each(|site| (site.side, site.back) = (self.rng.below(sides), u64::MAX));
             }
@@ -391,7 +368,6 @@ impl World {
             Action::PowerOff => {
                 (self.sites[at].is_off, self.sites[at].back) = (true, self.now + DAY * self.pick(&[10, 60, 400]))
             }
-            // A dead site of an older version would hold the level back until it is removed.
             Action::Die if at != SAFE && self.sites[SAFE].ledger.horizon().is_ok() && !self.spares.is_empty() => {
                 self.note(at, "deaths", format_args!(""));
                 self.sites[at] = self.spares.remove(0);
@@ -399,7 +375,7 @@ impl World {
             Action::Snapshot if self.profile == Profile::Combined => self.snapshots.extend(self.sites.clone()),
             Action::Snapshot => self.snapshots.push(self.sites[at].clone()),
             Action::RollBack => self.roll_back(at)?,
-            Action::Twin if !self.is_authority(at) && self.sites[at].is_upgraded() => {
+            Action::Twin if !self.is_authority(at) => {
                 self.note(at, "twins", format_args!(""));
                 self.sites.push(self.sites[at].clone());
             }
@@ -427,23 +403,22 @@ impl World {
                 let time = self.rng.below(limit);
                 self.pass(time)?;
             }
-            Action::Restart => self.restart(at, "restarts"),
-            Action::Upgrade => self.upgrade(at)?,
+            Action::Restart => self.restart(at),
             Action::Capture if at != SAFE && !self.is_captured(at) => {
                 self.note(at, "thefts", format_args!(""));
                 self.captured.insert(name, self.now);
             }
             Action::Abuse => self.abuse()?,
-            Action::Revoke if self.profile == Profile::Upgrades => self.revoke_stolen(at)?,
+            Action::Revoke if self.profile == Profile::Corrections => self.revoke_stolen(at)?,
             Action::Revoke => self.revoke()?,
-            Action::Import | Action::Die | Action::Twin | Action::Capture => {}
+            Action::Idle | Action::Import | Action::Die | Action::Twin | Action::Capture => {}
         }
         Ok(())
     }
 
     /// Restores a snapshot that includes the machine's memory, so that it does not notice.
     fn roll_back(&mut self, at: usize) -> Step {
-        let Site { name, side, back, reads, .. } = self.sites[at];
+        let Site { name, side, back, .. } = self.sites[at];
         let own: Vec<&Site> = self.snapshots.iter().filter(|snapshot| snapshot.name == name).collect();
         if own.is_empty() {
             return Ok(());
@@ -452,7 +427,7 @@ impl World {
         self.sites[at] = Site { side, back, ..own[self.rng.index(own.len())].clone() };
         self.oracle.rolled_back.insert(name, self.now);
         self.note(at, "rollbacks", format_args!(""));
-        if reads == FormatLevel::CURRENT { self.upgrade(at) } else { Ok(()) }
+        Ok(())
     }
 
     fn all_meet(&mut self) -> Step {
@@ -460,7 +435,7 @@ impl World {
         all.clone().chain(all).try_for_each(|at| self.meet(SAFE, at, true))
     }
 
-    /// Lets the honest sites agree, at whatever versions they have, and checks them against the journal.
+    /// Lets the honest sites agree, and checks them against the journal.
     fn finish_without_cuts(&mut self) -> Step {
         // A round can cause receipts and pins, which need another.
         for _ in 0..4 {
@@ -476,8 +451,8 @@ impl World {
             return Err("the sites never agree, or a new site would compute another view".into());
         }
         safe.scopes.iter().try_for_each(|scope| self.journal.check_project(safe, *scope))?;
-        let stands = |write: &Write, scope: &ScopeId| match write.author {
-            STOLEN if safe.has(&write.id) => self.bounds.expects(&write.id, scope),
+        let stands = |write: &Write, _: &ScopeId| match write.author {
+            STOLEN if safe.has(&write.id) => self.bounds.expects(&write.id),
             author => Some(author != STOLEN),
         };
         self.journal.check((safe.ledger.set(), safe.ledger.view()), stands, &mut self.run)
@@ -485,7 +460,6 @@ impl World {
 
     /// Revokes the thieves and lets all others meet. Then a quiet year passes.
     fn finish_with_cuts(&mut self) -> Step {
-        (0..self.sites.len()).try_for_each(|at| self.upgrade(at))?;
         self.all_meet()?;
         for (name, time) in self.captured.clone() {
             if name < self.authorities || !self.is_revoked(name, SAFE) {

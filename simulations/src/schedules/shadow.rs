@@ -177,7 +177,7 @@ impl Oracle {
         let mut counting = site.ledger.counting_cuts().peekable();
         for (id, named) in &self.cuts {
             if counting.next_if_eq(id).is_none() {
-                self.disturbed.extend(if site.is_upgraded() && site.has(id) { &named[..] } else { &[] });
+                self.disturbed.extend(if site.has(id) { &named[..] } else { &[] });
             } else if now < self.all[id].written + WINDOW && (erases_at_once || site.ledger.is_final(id)) {
                 self.rash.extend(named);
             }
@@ -253,7 +253,7 @@ impl Oracle {
 
 impl World {
     pub(super) fn check(&mut self, at: usize) -> Step {
-        if !self.is_captured(at) && self.profile != Profile::Upgrades {
+        if !self.is_captured(at) && self.profile != Profile::Corrections {
             let limits = self.oracle.compare(&mut self.sites[at], None)?;
             self.run
                 .count(if limits.is_empty() { "checks without a difference" } else { "checks that meet a limit" }, 1);

@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 use protocol::identity::NodeSecret;
 use protocol::ledger::Identity;
 use protocol::record::value::{ManifestValue, ProjectSettings, TagMode};
-use protocol::record::{FormatLevel, Incarnation, RecordId, RecordLookup as _, ScopeId, StoredRecord, TOLERATED_AHEAD};
+use protocol::record::{Incarnation, RecordId, RecordLookup as _, ScopeId, StoredRecord};
 use protocol::trust::{Grant, IdBlock, RightExtent};
 use protocol::{ContentRoot, Digest, Timestamp};
 
@@ -21,8 +21,6 @@ pub(super) struct Site {
     pub(super) name: u8,
     pub(super) sim: SimSite,
     pub(super) scopes: Vec<ScopeId>,
-    /// The level that its version reads. It has records above that without their values.
-    pub(super) reads: FormatLevel,
     pub(super) running: u64,
     /// A further error of its clock, of months. Holds and ages see it, but it dates no records.
     pub(super) jump: i64,
@@ -96,7 +94,6 @@ impl Site {
             sim,
             holds: Holds::default(),
             scopes: Vec::new(),
-            reads: FormatLevel::CURRENT,
             running: 0,
             jump: 0,
             side: 0,
@@ -122,18 +119,11 @@ impl Site {
         Ok(self.ledger.create_project(&"team".parse()?, [nonce; 16], settings, "admin", now)?)
     }
 
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.reads == FormatLevel::CURRENT
-    }
-
     /// Ingests these records, and those that have waited long enough.
     pub(super) fn receive(&mut self, records: impl IntoIterator<Item = StoredRecord>, now: u64) {
-        // Version 0.2 accepts no record dated in the future.
-        let now = self.time(now - if self.reads == FormatLevel::FIRST { TOLERATED_AHEAD.as_secs() * 1000 } else { 0 });
+        let now = self.time(now);
         for StoredRecord { record, value } in records {
-            let is_readable = self.is_upgraded()
-                || record.body().is_none_or(|body| body.kind.level_of(value.as_deref()) <= self.reads);
-            self.ledger.take(record, value.filter(|_| is_readable), now);
+            self.ledger.take(record, value, now);
         }
         self.ledger.wake(now);
     }

@@ -58,18 +58,14 @@ fn schedules_combine_cuts_holds_restores_and_clocks_without_loss() {
 }
 
 #[test]
-fn revocations_across_versions_lose_and_revive_nothing() {
-    let (_, total) = sample(seeds(Profile::Upgrades, 300));
+fn corrected_revocations_lose_and_revive_nothing() {
+    let (_, total) = sample(seeds(Profile::Corrections, 300));
     for event in [
         "revocations, repeated",
         "revocations, corrected to a later time",
         "revocations, corrected to another time",
         "revocations, unaware of another",
         "revocations over a week late",
-        "revocations at level 1",
-        "revocations at level 2",
-        "upgrades",
-        "views compared across versions",
         "writes refused",
         "projects restored",
         "images back from a hold",
@@ -83,12 +79,11 @@ fn revocations_across_versions_lose_and_revive_nothing() {
 #[test]
 fn each_planted_defect_is_found() {
     for (defect, profile, expected) in [
-        (Defect::IgnoresLevel, Profile::Upgrades, "views differ"),
         (Defect::ShortHold, Profile::Combined, "dropped bytes"),
         (Defect::TrustsClockJumps, Profile::Combined, "dropped bytes"),
-        (Defect::CorrectsNothing, Profile::Upgrades, "lost: the write"),
-        (Defect::RepeatsAsOfNow, Profile::Upgrades, "revived"),
-        (Defect::DeletesBlindly, Profile::Upgrades, "revived"),
+        (Defect::CorrectsNothing, Profile::Corrections, "lost: the write"),
+        (Defect::RepeatsAsOfNow, Profile::Corrections, "revived"),
+        (Defect::DeletesBlindly, Profile::Corrections, "revived"),
         (Defect::DeletesBlindly, Profile::Combined, "revived"),
     ] {
         let mut faults = seeds(profile, 300).filter_map(|seed| ScheduleRun::of(seed, Some(defect)).fault);
@@ -120,7 +115,6 @@ fn each_rule_is_needed() {
         (CutRule::Aside, 87),
         (CutRule::Endorse, 132),
         (CutRule::Final, 16),
-        (CutRule::Level, 202),
     ] {
         // Only the lack of patience may show as a mere waste of space.
         let is_found = |fault: String| match rule == CutRule::Patience {

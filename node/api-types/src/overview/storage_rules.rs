@@ -126,7 +126,6 @@ fn bucket(status: &BucketStatus) -> Vec<StorageFinding> {
     found
 }
 
-/// Sites with an older version are left out: the mesh reports them as `old_version`.
 fn history(status: &HistoryStatus) -> Vec<StorageFinding> {
     let (part, mut found) = (ProblemKind::History, Vec::new());
     if let Some(cut) = &status.suspect_cut {

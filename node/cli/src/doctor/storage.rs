@@ -58,7 +58,7 @@ fn parts(status: &NodeStatus, has_other_sites: bool, now: Timestamp) -> Vec<Part
         add(ProblemKind::Bucket, bucket(status), Vec::new());
     }
     if let Some(status) = &status.history {
-        add(ProblemKind::History, history(status, now), Vec::from_iter(older_sites(&status.older_sites)));
+        add(ProblemKind::History, history(status, now), Vec::new());
     }
     parts
 }
@@ -109,15 +109,6 @@ fn history(status: &HistoryStatus, now: Timestamp) -> String {
     format!("{held} held, {} set aside, {} erased; {cut}", status.set_aside, status.erased)
 }
 
-fn older_sites(sites: &[String]) -> Option<String> {
-    const SHOWN: usize = 5;
-    let names = match sites.split_at_checked(SHOWN) {
-        Some((shown, rest)) if !rest.is_empty() => format!("{} and {} more", shown.join(", "), rest.len()),
-        Some(_) | None => sites.join(", "),
-    };
-    (!sites.is_empty()).then(|| format!("no cut is written until these sites are upgraded or removed: {names}"))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -149,8 +140,8 @@ mod tests {
     }
 
     #[test]
-    fn status_shows_each_part_and_the_sites_that_hold_cuts_back() {
-        let status = status_with("/history/older_sites", json!(["s1", "s2", "s3", "s4", "s5", "s6"]));
+    fn status_shows_each_part() {
+        let status = status_with("/history/held", json!(9));
         let expected = "\
 cluster   2 nodes, led by a in term 4
           a at host:5003, version 1: leader
@@ -158,7 +149,6 @@ cluster   2 nodes, led by a in term 4
 database  db/portolan, log of 512 B
 bucket    s3://images/hq, 3 objects; working copy 0 B of 1.0 GiB
 history   9 records held, 8 set aside, 7 erased; last cut 60m ago
-          no cut is written until these sites are upgraded or removed: s1, s2, s3, s4, s5 and 1 more
 ";
         assert_eq!(crate::format::columns(&rows(&status, true, Timestamp(3_600_000))), expected);
         assert_eq!(failed(&status, true), []);

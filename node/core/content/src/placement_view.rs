@@ -9,7 +9,7 @@ use model::settings::REPLICATION_GRACE;
 use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
-use protocol::record::{FormatLevel, RecordId};
+use protocol::record::RecordId;
 use protocol::roster::Roster as _;
 use site::roster::SiteRoster;
 
@@ -164,12 +164,6 @@ impl Content {
         let counts_copies = rules.all().any(|(_, rule)| rule.policy().min_copies > 0);
         let absent = if counts_copies { self.absent_sites(&me).await } else { BTreeSet::new() };
         let mut sites = self.site_list.of(&roster);
-        // Older versions rank a metered site like any other.
-        if sites.iter().any(|site| site.ranks_last)
-            && self.store.meta().trust().levels(me).level() < FormatLevel::RENEWALS
-        {
-            Arc::make_mut(&mut sites).iter_mut().for_each(|site| site.ranks_last = false);
-        }
         if !absent.is_empty() {
             Arc::make_mut(&mut sites).iter_mut().for_each(|site| site.absent = absent.contains(&site.key));
         }

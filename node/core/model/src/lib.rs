@@ -344,11 +344,10 @@ impl Model {
         own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
     }
 
-    /// Whether the mesh has other sites, and all read [`ModelTransaction::confirm_jointly`].
+    /// Whether the mesh has other sites, for which [`ModelTransaction::confirm_jointly`] saves records.
     pub fn confirms_jointly(&self) -> bool {
-        let trust = self.store.meta().trust();
-        let levels = trust.levels(self.store.meta().author());
-        levels.has_others() && levels.level() >= protocol::record::FormatLevel::RENEWALS
+        let meta = self.store.meta();
+        meta.trust().levels(meta.author()).has_others()
     }
 
     /// Runs `decide` as a dry run, to reject a request before it costs anything.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use model::ProjectEntry;
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
-use protocol::record::value::{ManifestValue, TagMode, TagValue, Value};
+use protocol::record::value::{TagMode, TagValue, Value};
 use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKind, StoredRecord, ValueLayout as _};
 use protocol::view::{ImmutableTags, Topic};
 use storage::meta::{MetaError, MetaStore, TagVersion, pushed_as};
@@ -97,9 +97,7 @@ impl ReplaySource<'_> {
         match Value::read(topic.kind, value) {
             Ok(Value::Pushed(_)) if pushed_as(held).is_some() => {
                 let is_there = there.iter().any(|head| pushed_as(head).is_some());
-                let reads_fields = self.into.trust().levels(self.secret.key()).keeps_unknown_fields();
-                let value = ManifestValue::undated(value).filter(|_| !reads_fields).unwrap_or_else(|| value.to_vec());
-                Ok((!is_there && !self.was_said(&there, held)?).then_some((topic, value)))
+                Ok((!is_there && !self.was_said(&there, held)?).then(|| (topic, value.to_vec())))
             }
             Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
                 let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };

@@ -9,7 +9,6 @@ use auth::policy::{AdminPermit, recheck_admin_permit};
 use base::config::Config;
 use base::cost::Mutex;
 use model::{ModelError, ModelTransaction};
-use protocol::record::FormatLevel;
 use protocol::trust::Grant;
 use serde_json::json;
 use site::SiteFilter;
@@ -105,10 +104,7 @@ impl Admin {
         };
         self.model.change(&self.audit.act(permit.actor(), request), change).await?;
         self.apply_site_configuration();
-        let meta = self.store.meta();
-        let mut too_old = meta.trust().levels(meta.author()).others_below(FormatLevel::RULE_SELECTION);
-        too_old.retain(|site| sites.contains(site));
-        Ok(ConfiguredSites { sites, too_old })
+        Ok(ConfiguredSites { sites, too_old: Vec::new() })
     }
 
     /// Applies the setting, if it or this site's name or labels have changed.

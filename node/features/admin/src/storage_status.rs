@@ -71,7 +71,7 @@ impl Admin {
             set_aside: status.aside,
             erased: status.erased,
             last_cut: status.last_cut,
-            older_sites: status.older_sites,
+            older_sites: Vec::new(),
             awaited_authority: status.awaited,
             misses_cuts: status.misses_cuts,
             suspect_cut: status.suspect.map(|(site, removed)| SuspectCut { site, removed }),

@@ -91,7 +91,7 @@ fn history(deeds: Vec<Deed>) -> Mesh {
                 mesh.reads(node, 2);
             }
             Deed::Verdict { by, node, since } => {
-                mesh.declare(by, by.max(1), node, since, VerdictTerms::LEVEL);
+                mesh.declare(by, by.max(1), node, since);
             }
             Deed::Confirm { by, node } => {
                 mesh.say(by, &ActsReceipt { seen: [(key(node), vec![mesh.position(node)])].into() });

@@ -5,6 +5,10 @@ use crate::record::FieldTag;
 use crate::record::value::Rules;
 
 const NEWEST: FormatLevel = FormatLevel::CURRENT;
+const FLOOR: u32 = FormatLevel::FLOOR.0;
+
+/// The level of a later version.
+const NEXT: FormatLevel = FormatLevel(NEWEST.0 + 1);
 
 impl Mesh {
     fn state(&mut self, node: u8, reads: u32, wrote: u32) {
@@ -46,31 +50,65 @@ impl Mesh {
     }
 }
 
+/// The survey of node 1, if it ran the next version.
+fn after_upgrade(trust: &MeshTrust) -> LevelSurvey<'_> {
+    let mut survey = trust.levels(key(1));
+    survey.limit = NEXT;
+    survey
+}
+
 #[test]
-fn the_level_rises_when_the_last_older_site_is_upgraded_or_removed() {
+fn a_site_below_the_floor_is_named_and_holds_nothing_back() {
     let mut mesh = Mesh::new();
-    assert_eq!(mesh.due(2), [RecordKind::LEVEL]);
+    assert_eq!(mesh.due(3), [RecordKind::LEVEL]);
     mesh.state(2, NEWEST.0, 1);
-    assert_eq!(mesh.due(2), []);
+    mesh.state(3, FLOOR - 1, 1);
     assert_eq!(mesh.trust().levels(key(1)).held_back_by(), ["site-3", "site-4"]);
+    assert_eq!(mesh.levels(), (FLOOR, FLOOR));
     mesh.state(3, NEWEST.0, 1);
-    assert_eq!(mesh.levels(), (1, 1));
     mesh.revoke(1, 4, RETIRED);
-    assert_eq!((mesh.levels(), mesh.due(4)), ((NEWEST.0, 1), vec![]));
-    mesh.state(3, NEWEST.0 + 1, 1);
+    assert_eq!((mesh.trust().levels(key(1)).held_back_by(), mesh.due(4)), (vec![], vec![]));
+    mesh.state(3, NEXT.0, 1);
     assert_eq!(mesh.trust().levels(key(1)).held_back_by(), ["site-1"]);
 }
 
 #[test]
-fn a_level_that_was_used_is_pinned_and_no_site_can_lower_it() {
+fn an_authority_pins_the_floor_once() {
     let mut mesh = Mesh::new();
-    (1..=4).for_each(|node| mesh.state(node, NEWEST.0, 1));
-    mesh.state(3, NEWEST.0, 2);
-    assert_eq!((mesh.levels().1, mesh.due(1), mesh.due(3)), (2, vec![RecordKind::RULES], vec![]));
-    mesh.act(1, RecordKind::RULES, &Rules { version: 2 });
+    (1..=3).for_each(|node| mesh.state(node, NEWEST.0, 1));
+    mesh.act(2, RecordKind::RULES, &Rules { version: 2 });
+    let pin = Rules { version: FLOOR };
+    assert_eq!(mesh.trust().levels(key(1)).due(&mesh.grants[&1]), [(RecordKind::RULES, pin.to_bytes())]);
+    assert_eq!(mesh.due(3), []);
+    mesh.act(1, RecordKind::RULES, &pin);
+    assert_eq!([mesh.due(1), mesh.due(2)], [[], []]);
+}
+
+#[test]
+fn the_next_level_waits_for_the_last_site_and_for_the_end_of_a_trial() {
+    let mut mesh = Mesh::new();
+    let (grant, kind) = (mesh.grants[&1], RecordKind::PROJECT);
+    (1..=3).for_each(|node| mesh.state(node, NEXT.0, 1));
+    mesh.state(4, NEWEST.0, 1);
+    let held_back = LevelRefusal::HeldBack { kind, needed: NEXT, sites: vec!["site-4".into()] };
+    assert_eq!(after_upgrade(&mesh.trust()).check_level(&grant, kind, NEXT), Err(held_back));
+
+    mesh.state(4, NEXT.0, 1);
+    let trust = mesh.trust();
+    let on_trial = after_upgrade(&trust).up_to(NEWEST);
+    assert_eq!(on_trial.check_level(&grant, kind, NEXT), Err(LevelRefusal::OnTrial(kind)));
+    let due = after_upgrade(&trust).check_level(&grant, kind, NEXT).unwrap();
+    assert_eq!(due.last(), Some(&(RecordKind::RULES, Rules { version: NEXT.0 }.to_bytes())));
+}
+
+#[test]
+fn no_site_can_lower_a_pinned_level() {
+    let mut mesh = Mesh::new();
+    (1..=4).for_each(|node| mesh.state(node, NEXT.0, 1));
+    mesh.act(1, RecordKind::RULES, &Rules { version: NEXT.0 });
     let before = mesh.trust();
     mesh.state(3, 0, 0);
-    assert_eq!((mesh.levels(), mesh.due(2)), ((2, 2), vec![]));
+    assert_eq!(after_upgrade(&mesh.trust()).level(), NEXT);
     assert!(mesh.trust().changed_since(&before).is_empty());
     assert_eq!(MeshTrust::from_records(key(0), mesh.held.iter().rev()), mesh.trust());
 }
@@ -83,7 +121,7 @@ fn only_an_authority_in_good_standing_pins_and_none_stops_another_site_from_star
         mesh.state(node, 99, 99);
         mesh.act(node, RecordKind::RULES, &Rules { version: 99 });
     }
-    assert_eq!((mesh.levels(), mesh.due(1)), ((1, 1), vec![RecordKind::LEVEL]));
+    assert_eq!((mesh.levels(), mesh.due(1)), ((FLOOR, FLOOR), vec![RecordKind::LEVEL, RecordKind::RULES]));
     let seen = mesh.position(2);
     mesh.act(2, RecordKind::RULES, &Rules { version: 99 });
     assert_eq!(mesh.levels(), (99, NEWEST.0));
@@ -91,36 +129,23 @@ fn only_an_authority_in_good_standing_pins_and_none_stops_another_site_from_star
     mesh.state(4, 99, 1);
     assert_eq!(mesh.trust().levels(key(4)).check_start(), Err(LevelRefusal::TooOld(FormatLevel(99))));
     suspend(&mut mesh, 1, 2, seen);
-    assert_eq!((mesh.levels(), mesh.trust().levels(key(4)).check_start()), ((1, 1), Ok(())));
+    assert_eq!((mesh.levels(), mesh.trust().levels(key(4)).check_start()), ((FLOOR, FLOOR), Ok(())));
 }
 
 #[test]
 fn a_pin_that_was_received_falls_when_its_author_is_suspended_or_compromised() {
     for is_suspended in [true, false] {
         let mut mesh = Mesh::new();
-        mesh.act(2, RecordKind::RULES, &Rules { version: 2 });
-        assert_eq!(mesh.levels(), (2, 2));
+        mesh.act(2, RecordKind::RULES, &Rules { version: NEXT.0 });
+        assert_eq!(mesh.levels(), (NEXT.0, NEWEST.0));
         if is_suspended {
             let seen = mesh.position(2);
             suspend(&mut mesh, 1, 2, seen);
         } else {
             mesh.revoke(0, 2, Mesh::compromise(1, &[], &[]));
         }
-        assert_eq!(mesh.levels(), (1, 1));
+        assert_eq!(mesh.levels(), (FLOOR, FLOOR));
     }
-}
-
-#[test]
-fn edits_keep_unknown_fields_once_all_sites_read_them_or_the_level_is_pinned() {
-    let keeps = |mesh: &Mesh| mesh.trust().levels(key(1)).keeps_unknown_fields();
-    let mut mesh = Mesh::new();
-    (2..=3).for_each(|node| mesh.state(node, 2, 2));
-    assert!(!keeps(&mesh), "site 4 may be of the first level");
-    mesh.state(4, 2, 1);
-    assert!(keeps(&mesh));
-    let mut behind = Mesh::new();
-    behind.act(2, RecordKind::RULES, &Rules { version: 2 });
-    assert!(keeps(&behind), "the pin is enough");
 }
 
 #[test]

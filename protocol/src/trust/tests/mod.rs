@@ -8,6 +8,7 @@ mod levels;
 mod renewals;
 mod rights;
 mod thefts;
+mod without_terms;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Renewals, and the acts of an authority on a site of its own rank.
 
 use super::*;
-use crate::record::{FormatLevel, KindValue};
 use crate::record_rate::{DEFAULT_LIMIT, LIMIT_LABEL};
 
 const fn day(number: u64) -> Timestamp {
@@ -74,7 +73,6 @@ fn a_renewal_admits_only_an_ordinary_member_for_one_term() {
 #[test]
 fn renewals_are_confirmed_once_a_month_and_then_outlast_a_suspension() {
     let mut mesh = Mesh::new();
-    (1..=4).for_each(|node| mesh.reads(node, Renewal::SINCE.0));
     let due = |mesh: &Mesh, on| mesh.trust().receipt_due(&key(2), &mesh.grants[&2], day(on));
     mesh.say(2, &due(&mesh, 0).unwrap());
     mesh.renew(&mesh.trust(), 1, 3, 100, &[]);
@@ -85,13 +83,10 @@ fn renewals_are_confirmed_once_a_month_and_then_outlast_a_suspension() {
 }
 
 #[test]
-fn any_authority_removes_a_site_that_is_none_once_all_sites_read_the_rule() {
+fn any_authority_removes_a_site_that_is_none() {
     let mut mesh = Mesh::new();
     [5, 6].into_iter().for_each(|node| _ = mesh.admit(1, node, everything()));
-    for node in 1..=6 {
-        assert_eq!(mesh.trust().outranks(&mesh.grants[&6], &key(3)), node == 6);
-        mesh.reads(node, FormatLevel::RENEWALS.0);
-    }
+    assert!(mesh.trust().outranks(&mesh.grants[&6], &key(3)));
     for (node, any_rank, is_removed) in [(3, false, false), (3, true, true), (5, true, false), (2, true, false)] {
         let before = mesh.trust();
         mesh.say(6, &Revocation { any_rank, ..Revocation::new(Target::Node(key(node)), RETIRED) });

@@ -23,12 +23,9 @@ impl Site {
     }
 }
 
-/// A newcomer's grant, without the right to delete unless it was invited with it. A newcomer that reads only level 1
-/// (`is_old`) keeps the right: it would confirm deletes that have no effect.
-pub(super) fn limited(mut grant: Grant, may_delete: bool, is_old: bool) -> Grant {
-    if !may_delete && is_old {
-        tracing::warn!(site = grant.site, "this site joins with version 0.2, so it may delete what other sites pushed");
-    } else if !may_delete {
+/// A newcomer's grant, without the right to delete unless it was invited with it.
+pub(super) fn limited(mut grant: Grant, may_delete: bool) -> Grant {
+    if !may_delete {
         grant.rights.retain(|right| right.action != GrantAction::Delete);
     }
     grant
@@ -49,11 +46,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_right_comes_by_invitation_or_old_version_and_a_renewal_changes_nothing() {
+    fn the_right_comes_by_invitation_and_a_renewal_changes_nothing() {
         let full = Grant::of_first_site(NodeKey([1; 32]), "shop".into(), Timestamp(1));
-        for (may_delete, is_old, expected) in [(false, false, false), (true, false, true), (false, true, true)] {
-            let grant = limited(full.clone(), may_delete, is_old).renewed(full.ids, Timestamp(2));
-            assert_eq!(grant.rights.iter().any(|right| right.action == GrantAction::Delete), expected);
+        for may_delete in [false, true] {
+            let grant = limited(full.clone(), may_delete).renewed(full.ids, Timestamp(2));
+            assert_eq!(grant.rights.iter().any(|right| right.action == GrantAction::Delete), may_delete);
         }
     }
 

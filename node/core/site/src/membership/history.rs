@@ -10,7 +10,7 @@ use base::workers::{TaskScope, report};
 use protocol::Timestamp;
 use protocol::cut::{CUTS_PER_WINDOW, CutAges, WINDOW};
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, ScopeId};
+use protocol::record::ScopeId;
 use protocol::trust::MeshTrust;
 use serde::{Deserialize, Serialize};
 use storage::meta::redb::{HistoryCounts, HistoryStep, OldRecords};
@@ -43,8 +43,6 @@ pub struct HistoryStatus {
     pub erased: u64,
     /// The date of the latest cut.
     pub last_cut: Option<Timestamp>,
-    /// The sites that can't read cuts.
-    pub older_sites: Vec<String>,
     /// The authority whose silence keeps records from ageing.
     pub awaited: Option<String>,
     /// Whether this site declines records, and so gets no cuts of their scopes.
@@ -133,17 +131,11 @@ impl Site {
         let (meta, trust) = (self.store.meta(), self.records.trust());
         let HistoryCounts { held, aside, erased, last_cut, suspect, .. } = meta.history_counts()?;
         let awaited = self.history_clock()?.awaited.filter(|node| trust.lasting(node).is_some());
-        let levels = trust.levels(meta.author());
         Ok(HistoryStatus {
             held,
             aside,
             erased,
             last_cut,
-            older_sites: if levels.level() < FormatLevel::CUTS {
-                levels.others_below(FormatLevel::CUTS)
-            } else {
-                Vec::new()
-            },
             awaited: awaited.map(|node| self.name_of(&node)),
             misses_cuts: self.member().is_some_and(|member| member.misses_cuts()),
             suspect: suspect.map(|cuts| (self.name_of(&cuts.author), cuts.removed)),

@@ -9,9 +9,9 @@ use std::time::Duration;
 use api_types::fleet::{CarriedProjects, SiteProjectsReq};
 use protocol::identity::NodeKey;
 use protocol::record::value::TagMode;
-use protocol::record::{GrantAction, RecordId, RecordKind, ValueLayout as _};
+use protocol::record::{GrantAction, RecordId};
 use protocol::trust::{Grant, MeshTrust, RightExtent};
-use storage::meta::{AuditContext, MetaError};
+use storage::meta::AuditContext;
 
 use super::inviting::check;
 use super::renewal::check_readable;
@@ -109,7 +109,7 @@ impl Site {
             let stays = |name: &str| projects.iter().any(|pattern| includes(pattern, name));
             let is_lost = |name: &str| present.iter().any(|pattern| includes(pattern, name)) && !stays(name);
             self.check_homes(&grant.site, is_lost)?;
-            // A right that a new pattern includes stays, so that older versions see only a gain.
+            // A right that a new pattern includes stays, so that the change is only a gain.
             carried.extend(leaving.into_iter().filter(|it| self.project_name(it).is_some_and(|name| stays(&name))));
             carried.retain(|it| match it {
                 RightExtent::Scope(scope) => roster.name_of(scope).is_none_or(|name| !is_lost(name.as_str())),
@@ -164,8 +164,6 @@ impl Site {
                 return Err(self.not_below(trust, &old.node));
             }
             (new.epoch, new.any_rank) = (trust.next_epoch(&old.node), trust.acts_at_any_rank(&own));
-            let levels = trust.levels(self.store.meta().author());
-            levels.check_write(&own, RecordKind::GRANT, Some(&new.to_bytes())).map_err(MetaError::Level)?;
         }
         self.write_edit(old, &new, None, act).await
     }

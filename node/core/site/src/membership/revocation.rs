@@ -7,11 +7,10 @@ use protocol::Timestamp;
 use protocol::cut::is_cut;
 use protocol::identity::NodeKey;
 use protocol::record::{
-    FormatLevel, GrantAction, HybridTime, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord, TOLERATED_AHEAD,
-    ValueLayout as _,
+    GrantAction, HybridTime, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord, TOLERATED_AHEAD, ValueLayout as _,
 };
 use protocol::trust::{
-    Handshake, MeshTrust, Revocation, RevocationVerdict, Suspension, Target, VerdictDraft, VerdictOrder, VerdictTerms,
+    Handshake, MeshTrust, Revocation, RevocationVerdict, Suspension, Target, VerdictDraft, VerdictOrder,
 };
 use protocol::view::Topic;
 use serde_json::json;
@@ -94,20 +93,11 @@ impl Site {
     }
 
     async fn declare_compromised(&self, site: &str, order: VerdictOrder, act: &AuditContext) -> Result<(), MeshError> {
-        // If only the thief's machines hold the level back, a first revocation locks them out and a second has terms.
-        for is_first in [true, false] {
-            let trust = self.records.trust();
-            let draft = self.draft(&trust, order).await?;
-            let afterwards = draft.level_afterwards();
-            let level = afterwards.min(trust.levels(order.by).level());
-            let how = json!({ "ended": "compromised", "since": draft.since().0 });
-            let told = is_first.then(|| told(Operation::Delete, site, Some(how)));
-            self.write_revocations(order.node, self.write_lists(&draft, level, act).await?, act, told).await?;
-            if level >= afterwards.min(VerdictTerms::LEVEL) {
-                break;
-            }
-        }
-        Ok(())
+        let trust = self.records.trust();
+        let draft = self.draft(&trust, order).await?;
+        let how = json!({ "ended": "compromised", "since": draft.since().0 });
+        let revocations = self.write_lists(&draft, act).await?;
+        self.write_revocations(order.node, revocations, act, Some(told(Operation::Delete, site, Some(how)))).await
     }
 
     pub(super) async fn write_revocations(
@@ -189,11 +179,7 @@ impl Site {
             Some(site) => format!("use {site} (`portolan --site {site} mesh …`) or the root key"),
             None => "use the root key (`portolan mesh root request remove|revoke SITE --root-key FILE`)".into(),
         };
-        let older = trust.levels(self.store.meta().author()).others_below(FormatLevel::RENEWALS);
-        let older =
-            Some(crate::some(older.iter().map(String::as_str))).filter(|it| !it.is_empty() && !trust.may_admit(node));
-        let upgrade = older.map(|sites| format!(", or upgrade {sites}")).unwrap_or_default();
-        MeshError::NotBelow(format!("this site has no authority over that site: {advice}{upgrade}"))
+        MeshError::NotBelow(format!("this site has no authority over that site: {advice}"))
     }
 
     /// Visits each local record, with whether it had arrived by the moment of `seen`; `None` if unknown.
@@ -268,10 +254,9 @@ impl Site {
     pub(super) async fn write_lists(
         &self,
         draft: &VerdictDraft<'_>,
-        level: FormatLevel,
         act: &AuditContext,
     ) -> Result<Vec<Revocation>, MeshError> {
-        let Some(mut plan) = draft.plan(level, self.random()) else { return Ok(Vec::new()) };
+        let Some(mut plan) = draft.plan(self.random()) else { return Ok(Vec::new()) };
         while let Some((scope, list)) = plan.next_list() {
             let value = list.to_bytes();
             let topic =

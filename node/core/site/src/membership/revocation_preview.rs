@@ -9,7 +9,7 @@ use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{MAX_PREV, Record, RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId};
-use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VerdictTerms, VoidReason};
+use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VoidReason};
 use protocol::view::{MemoryViewStore, Topic, View, ViewStore as _};
 
 use super::arrivals::Seen;
@@ -76,8 +76,8 @@ impl Site {
     ) -> Result<RemovalPreview, MeshError> {
         let before = self.records.trust();
         let draft = self.draft(&before, self.order(&before, site, since, signer)?).await?;
-        let (node, level) = (draft.order().node, draft.level_afterwards());
-        let after = draft.outcome(level);
+        let node = draft.order().node;
+        let after = draft.outcome();
         let projects = self.store.meta().scopes()?.into_iter().map(|(name, scope)| (scope, name)).collect();
         let mut survey = self.survey(&draft, &before, &after, &projects).await?;
         let mut topics: BTreeSet<Topic> = survey.changed.union(&survey.kept).cloned().collect();
@@ -100,27 +100,6 @@ impl Site {
         if before.compromised_since(&node).is_none() {
             warnings.extend(self.closed_approvals(node)?);
         }
-        if level < VerdictTerms::LEVEL {
-            warnings.push(format!(
-                "because of older versions at {}, the revocation reaches only the projects known here; upgrade those \
-                 sites and repeat it",
-                after.levels(draft.order().by).held_back_by().join(", ")
-            ));
-        }
-        let levels = before.levels(draft.order().by);
-        if level >= VerdictTerms::LEVEL && levels.level() < VerdictTerms::LEVEL {
-            let older = levels.held_back_by();
-            if older.iter().any(|name| name != site) {
-                warnings.push(format!(
-                    "this removes the last sites with an older version ({}); upgrade them before a corrected time \
-                     brings them back",
-                    older.join(", ")
-                ));
-            }
-        }
-        if draft.cuts_off(level) {
-            warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
-        }
         if let Some(window) = self.window_of_cuts()?.filter(|window| draft.since().plus(*window) < draft.order().now) {
             warnings.push(format!(
                 "that time is more than {} ago (gc.history): what {site} overwrote or deleted before then may not come \
@@ -133,7 +112,7 @@ impl Site {
         }
         if survey.overruled > 0 {
             warnings.push(format!(
-                "{} records stay discarded by an earlier revocation; correct it where it was made, with all sites upgraded",
+                "{} records stay discarded by an earlier revocation; correct it where it was made",
                 survey.overruled
             ));
         }

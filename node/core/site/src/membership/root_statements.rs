@@ -2,12 +2,11 @@
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Incarnation, MAX_PREV, RecordId, RecordKey, RecordKind, ValueLayout as _};
-use protocol::record::{KindValue, StoredRecord};
+use protocol::record::{Incarnation, RecordId, RecordKey, RecordKind, ValueLayout as _};
 use protocol::trust::SealedCa;
 use protocol::trust::{
     Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension, Target,
-    VerdictOrder, VerdictTerms,
+    VerdictOrder,
 };
 use storage::meta::AuditContext;
 
@@ -164,34 +163,16 @@ impl Site {
         act: &AuditContext,
     ) -> Result<Vec<RootStatement>, MeshError> {
         let draft = self.draft(trust, order).await?;
-        let level = draft.level_afterwards();
         // No authority might be left to correct the time.
-        if order.by != order.node && draft.outcome(level).lasting(&order.by).is_none() {
+        if order.by != order.node && draft.outcome().lasting(&order.by).is_none() {
             return Err(MeshError::Invalid(format!(
                 "this site would be removed too: give a time after it joined, or first run `portolan mesh root request \
                  authority {}`",
                 self.name()
             )));
         }
-        let mut words = Vec::new();
-        for revocation in self.write_lists(&draft, level, act).await? {
-            words.push(self.ends(order.node, &revocation)?);
-        }
-        if level >= VerdictTerms::LEVEL {
-            return Ok(words);
-        }
-        // Without terms, lists count only from an authority of at least the thief's rank, and the thief's suspensions
-        // last.
-        let own = self.is_authority()?;
-        if let Some(grant) = trust.grant(&own).filter(|_| !trust.is_beside(&own, &order.node)) {
-            check_readable(trust, &own)?;
-            let heads = self.heads(RecordKind::GRANT, &order.by)?;
-            words.push(RootStatement::grant(&authority(trust, grant, order.now)?, heads));
-        }
-        for (node, suspensions) in draft.suspensions() {
-            words.extend(suspensions.chunks(MAX_PREV).map(|some| lifting(node, some.to_vec())));
-        }
-        Ok(words)
+        let revocations = self.write_lists(&draft, act).await?;
+        revocations.iter().map(|revocation| self.ends(order.node, revocation)).collect()
     }
 
     pub(super) fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
@@ -203,25 +184,8 @@ impl Site {
     /// Ingests signed root statements, and describes them, one per line. They replicate to other sites from here.
     pub async fn receive_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
-        let mut said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
-        // A signer of an older version returns the requests for certificates as they were.
-        let sealed_ca = |held: &StoredRecord| {
-            let value =
-                held.value.as_deref().filter(|_| held.record.body().is_some_and(|it| it.kind == RecordKind::SEALED_CA));
-            SealedCa::from_bytes(value?).ok()
-        };
-        let escrow = said.iter().filter_map(sealed_ca).find(|it| it.recipient == root).or(self.ca_escrow()?);
-        let is_request =
-            |it: SealedCa| it.recipient != root && escrow.as_ref().is_some_and(|escrow| escrow.sealed == it.sealed);
-        let is_unissued = said.iter().filter_map(sealed_ca).any(is_request);
-        said.retain(|held| !is_unissued || sealed_ca(held).is_none());
-        let unissued =
-            "no HTTPS certificate was issued, because the signing program is too old: upgrade it, and sign again";
-        if said.is_empty() {
-            return Err(MeshError::Invalid(unissued.into()));
-        }
-        let mut lines = root::lines(&said);
-        lines.extend(is_unissued.then(|| unissued.into()));
+        let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
+        let lines = root::lines(&said);
         self.store.meta().ingest(said, self.store.due()).await?;
         // The statements may concern this site.
         self.adopt_certificate();

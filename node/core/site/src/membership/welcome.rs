@@ -140,11 +140,8 @@ impl Site {
         may_delete: bool,
         reads: FormatLevel,
     ) -> Result<RecordId, MeshError> {
-        let is_old = reads < FormatLevel::NUMBERED_FIELDS;
-        if !is_old {
-            self.write_join_level(&grant.node, reads).await?;
-        }
-        self.write_grant(&limited(grant, may_delete, is_old), None, Operation::Create).await
+        self.write_join_level(&grant.node, reads).await?;
+        self.write_grant(&limited(grant, may_delete), None, Operation::Create).await
     }
 
     /// Records the level that a newcomer reads.

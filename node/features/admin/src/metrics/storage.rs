@@ -78,8 +78,7 @@ fn history(status: &HistoryStatus, out: &mut Scrape) {
     out.counter("portolan_history_records_erased", "Records that were erased for good", status.erased);
     let at = status.last_cut.map_or(0, Timestamp::as_secs);
     out.gauge("portolan_history_last_cut_timestamp_seconds", "Time of the newest cut; 0 if none", at);
-    let older = status.older_sites.iter().map(|site| ([site.as_str(), "version"], 1));
-    let rows = older.chain(status.awaited_authority.iter().map(|site| ([site.as_str(), "absent"], 1)));
-    let help = "1 for each site that holds the next cut back: by its version, or as an absent authority";
+    let rows = status.awaited_authority.iter().map(|site| ([site.as_str(), "absent"], 1));
+    let help = "1 for an absent authority that holds the next cut back";
     out.gauges("portolan_history_held_back", help, ["site", "reason"], rows);
 }

@@ -16,15 +16,14 @@ use gates::{EvidenceSource, RefusalKind};
 use model::permission::RELEASE;
 use model::{ModelError, ModelTransaction, StoredItem as _};
 use protocol::placement::{PlacedSite, override_at};
+use protocol::record::ScopeId;
 use protocol::record::governed::TagOverride;
-use protocol::record::{KindValue as _, RecordKind, ScopeId};
 use protocol::release::ReleaseKind;
-use protocol::trust::LevelRefusal;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use registry::PullObstacle;
 use resources::invalid;
 use storage::error::InternalError;
-use storage::meta::{AuditContext, MetaError};
+use storage::meta::AuditContext;
 
 use crate::{Placement, SHOWN_TAGS};
 pub use kind::TagOverrideKind;
@@ -281,12 +280,7 @@ impl Placement {
             let ended = overrides.iter().filter(|it| !it.hold && it.digest.is_some_and(is_settled));
             return Ok(Plan { from, to: Some(to), saved: None, ended: ended.cloned().collect() });
         };
-        let (trust, needed) = (self.store.meta().trust(), TagOverride::SINCE);
-        let sites = trust.levels(self.store.meta().author()).others_below(needed);
-        if !sites.is_empty() {
-            let refusal = LevelRefusal::HeldBack { kind: RecordKind::TAG_OVERRIDE, needed, sites };
-            return Err(ModelError::from(MetaError::Level(refusal)).into());
-        } else if Some(to) != current && self.gates.would_hold(name, &to).await? {
+        if Some(to) != current && self.gates.would_hold(name, &to).await? {
             return Err(conflict(format!("{name}:{tag} was not moved: a gate keeps the tags of {to} pending")));
         }
         let hold = command.hold.unwrap_or(Some(to) == current && command.admin.is_some());
@@ -336,7 +330,7 @@ impl Placement {
         self.model.change(&self.audit.act(release.actor(), request), decide).await
     }
 
-    /// Removes the canaries that are over, so that they don't return with an unblock, and older sites leave them too.
+    /// Removes the canaries that are over, so that they don't return with an unblock.
     pub(crate) async fn remove_lapsed_canaries(&self) {
         let canaries: Vec<(_, RepositoryName, _)> = self.model.read(|snapshot| {
             let named = snapshot.tag_overrides().all().filter(|(_, it)| !it.hold).filter_map(|(scope, it)| {

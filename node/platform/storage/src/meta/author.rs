@@ -208,8 +208,8 @@ impl Author {
         let own = |kind| Topic { scope: ScopeId::trust(trust.mesh()), kind, key: RecordKey::hash(&self.key().0) };
         let before = before.into_iter().map(|(kind, value)| (own(kind), value)).collect();
         let extended = match value {
-            Some(edit) if levels.keeps_unknown_fields() => view.keep_unknown_fields(records, topic, edit)?,
-            Some(_) | None => None,
+            Some(edit) => view.keep_unknown_fields(records, topic, edit)?,
+            None => None,
         };
         Ok(Prepared { before, value: extended.or_else(|| value.map(<[u8]>::to_vec)) })
     }

@@ -47,36 +47,23 @@ impl Running {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
+async fn an_old_site_is_named_and_a_numbered_field_survives_edits() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     first.make_project("app").await;
-    // A site of this version that never ran holds nothing back. A site of the first level has only its grant.
+    // A site of this version that never ran is not named. A site of the first level has only its grant.
     let ((dir, config), env) = (place(), env(&calendar));
     sites::take_up(&config, &env, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
-    assert_eq!(first.node.handles.site.shown().await.level, FormatLevel::CURRENT.0);
+    assert_eq!(first.node.handles.site.shown().await.level_held_back_by, [""; 0]);
     first.admit_at_first_level("kiosk").await;
     assert_eq!(first.node.handles.site.shown().await.level_held_back_by, ["kiosk"]);
-    let refusal = first.edit_app(Some(FieldTag::optional(900))).await.unwrap_err().to_string();
-    assert!(refusal.contains("needs a newer version") && refusal.contains("kiosk"), "{refusal}");
-    assert!(first.edit_app(None).await.unwrap().is_empty());
+    assert_eq!(first.required(), FormatLevel::FLOOR);
 
     let shop = Running::open(dir, config, env).await;
-    first.node.handles.site.end("kiosk", SiteEndReason::Retired, act(&first.env)).await.unwrap();
-    eventually("the level rises", async || first.node.handles.site.shown().await.level == FormatLevel::CURRENT.0).await;
-    assert_eq!(first.required(), FormatLevel::FIRST);
-    // On trial, a version writes nothing above its predecessor's level.
-    first.node.handles.store.meta().limit_level(FormatLevel::FIRST);
-    let refusal = first.edit_app(Some(FieldTag::optional(900))).await;
-    assert!(matches!(refusal, Err(MetaError::Level(LevelRefusal::OnTrial(_)))), "{refusal:?}");
-    first.node.handles.store.meta().limit_level(FormatLevel::CURRENT);
     let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
-    assert!(!fields.is_empty() && first.required() == FormatLevel(2));
+    assert!(!fields.is_empty());
     assert_eq!(first.edit_app(None).await.unwrap(), fields);
 
-    // The level is pinned: this version still joins, and a newcomer holds nothing back any more.
-    let (_dir, config) = place();
-    sites::take_up(&config, &first.env, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
     first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
     eventually("the project is private", async || shop.node.handles.site.records().private("app").is_some()).await;
     assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::PROJECT)))));

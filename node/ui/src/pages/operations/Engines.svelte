@@ -1,7 +1,7 @@
 <!-- A site's nodes, database, bucket and history of records, as far as it has them. -->
 <script lang="ts">
   import type { Api } from '@/api/client';
-  import { bytes, count, duration, someOf } from '@/frame/format';
+  import { bytes, count, duration } from '@/frame/format';
   import { Card, Meter, Status, Table, Time } from '@/parts';
   import t from '@text/engines';
   import common from '@text/frame';
@@ -92,10 +92,6 @@
         <dd>{count(history.erased)}</dd>
         <dt>{t.lastCut}</dt>
         <dd><Time at={history.last_cut} otherwise={common.never} /></dd>
-        {#if history.older_sites.length}
-          <dt>{t.olderSites}</dt>
-          <dd>{someOf(history.older_sites)}</dd>
-        {/if}
         {#if history.awaited_authority}
           <dt>{t.awaited}</dt>
           <dd>{history.awaited_authority}</dd>

@@ -24,6 +24,5 @@ export default {
   setAside: 'Set aside',
   erased: 'Erased',
   lastCut: 'Last cut',
-  olderSites: 'Waits for an upgrade of',
   awaited: 'Waits for contact with',
 };
