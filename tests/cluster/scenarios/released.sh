@@ -3,7 +3,7 @@ source "$REPO/tests/cluster/lib.sh"
 
 mkdir released
 git -C "$REPO" archive aea93ae1 deploy/chart | tar -xC released
-PORTOLAN=${PORTOLAN_PREVIOUS:-$PORTOLAN} cluster image $UP/portolan:0.6.0
+PORTOLAN=${PORTOLAN_PREVIOUS:-$PORTOLAN} cluster image $UP/portolan:previous
 kubectl create secret generic portolan-admin --from-literal=password=Cluster-test-1
 cat >values.yaml <<END
 image: {repository: $UP/portolan}
@@ -11,7 +11,7 @@ admin: {existingSecret: portolan-admin}
 ingress: {enabled: true, host: $OWN, tlsSecret: images-tls}
 containerd: {enabled: true, url: "https://$OWN", pauseImage: "$UP/pause:1"}
 END
-helm install portolan released/deploy/chart -f values.yaml --wait
+helm install portolan released/deploy/chart -f values.yaml --set-string image.tag=previous --wait
 log_in
 image=$(push site "$OWN/library/app:$TAG")
 projects=$(portolan project list -o json | jq -r '.[].name')
