@@ -53,6 +53,7 @@ pub mod system;
 pub mod traffic;
 pub mod uplink;
 pub mod users;
+pub mod utc;
 pub mod webhooks;
 pub mod workloads;
 
@@ -64,8 +65,6 @@ use protocol::Timestamp;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub use client::{Received, read_answer, request_body};
 #[cfg(not(feature = "schemas"))]
@@ -150,14 +149,10 @@ impl Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = self.0.and_then(|since| {
-            let nanos = i128::try_from(since.as_nanos()).ok()?;
-            OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()
-        });
-        let Some(at) = at else { return f.write_str("0001-01-01T00:00:00.000Z") };
-        let (date, time) = (at.date(), at.time());
-        write!(f, "{:04}-{:02}-{:02}T", date.year(), u8::from(date.month()), date.day())?;
-        write!(f, "{:02}:{:02}:{:02}.{:03}Z", time.hour(), time.minute(), time.second(), time.millisecond())
+        match self.timestamp().and_then(utc::to_civil) {
+            Some(at) => write!(f, "{at:.3}Z"),
+            None => f.write_str("0001-01-01T00:00:00.000Z"),
+        }
     }
 }
 
@@ -171,8 +166,7 @@ impl Serialize for Time {
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let sent = serde_json::Value::deserialize(deserializer)?;
-        let at = sent.as_str().and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
-        Ok(Self(at.and_then(|at| (at - OffsetDateTime::UNIX_EPOCH).try_into().ok())))
+        Ok(sent.as_str().and_then(utc::parse).map_or(Self::NEVER, time))
     }
 }
 

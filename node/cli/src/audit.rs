@@ -12,8 +12,6 @@ use protocol::{ProjectName, Timestamp};
 use serde_json::{Value, json};
 use storage::audit::verify::verify_now;
 use storage::audit::{AuditError, EventType, export};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::Session;
 use super::connection::{Connection, LONG, SHORT};
@@ -105,10 +103,7 @@ fn usage(cause: String) -> Failure {
 
 /// Parses a user-supplied time into milliseconds since 1970.
 fn moment(text: &str) -> Result<Timestamp, Failure> {
-    let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.to_owned() };
-    let at = OffsetDateTime::parse(&whole, &Rfc3339).ok();
-    let at = at.and_then(|at| u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok());
-    at.map(Timestamp)
+    api_types::utc::parse_day_or_time(text)
         .ok_or_else(|| usage(format!("{text:?} is not a valid time")).next("2026-01-31 or 2026-01-31T12:00:00Z"))
 }
 
@@ -118,9 +113,7 @@ fn times(since: Option<&str>, until: Option<&str>) -> Result<(Option<Timestamp>,
 
 /// Formats a time for the node: UTC, in whole seconds.
 fn written(at: Timestamp) -> String {
-    let at = i64::try_from(at.as_secs()).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
-    let text = at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_default();
-    text.trim_end_matches('Z').to_owned()
+    api_types::utc::format(at).trim_end_matches('Z').to_owned()
 }
 
 /// Appends a query value. Special characters are escaped twice, because the value is decoded twice.

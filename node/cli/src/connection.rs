@@ -126,7 +126,7 @@ impl Connection {
     /// [`Failure`] if the URL is invalid or the certificates can't be read.
     pub(super) fn anonymous(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
         let trust = match ca {
-            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            Some(path) => TrustedRoots::read(path).map_err(|error| unreadable(path, &error))?,
             None => TrustedRoots::System,
         };
         Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), destination(url)?, None)
@@ -142,7 +142,7 @@ impl Connection {
             guard(&to)?;
         }
         let trust = match global.ca.as_ref().or(login.ca.as_ref()) {
-            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            Some(path) => TrustedRoots::read(path).map_err(|error| unreadable(path, &error))?,
             None => TrustedRoots::System,
         };
         let authorization = basic(&login.user, login.password.reveal())?;

@@ -4,8 +4,6 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use protocol::Timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::plain::{cell, width};
 use super::screen;
@@ -101,9 +99,7 @@ pub fn day_of(ms: u64) -> String {
 /// A moment: `2026-11-23T10:00:00Z`; the bare number when it is beyond any calendar.
 #[must_use]
 pub fn moment(at: Timestamp) -> String {
-    let seconds = i64::try_from(at.as_secs()).unwrap_or(i64::MAX);
-    let formatted = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|at| at.format(&Rfc3339).ok());
-    formatted.unwrap_or_else(|| at.to_string())
+    api_types::utc::format(at)
 }
 
 /// Adds `--site` to the commands that end lines of a site's answer. Pasted as they are, they would act on the wrong site.

@@ -93,7 +93,8 @@ impl Logins {
             let cause = format!("{} holds passwords and others can read it", path.display());
             return Err(Failure::new(Code::Unreadable, cause).next(format!("chmod 600 {}", path.display())));
         }
-        serde_json::from_reader(io::Read::take(file, MAX_FILE)).map_err(|error| {
+        let text = base::config::text::read_from(file, MAX_FILE).map_err(|error| unreadable(path, &error))?;
+        serde_json::from_str(&text).map_err(|error| {
             let cause = format!("{} is not a valid logins file: {error}", path.display());
             Failure::new(Code::Unreadable, cause).next("remove it, then portolan login URL")
         })

@@ -2,10 +2,9 @@
 //!
 //! A field's name determines its format. JSON output gets the object unchanged.
 
+use api_types::utc;
 use protocol::Timestamp;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::format::{count, moment};
 use super::quota;
@@ -73,11 +72,10 @@ fn of_number(name: &str, number: i64) -> Option<String> {
 
 /// Formats a time without fractional seconds. Year 1 means never.
 fn time_of(text: &str) -> String {
-    let Ok(at) = OffsetDateTime::parse(text, &Rfc3339) else { return text.to_owned() };
-    if at.year() <= 1 {
+    if text.starts_with("0001-") && utc::parse_millis(text).is_some() {
         return "never".into();
     }
-    u64::try_from(at.unix_timestamp()).map_or_else(|_| text.to_owned(), |seconds| moment(Timestamp(seconds * 1000)))
+    utc::parse(text).map_or_else(|| text.to_owned(), moment)
 }
 
 /// Formats an object with a line for each non-empty field, and for each item of a list.

@@ -6,8 +6,6 @@
 
 use protocol::Timestamp;
 use server::query;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::error;
 use crate::error::Error;
@@ -191,8 +189,7 @@ pub(crate) fn flag(text: &str) -> Option<bool> {
 /// Parses a UTC time to milliseconds since 1970.
 pub(crate) fn time(text: &str) -> Option<i64> {
     let bare = text.strip_suffix('Z').unwrap_or(text).replacen(' ', "T", 1);
-    let at = OffsetDateTime::parse(&format!("{bare}Z"), &Rfc3339).ok()?;
-    i64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()
+    api_types::utc::parse_millis(&format!("{bare}Z"))
 }
 
 fn pattern(value: &str) -> Option<Pattern> {

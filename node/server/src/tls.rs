@@ -11,13 +11,12 @@ use std::{fs, io};
 
 use base::config::TlsConfig;
 use base::cost::Mutex;
+use base::pem::{self, PemError};
 use protocol::io::Clock;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tls::{CertificateSource, Problem, Status, validity_of};
 
 /// Minimum interval between checks of the files.
@@ -37,13 +36,13 @@ pub enum TlsError {
         /// The I/O error.
         source: io::Error,
     },
-    /// A file contains no PEM item of the expected kind.
-    #[error("{path} holds no {what} in PEM")]
+    /// The content of a file can't be used.
+    #[error("{path} can't be used: {cause}")]
     Pem {
         /// The path of the file.
         path: PathBuf,
-        /// The expected kind of item.
-        what: &'static str,
+        /// The fault in it.
+        cause: PemError,
     },
     /// The key does not match the certificate, or its type is unsupported.
     #[error("certificate and key can't be used together: {0}")]
@@ -109,9 +108,13 @@ impl CertificateSource for Files {
             cause: "it has no subject alternative name, and clients ignore the common name".into(),
             fix: "put a certificate with the node's names as subjectAltName at http.tls.cert".into(),
         });
+        let undated = validity.is_none().then(|| Problem {
+            cause: "its dates can't be read, so nothing warns before it expires".into(),
+            fix: "put a certificate that follows RFC 5280 at http.tls.cert".into(),
+        });
         let failure = self.loaded.lock().failure.clone();
         let fix = "put a certificate and its key at http.tls.cert and http.tls.key, readable by the node";
-        let problem = failure.map(|cause| Problem { cause, fix: fix.into() }).or(nameless);
+        let problem = failure.map(|cause| Problem { cause, fix: fix.into() }).or(nameless).or(undated);
         Status { source: "files".into(), validity, refused, problem, ..Status::default() }
     }
 }
@@ -152,15 +155,13 @@ fn versions(tls: &TlsConfig) -> [Version; 2] {
     })
 }
 
+fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, PemError>) -> Result<T, TlsError> {
+    let text = pem::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })?;
+    parse(text.as_bytes()).map_err(|cause| TlsError::Pem { path: path.to_owned(), cause })
+}
+
 fn load(tls: &TlsConfig, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, TlsError> {
-    let read = |path: &Path| fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source });
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&read(&tls.cert)?)
-        .collect::<Result<_, _>>()
-        .map_err(|_| TlsError::Pem { path: tls.cert.clone(), what: "certificate" })?;
-    if chain.is_empty() {
-        return Err(TlsError::Pem { path: tls.cert.clone(), what: "certificate" });
-    }
-    let key = PrivateKeyDer::from_pem_slice(&read(&tls.key)?)
-        .map_err(|_| TlsError::Pem { path: tls.key.clone(), what: "private key" })?;
+    let chain = read(&tls.cert, pem::certificates)?;
+    let key = read(&tls.key, pem::private_key)?;
     Ok(Arc::new(CertifiedKey::from_der(chain, key, provider)?))
 }

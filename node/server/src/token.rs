@@ -9,8 +9,6 @@ use auth::{ClientCredentials, ClientSecret, IssuedToken, Principal, RepositoryAc
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::Response;
 use crate::body::{Body, Receiving};
@@ -105,15 +103,13 @@ async fn issue(
     if "Bearer ".len() + issued.token.len() > crate::credentials::MAX {
         return Ok(refused("invalid_scope", "a token for all these scopes would exceed 8 KiB: ask for fewer"));
     }
-    Ok(secret_json(StatusCode::OK, &token(&issued)?))
+    Ok(secret_json(StatusCode::OK, &token(&issued)))
 }
 
-fn token(issued: &IssuedToken) -> Result<serde_json::Value, Error> {
-    let seconds = i64::try_from(issued.issued_at.as_secs()).map_err(Error::internal)?;
-    let at = OffsetDateTime::from_unix_timestamp(seconds).map_err(Error::internal)?;
-    let at = at.format(&Rfc3339).map_err(Error::internal)?;
+fn token(issued: &IssuedToken) -> serde_json::Value {
+    let at = api_types::utc::format(issued.issued_at);
     let expires_in = issued.expires_in.as_secs();
-    Ok(json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in, "issued_at": at }))
+    json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in, "issued_at": at })
 }
 
 /// Builds an OAuth2 error response (RFC 6749 5.2).
@@ -174,7 +170,7 @@ mod tests {
             expires_in: std::time::Duration::from_secs(300),
             issued_at: protocol::Timestamp(1_700_000_000_123),
         };
-        let value = token(&issued).unwrap();
+        let value = token(&issued);
         assert_eq!(value["issued_at"], "2023-11-14T22:13:20Z");
         assert_eq!((&value["token"], &value["expires_in"]), (&json!("t"), &json!(300)));
     }

@@ -85,7 +85,8 @@ impl Access {
         }
         terms.realms.extend(self.realm.iter().cloned());
         if let Some(path) = &self.certificates {
-            terms.trust.authorities = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+            terms.trust.authorities =
+                base::pem::read_certificates(path).map_err(|error| unreadable(path, &error))?.into();
         }
         let here = !found.is_empty() && found.iter().all(std::net::IpAddr::is_loopback);
         let private = terms.origin.is_secure() || here || session.global.allow_plain;

@@ -1,9 +1,9 @@
 //! Parses the time of a theft: a duration, a date, or a Unix timestamp.
 
+use api_types::utc;
+use base::config::Period;
 use protocol::Timestamp;
 use site::LIKELY_SECONDS;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::Session;
 use crate::failure::{Code, Failure};
@@ -27,7 +27,7 @@ fn parse(text: &str, now: Timestamp) -> Option<(Timestamp, Option<&'static str>)
         Ok(number) if LIKELY_SECONDS.contains(&number) => Some((Timestamp(number * 1000), Some("seconds since 1970"))),
         Ok(number) => Some((Timestamp(number), (number < LIKELY_SECONDS.start).then_some("milliseconds since 1970"))),
         Err(_) if text == "now" => Some((now, None)),
-        Err(_) => date(text).or_else(|| Some((Timestamp(now.0.checked_sub(milliseconds(text)?)?), None))),
+        Err(_) => date(text).or_else(|| Some((ago(text, now)?, None))),
     }
 }
 
@@ -36,38 +36,18 @@ fn date(text: &str) -> Option<(Timestamp, Option<&'static str>)> {
     let text = text.to_ascii_uppercase().replace("UTC", "Z");
     let (day, rest) = text.split_at_checked(10)?;
     let rest = rest.trim_start_matches('T').replace(' ', "");
-    let (time, zone) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
-    let padding = "00:00:00".get(time.len()..).filter(|_| matches!(time.len(), 0 | 5)).unwrap_or_default();
-    let offset = match zone.len() {
-        0 => "Z".to_owned(),
-        3 => format!("{zone}:00"),
-        5 => format!("{}:{}", zone.get(..3)?, zone.get(3..)?),
-        _ => zone.to_owned(),
-    };
-    let at = OffsetDateTime::parse(&format!("{day}T{time}{padding}{offset}"), &Rfc3339).ok()?;
-    Some((Timestamp(u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()?), zone.is_empty().then_some("UTC")))
+    let midnight = if rest.starts_with(|c: char| c.is_ascii_digit()) { "" } else { "00:00" };
+    let time = format!("{day}T{midnight}{rest}");
+    match utc::parse(&time) {
+        Some(at) => Some((at, None)),
+        None => Some((utc::parse(&format!("{time}Z"))?, Some("UTC"))),
+    }
 }
 
-/// The length of `90m`, `1d 12h` or `2 hours ago`.
-fn milliseconds(text: &str) -> Option<u64> {
-    let (mut rest, mut total) = (text.strip_suffix("ago").unwrap_or(text), 0_u64);
-    loop {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let seconds = match unit.trim() {
-            "s" | "sec" | "second" | "seconds" => 1,
-            "m" | "min" | "minute" | "minutes" => 60,
-            "h" | "hour" | "hours" => 3600,
-            "d" | "day" | "days" => 86_400,
-            "w" | "week" | "weeks" => 7 * 86_400,
-            _ => return None,
-        };
-        total = total.checked_add(number.parse::<u64>().ok()?.checked_mul(seconds * 1000)?)?;
-        if after.is_empty() {
-            return Some(total);
-        }
-        rest = after;
-    }
+/// The time that `90m`, `1d 12h` or `2 hours ago` means.
+fn ago(text: &str, now: Timestamp) -> Option<Timestamp> {
+    let Period(period) = text.strip_suffix("ago").unwrap_or(text).parse().ok()?;
+    now.0.checked_sub(period.as_millis().try_into().ok()?).map(Timestamp)
 }
 
 #[cfg(test)]
@@ -81,6 +61,7 @@ mod tests {
             ("now", "2027-01-15T08:00:00Z", None),
             ("90m", "2027-01-15T06:30:00Z", None),
             ("2 hours ago", "2027-01-15T06:00:00Z", None),
+            ("1.5h", "2027-01-15T06:30:00Z", None),
             ("1d 12h", "2027-01-13T20:00:00Z", None),
             ("2027-01-10", "2027-01-10T00:00:00Z", Some("UTC")),
             ("2027-01-10 18:30", "2027-01-10T18:30:00Z", Some("UTC")),
@@ -95,9 +76,7 @@ mod tests {
             let read = parse(text, now).map(|(at, assumed)| (moment(at), assumed));
             assert_eq!(read, Some((expected.to_owned(), assumed)), "{text}");
         }
-        for text in
-            ["", "ago", "h", "1.5h", "2h30", "2 months", "9999999999999999w", "2027-13-01", "2027-01-10 1", "東京東京"]
-        {
+        for text in ["", "ago", "h", "2h30", "9999999999999999w", "2027-13-01", "2027-01-10 1", "東京東京"] {
             assert_eq!(parse(text, now), None, "{text}");
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn was_written(path: &Path) -> bool {
 /// The file exists but can't be read.
 pub(super) fn standing_without_ours(path: &Path) -> io::Result<Option<String>> {
     let before = beside(path, BEFORE);
-    match fs::read_to_string(if is_ours(path) || !path.exists() { &before } else { path }) {
+    match base::config::text::read(if is_ours(path) || !path.exists() { &before } else { path }, super::MAX_SETTINGS) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),

@@ -121,7 +121,9 @@ impl Setup {
         if let Some(name) = &self.daemon_set
             && Cluster::of_this_pod()?.is_daemon_set_deleted(name)?
         {
-            let gone = self.remove_except(&[], nodes)?;
+            let mut gone = self.remove_except(&[], nodes)?;
+            let settings = self.at.written().map_err(|error| unreadable(&self.at.root, &error))?;
+            gone.extend(super::take_all_back(self.at.unused_cas(&settings))?);
             return session
                 .done_in_lines(&listed(&gone, Runtime::Containerd.then()), &serde_json::json!({ "removed": gone }));
         }

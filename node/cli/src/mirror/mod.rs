@@ -20,6 +20,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use base::config::text;
+use base::pem;
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::url::UrlParts;
 use serde_json::{Value, json};
@@ -64,10 +65,9 @@ const CONTAINERD_HOSTS: &str = "etc/containerd/certs.d";
 const DOCKER_HOSTS: &str = "etc/docker/certs.d";
 const PODMAN_HOSTS: &str = "etc/containers/certs.d";
 
-/// The copy of `--ca` in the directory of a host, and its largest size.
+/// The copy of `--ca` in the directory of a host.
 const DOCKER_CA: &str = "portolan-docker.crt";
 const PODMAN_CA: &str = "portolan-podman.crt";
-const MAX_CA: u64 = 1 << 20;
 
 /// A container runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -251,8 +251,12 @@ impl Setup {
             None => vec![self.url(session)?],
         };
         let mut nodes = nodes_at(&urls, is_direct, session)?;
-        let copy = ca.and_then(|text| self.at.trust(&mut nodes, text));
+        let given_ca = nodes.first().and_then(|node| node.ca.clone()).map(|file| file.text);
+        let copy = ca.or(given_ca).and_then(|text| self.at.trust(&mut nodes, text));
         if self.follow {
+            if let Some(copy) = &copy {
+                put(copy).map_err(|error| unreadable(&copy.path, &error))?;
+            }
             return self.keep_following(&nodes, session);
         }
         if is_direct && !is_docker {
@@ -419,14 +423,18 @@ fn take_all_back(mut paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
     all_succeeded(failures).map(|()| paths)
 }
 
-/// The file of `--ca`. One with a private key is refused: its copy is readable for everyone.
+/// A clean copy of `--ca`. A file with a private key is refused, because it is probably not the CA's.
 fn certificates(path: &Path) -> Result<Written, Failure> {
-    let text = text::read(path, MAX_CA).map_err(|error| unreadable(path, &error))?;
-    if !text.contains("-----BEGIN CERTIFICATE-----") || text.contains("PRIVATE KEY-----") {
-        let cause = format!("{} must hold PEM certificates and no private key", path.display());
-        return Err(Failure::new(Code::Usage, cause).next("portolan mesh ca > ca.crt"));
+    let refused = |why: String| {
+        let cause = format!("{} must hold PEM certificates and no private key: {why}", path.display());
+        Failure::new(Code::Usage, cause).next("portolan mesh ca > ca.crt")
+    };
+    let text = pem::read(path).map_err(|error| unreadable(path, &error))?;
+    if pem::blocks(&text).any(|block| block.is_private_key()) {
+        return Err(refused("it holds a key".into()));
     }
-    Ok(Written { path: std::path::absolute(path).map_err(|error| unreadable(path, &error))?, text })
+    let text = pem::clean_copy(text.as_bytes()).map_err(|error| refused(error.to_string()))?;
+    Ok(Written { path: path.to_owned(), text })
 }
 
 /// The note about earlier mirrors that would lead around the node.
@@ -453,7 +461,7 @@ fn daemon(text: &str, node: &str) -> Result<String, String> {
 /// Reads an address that this machine's running node has written.
 fn told(data: &Path, file: &str) -> Result<String, Failure> {
     let path = data.join(file);
-    let text = fs::read_to_string(&path).map_err(|error| {
+    let text = text::read(&path, MAX_SETTINGS).map_err(|error| {
         let failure = unreadable(&path, &error).next("--node URL");
         let is_absent = error.kind() == io::ErrorKind::NotFound;
         if is_absent { Failure { code: Code::NotFound, ..failure } } else { failure }
@@ -502,7 +510,8 @@ impl Where {
     fn docker(&self, nodes: &[Node]) -> Result<Written, Failure> {
         let path = self.root.join(DAEMON);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
-        let text = text.unwrap_or_else(|| "{}".into());
+        // Docker accepts an empty file.
+        let text = text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| "{}".into());
         let text = nodes.iter().try_rfold(text, |text, node| daemon(&text, &node.url));
         let text = text.map_err(|cause| wrong(&path, &cause))?;
         Ok(Written { path, text })

@@ -204,6 +204,29 @@ fn the_ca_for_podman_does_not_hide_the_certificates_of_docker() {
 }
 
 #[test]
+fn a_runtime_gets_a_clean_copy_of_the_ca() {
+    let dir = Scratch::new();
+    let saved = format!("\u{feff}{}{PEM}", PEM.trim_end()).replace('\n', "\r\n");
+    fs::write(dir.path("ca.crt"), Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    assert_eq!(certificates(&dir.path("ca.crt")).unwrap().text, format!("{PEM}{PEM}"));
+}
+
+#[test]
+fn the_settings_of_docker_may_be_empty_or_have_a_byte_order_mark() {
+    for before in ["", "\n", "\u{feff}{}"] {
+        let dir = Scratch::new();
+        fs::create_dir_all(dir.path("etc/docker")).unwrap();
+        fs::write(dir.path(DAEMON), before).unwrap();
+        let docker = at(Runtime::Docker, &dir);
+        let file = docker.docker(&node()).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(&file.text).unwrap(), json!({ "registry-mirrors": [node()[0].url] }));
+        put(&file).unwrap();
+        docker.remove().unwrap();
+        assert_eq!(fs::read_to_string(dir.path(DAEMON)).unwrap(), before);
+    }
+}
+
+#[test]
 fn a_ca_file_holds_certificates_and_no_key() {
     let dir = Scratch::new();
     let with_key = format!("{PEM}{}", PEM.replace("CERTIFICATE", "EC PRIVATE KEY"));

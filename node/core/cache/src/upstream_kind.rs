@@ -18,8 +18,6 @@ use resources::{
     KindCommands, KindRoutes, KindSpec, Resources, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign,
     invalid, secret_of,
 };
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use serde_json::json;
 use storage::Store;
 use storage::meta::MetaError;
@@ -307,10 +305,12 @@ fn check(
     if realms.len() > MAX_REALMS || !realms.iter().all(is_host) {
         return Err(invalid(format!("realms must be at most {MAX_REALMS} token hosts, each HOST or HOST:PORT")));
     }
-    let mut pem = CertificateDer::pem_slice_iter(certificates.as_bytes()).peekable();
-    let is_pem = pem.peek().is_some() && pem.all(|certificate| certificate.is_ok());
-    if certificates.len() > MAX_CERTIFICATES || !(is_pem || certificates.is_empty()) {
-        return Err(invalid("ca_certificate must be one or more PEM certificates, at most 32 KiB"));
+    if certificates.len() > MAX_CERTIFICATES {
+        return Err(invalid("ca_certificate may have at most 32 KiB"));
+    }
+    if !certificates.is_empty() {
+        base::pem::certificates(certificates.as_bytes())
+            .map_err(|error| invalid(format!("ca_certificate must be one or more PEM certificates: {error}")))?;
     }
     Ok(())
 }

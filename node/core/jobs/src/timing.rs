@@ -1,15 +1,14 @@
 //! The timing of scheduled jobs: never, at an interval, or by cron fields in UTC.
 
-use std::cmp::Ordering;
 use std::time::Duration;
 
+use api_types::utc;
 use base::config::Period;
+use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
-use croner::{CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, CronError, Resolution, Weekday};
 use protocol::Timestamp;
 use protocol::io::Clock;
 use serde::{Deserialize, Serialize};
-use time::{Date, Month, OffsetDateTime};
 
 use crate::JobError;
 
@@ -105,7 +104,8 @@ impl JobTiming {
     #[must_use]
     pub fn cron_up_to(&self, at: Timestamp) -> Option<Timestamp> {
         let Self::Cron(text) = self else { return None };
-        parse_cron(text)?.find_previous_occurrence(&Utc::of(at)?, true).ok()?.timestamp()
+        let at = utc::to_civil(whole_seconds(at))?;
+        utc::from_civil(parse_cron(text)?.find_previous_occurrence(&at, true).ok()?)
     }
 
     /// Brings `due` forward if the clock was set back after it was calculated.
@@ -203,52 +203,12 @@ fn cron_fault(text: &str) -> String {
 }
 
 fn next_match(text: &str, after: Timestamp) -> Option<Timestamp> {
-    parse_cron(text)?.find_next_occurrence(&Utc::of(after)?, false).ok()?.timestamp()
+    let after = utc::to_civil(whole_seconds(after))?;
+    utc::from_civil(parse_cron(text)?.find_next_occurrence(&after, false).ok()?)
 }
 
-/// Lets `croner` calculate with the `time` crate.
-#[derive(Clone)]
-struct Utc(OffsetDateTime);
-
-impl Utc {
-    fn of(at: Timestamp) -> Option<Self> {
-        OffsetDateTime::from_unix_timestamp(i64::try_from(at.as_secs()).ok()?).ok().map(Self)
-    }
-
-    fn timestamp(&self) -> Option<Timestamp> {
-        Some(Timestamp(u64::try_from(self.0.unix_timestamp()).ok()? * 1000))
-    }
-}
-
-impl CronDateTime for Utc {
-    fn to_civil(&self) -> CivilDateTime {
-        let Self(at) = self;
-        CivilDateTime::new(
-            CivilDate::from_parts_unchecked(at.year(), u8::from(at.month()).into(), at.day().into()),
-            CivilTime::from_parts_unchecked(at.hour().into(), at.minute().into(), at.second().into()),
-        )
-    }
-
-    fn civil_weekday(&self) -> Weekday {
-        Weekday::from_days_from_sunday(self.0.weekday().number_days_from_sunday().into())
-    }
-
-    fn resolve_civil(&self, at: CivilDateTime) -> Result<Resolution<Self>, CronError> {
-        let [month, day, hour, minute, second] = [at.month(), at.day(), at.hour(), at.minute(), at.second()]
-            .map(|part| u8::try_from(part).unwrap_or(u8::MAX));
-        Month::try_from(month)
-            .and_then(|month| Date::from_calendar_date(at.year(), month, day)?.with_hms(hour, minute, second))
-            .map(|at| Resolution::Single(Self(at.assume_utc())))
-            .map_err(|_| CronError::InvalidDate)
-    }
-
-    fn checked_add_seconds(&self, seconds: i64) -> Option<Self> {
-        self.0.checked_add(time::Duration::seconds(seconds)).map(Self)
-    }
-
-    fn cmp_instant(&self, other: &Self) -> Ordering {
-        self.0.cmp(&other.0)
-    }
+const fn whole_seconds(at: Timestamp) -> Timestamp {
+    Timestamp(at.as_secs() * 1000)
 }
 
 #[cfg(test)]

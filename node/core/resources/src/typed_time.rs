@@ -5,8 +5,6 @@ use std::time::Duration;
 use base::config::Period;
 use model::ModelError;
 use protocol::Timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::invalid;
 
@@ -72,10 +70,8 @@ pub fn show_period(seconds: u64) -> String {
 /// # Errors
 /// `ModelError::Invalid`, naming `field`.
 pub fn read_date(field: &str, text: &str) -> Result<Timestamp, ModelError> {
-    let whole = text.trim().to_ascii_uppercase().replacen(' ', "T", 1);
-    let whole = if whole.len() == 10 { format!("{whole}T00:00:00Z") } else { whole };
-    let seconds = OffsetDateTime::parse(&whole, &Rfc3339).ok().and_then(|at| u64::try_from(at.unix_timestamp()).ok());
-    seconds.map(|seconds| Timestamp(seconds * 1000)).ok_or_else(|| {
+    let at = api_types::utc::parse_day_or_time(text.trim());
+    at.map(|at| Timestamp(at.as_secs() * 1000)).ok_or_else(|| {
         invalid(format!(
             "{field} must be a day such as 2027-02-01, or a time such as 2027-02-01T18:00:00Z, not {text:?}"
         ))

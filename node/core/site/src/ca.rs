@@ -12,8 +12,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::config::HostPattern;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::Entropy;
@@ -27,7 +25,6 @@ use rustls::crypto::CryptoProvider;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
 /// The lifetime of a mesh's CA in days. It outlives the machines.
 const CA_DAYS: u64 = 25 * 365;
@@ -284,7 +281,7 @@ impl Authority {
     /// The certificate of the mesh's CA, for clients to trust.
     #[must_use]
     pub fn root(&self) -> String {
-        pem(self.certified.chain.last().map(Vec::as_slice).unwrap_or_default())
+        base::pem::encode_certificate(self.certified.chain.last().map(Vec::as_slice).unwrap_or_default())
     }
 
     /// Issues a CA certificate to a key for these names. With no names, it may certify any name and other sites too.
@@ -382,8 +379,9 @@ fn dated(
     entropy: &dyn Entropy,
 ) -> Result<CertificateParams, NotCertified> {
     let day = |at: Timestamp| {
-        let seconds = i64::try_from(at.as_secs()).map_err(|_| NotCertified::Time)?;
-        OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| NotCertified::Time)
+        // The addition would panic after the year 9999.
+        api_types::utc::to_civil(at).ok_or(NotCertified::Time)?;
+        Ok::<_, NotCertified>(rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(at.as_secs()))
     };
     let mut number = [0; 16];
     entropy.fill(&mut number);
@@ -408,18 +406,6 @@ fn issuing(
     let mut params = dated(subject, now, until, entropy)?;
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
-}
-
-/// Encodes a certificate as PEM.
-fn pem(der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let mut out = String::from("-----BEGIN CERTIFICATE-----\n");
-    for line in text.as_bytes().chunks(64) {
-        out.push_str(&String::from_utf8_lossy(line));
-        out.push('\n');
-    }
-    out.push_str("-----END CERTIFICATE-----\n");
-    out
 }
 
 #[cfg(test)]

@@ -211,7 +211,7 @@ fn line(root: &NodeKey, kind: RecordKind, value: &[u8]) -> String {
 }
 
 fn day(at: Timestamp) -> String {
-    let moment = i64::try_from(at.as_secs()).ok().and_then(|secs| time::OffsetDateTime::from_unix_timestamp(secs).ok());
+    let moment = api_types::utc::to_civil(at);
     moment.map_or_else(|| "for ever".into(), |moment| moment.date().to_string())
 }
 

@@ -17,8 +17,6 @@ use resources::{
     SECRET_MASK, SecretChange, SecretRules, assign, check_short_name, from_word, invalid, read_period, secret_of,
     show_period, word_of,
 };
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 
 use crate::Accounts;
 
@@ -265,18 +263,17 @@ fn check_connection(directory: &LdapDirectory) -> Result<(), ModelError> {
         TextRules::name("a server's URL", 280).check(url)?;
         url.parse::<LdapServer>().map_err(invalid)?;
     }
-    let mut pem = CertificateDer::pem_slice_iter(certificates.as_bytes()).peekable();
-    let is_pem = pem.peek().is_some() && pem.all(|certificate| certificate.is_ok());
     if certificates.contains("PRIVATE KEY") {
         return Err(invalid(
             "certificates holds a private key, which every site could read: give only the certificates",
         ));
     }
-    if certificates.len() > MAX_CERTIFICATES || !(is_pem || certificates.is_empty()) {
-        return Err(invalid(
-            "certificates must be one or more PEM certificates, at most 24 KiB. Convert a .cer file with `openssl x509 \
-             -inform der`",
-        ));
+    if certificates.len() > MAX_CERTIFICATES {
+        return Err(invalid("certificates may have at most 24 KiB"));
+    }
+    if !certificates.is_empty() {
+        base::pem::certificates(certificates.as_bytes())
+            .map_err(|error| invalid(format!("certificates must be one or more PEM certificates: {error}")))?;
     }
     if directory.timeout > 60 {
         return Err(invalid("timeout may be 60s at most"));

@@ -6,6 +6,7 @@ pub mod config;
 pub mod cost;
 pub mod egress;
 pub mod os;
+pub mod pem;
 pub mod redact;
 pub mod retry_queue;
 pub mod telemetry;

@@ -98,7 +98,7 @@ impl Variables {
     pub(crate) fn roots(&self) -> Result<TrustedRoots, BucketError> {
         let Some(path) = self.0.get("AWS_CA_BUNDLE") else { return Ok(TrustedRoots::System) };
         let unreadable = |error| BucketError::Invalid(format!("AWS_CA_BUNDLE: {path}: {error}"));
-        std::fs::read(path).map(TrustedRoots::Only).map_err(unreadable)
+        TrustedRoots::read(path.as_ref()).map_err(unreadable)
     }
 
     /// Checks the endpoint, and returns whether it is on another machine and has no TLS.

@@ -2,18 +2,15 @@
 //! connection goes to one of those same addresses, or through a proxy if there is one. State: only the configuration.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::egress::cidr::{AddressBlock, is_open};
 use base::egress::{EgressTarget, ProxyServer};
-use base::os::{Network, socket_addresses};
-use metering::{CountedStream, Meter};
+use base::os::Network;
+use base::os::connector::{ConnectError, Connector, Route};
 use protocol::io::Clock;
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::config::UpstreamConfig;
@@ -56,11 +53,7 @@ impl Dial {
         let proxy = self.terms.proxy_for(to, &*self.network, &*self.clock).await;
         let stream = match proxy {
             None => self.connect(to).await?,
-            Some(proxy) => {
-                let entering = Box::pin(self.enter(proxy, to));
-                let entered = within(&*self.clock, to, Stage::Connect, self.terms.patience.connect, entering).await;
-                entered.map_err(|_| unreachable(to, proxy.late()))??
-            }
+            Some(proxy) => self.connect_by(to, Route::Proxy(proxy)).await?,
         };
         let forwarder = proxy.filter(|_| !to.is_secure()).cloned();
         let opened = Connection::open(stream, forwarder, self.guards).await;
@@ -71,61 +64,28 @@ impl Dial {
     pub(super) async fn connect(&self, to: &RemoteOrigin) -> Result<Box<dyn Stream>, UpstreamError> {
         let open = self.terms.networks_for(to);
         let is_allowed = |address| !self.guards.has(Guard::Address) || is_open(address, &open);
-        let reaching = async {
-            let socket = self.socket(to, to.target(), Meter::server, is_allowed).await?;
-            self.secured(to, Box::new(socket)).await
+        self.connect_by(to, Route::Direct(&is_allowed)).await
+    }
+
+    async fn connect_by(&self, to: &RemoteOrigin, route: Route<'_>) -> Result<Box<dyn Stream>, UpstreamError> {
+        let timeout = self.terms.patience.connect;
+        let connector = Connector {
+            network: &*self.network,
+            clock: &*self.clock,
+            tls: to.is_secure().then_some(&self.tls),
+            timeout,
+            // The other half is for the lookup and TLS.
+            tcp_timeout: timeout / 2,
         };
-        within(&*self.clock, to, Stage::Connect, self.terms.patience.connect, Box::pin(reaching)).await?
-    }
-
-    async fn enter(&self, proxy: &ProxyServer, to: &RemoteOrigin) -> Result<Box<dyn Stream>, UpstreamError> {
-        // The operator named the proxy, so it may have any address.
-        let socket = self.socket(to, proxy.address(), Meter::proxied, |_| true).await.map_err(|error| {
-            unreachable(
-                to,
-                std::error::Error::source(&error).map_or_else(|| proxy.late(), |why| proxy.unreachable(why)),
-            )
-        })?;
-        self.secured(to, proxy.enter(socket, to.target()).await.map_err(|error| unreachable(to, error))?).await
-    }
-
-    /// Adds TLS if the origin has it.
-    async fn secured(&self, to: &RemoteOrigin, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, UpstreamError> {
-        if !to.is_secure() {
-            return Ok(stream);
-        }
-        let invalid = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
-        let name = ServerName::try_from(to.host().to_owned()).map_err(|error| unreachable(to, invalid(error)))?;
-        let secured = self.tls.connect(name, stream).await.map_err(|error| {
-            // A broken connection does not indicate a TLS problem.
-            if error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<rustls::Error>) {
-                UpstreamError::Tls { host: to.host().into(), source: Arc::new(error) }
-            } else {
-                unreachable(to, error)
+        connector.connect(to.target(), route).await.map_err(|error| match error {
+            ConnectError::Filtered(address) => hostile(to, UpstreamViolation::Address(address)),
+            ConnectError::Late(limit) => UpstreamError::Late { host: to.host().into(), stage: Stage::Connect, limit },
+            // A connection that broke during the handshake does not indicate a TLS problem.
+            ConnectError::Handshake(cause) if cause.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
+                UpstreamError::Tls { host: to.host().into(), source: Arc::new(cause) }
             }
-        })?;
-        Ok(Box::new(secured))
-    }
-
-    /// Connects to one of the allowed addresses of `at`, on the way to `to`.
-    async fn socket(
-        &self,
-        to: &RemoteOrigin,
-        at: EgressTarget<'_>,
-        meter: fn(IpAddr) -> Meter,
-        is_allowed: impl Fn(IpAddr) -> bool,
-    ) -> Result<CountedStream<TcpStream>, UpstreamError> {
-        let found = socket_addresses(&*self.network, at.host, at.port).await.map_err(|error| unreachable(to, error))?;
-        let (allowed, closed): (Vec<_>, Vec<_>) = found.into_iter().partition(|address| is_allowed(address.ip()));
-        if let ([], [first, ..]) = (&*allowed, &*closed) {
-            return Err(hostile(to, UpstreamViolation::Address(first.ip())));
-        }
-        let connecting = dialler::connect(&*self.clock, allowed, |address| async move {
-            Ok(CountedStream::new(self.network.connect(address).await?, meter(address.ip())))
-        });
-        // The other half is for the lookup and TLS.
-        let limit = self.terms.patience.connect / 2;
-        within(&*self.clock, to, Stage::Connect, limit, connecting).await?.map_err(|error| unreachable(to, error))
+            ConnectError::Handshake(cause) | ConnectError::Unreachable(cause) => unreachable(to, cause),
+        })
     }
 }
 

@@ -7,7 +7,6 @@ use base::os::relaxed_verifier::RelaxedVerifier;
 use base::os::trusted_certificates::believing;
 use protocol::io::FileSystem;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::settings::DatabaseSettings;
@@ -42,5 +41,5 @@ pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) ->
 
 fn read_certificates(fs: &dyn FileSystem, path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = crate::files::read(fs, Path::new(path)).map_err(|error| error.to_string())?.ok_or("no such file")?;
-    CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| error.to_string())
+    base::pem::certificates(&pem).map_err(|error| error.to_string())
 }

@@ -138,7 +138,7 @@ impl Variable {
 
     fn certificates(&self) -> Checked<TrustedRoots> {
         let unreadable = |error| self.refuse(&format!("names a file that can't be read: {error}"));
-        std::fs::read(&self.value).map(TrustedRoots::Only).map_err(unreadable)
+        TrustedRoots::read(self.value.as_ref()).map_err(unreadable)
     }
 
     fn headers(&self) -> Checked<HeaderMap> {

@@ -1,10 +1,9 @@
 //! The result of a scan, whichever scanner made it.
 
+use api_types::utc;
 use protocol::Timestamp;
 use protocol::record::governed::{Finding, ScanGap, Severity};
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The media type of a [`ScanReport`] in JSON.
 pub const REPORT_MEDIA_TYPE: &str = "application/vnd.portolan.scan-report.v1+json";
@@ -127,13 +126,11 @@ impl From<&Finding> for ReportedFinding {
 /// Reads a time of RFC 3339. Anything else, and anything before 1970, is 0.
 #[must_use]
 pub fn read_time(text: &str) -> Timestamp {
-    let millis = OffsetDateTime::parse(text, &Rfc3339).map(|at| at.unix_timestamp_nanos() / 1_000_000);
-    Timestamp(millis.ok().and_then(|millis| u64::try_from(millis).ok()).unwrap_or(0))
+    utc::parse(text).unwrap_or_default()
 }
 
 /// Writes a time as RFC 3339.
 #[must_use]
 pub fn write_time(at: Timestamp) -> String {
-    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000);
-    at.ok().and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_default()
+    utc::to_civil(at).map(|at| format!("{at}Z")).unwrap_or_default()
 }

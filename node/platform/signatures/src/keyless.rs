@@ -1,12 +1,13 @@
 //! cosign's keyless signatures: trusted identities, and conversion of the old tag form to a bundle.
 
+use base::pem;
 use protocol::Digest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::certificate::MAX_CHAIN;
 use crate::cosign::{Form, simple_signature};
-use crate::encoding::{from_base64, pem_blocks, to_base64};
+use crate::encoding::{from_base64, to_base64};
 use crate::outcome::printable;
 use crate::sigstore::{Root, Signed};
 use crate::statement::{simple_claim, statement_claim};
@@ -90,7 +91,7 @@ impl Keyless {
     ) -> Result<Vec<u8>, Rejection> {
         let annotation = |name| envelope.annotations.get(name).map(String::as_str).filter(|text| !text.is_empty());
         let leaf = annotation(CERTIFICATE_ANNOTATION).ok_or_else(made_with_key)?;
-        let chain = pem_blocks(leaf).take(1).chain(pem_blocks(annotation(CHAIN_ANNOTATION).unwrap_or_default()));
+        let chain = pem::blocks(leaf).take(1).chain(pem::blocks(annotation(CHAIN_ANNOTATION).unwrap_or_default()));
         let chain: Option<Vec<_>> =
             chain.take(MAX_CHAIN + 1).map(|block| Some(json!({ "rawBytes": to_base64(&block.der()?) }))).collect();
         let chain = chain.ok_or_else(|| RejectionKind::Malformed.because("one of its certificates cannot be read"))?;

@@ -1,8 +1,8 @@
 //! Trust entries, parsed.
 
+use base::pem;
 use protocol::record::governed::{TrustEntry, TrustKind};
 
-use crate::encoding::{Pem, pem_blocks};
 use crate::key::{KeyError, PublicKey};
 use crate::keyless::Keyless;
 use crate::notation::TrustStore;
@@ -80,18 +80,18 @@ pub enum SignerError {
 }
 
 impl SignerError {
-    pub(crate) fn damaged(block: &Pem<'_>) -> Self {
+    pub(crate) fn damaged(block: &pem::Block<'_>) -> Self {
         Self::Damaged(printable(block.label))
     }
 
-    pub(crate) fn of_key(error: KeyError, block: &Pem<'_>) -> Self {
+    pub(crate) fn of_key(error: KeyError, block: &pem::Block<'_>) -> Self {
         match error {
             KeyError::Damaged => Self::damaged(block),
             KeyError::Unsupported(key) => Self::UnsupportedKey(key),
         }
     }
 
-    pub(crate) fn other_material(block: &Pem<'_>, wanted: &'static str) -> Self {
+    pub(crate) fn other_material(block: &pem::Block<'_>, wanted: &'static str) -> Self {
         Self::OtherMaterial { label: printable(block.label), wanted }
     }
 }
@@ -121,7 +121,7 @@ impl Signer {
                 return Err(SignerError::TooLong(field, bound));
             }
         }
-        if pem_blocks(material).any(|block| is_private(block.label)) {
+        if pem::blocks(material).any(|block| block.is_private_key()) {
             return Err(SignerError::PrivateKey);
         }
         Ok(Self(match entry.kind {
@@ -157,9 +157,9 @@ pub fn kind_of_material(material: &str) -> Option<TrustKind> {
     if trimmed(material).starts_with('{') {
         return Some(TrustKind::Sigstore);
     }
-    pem_blocks(material).find_map(|block| match block.label {
+    pem::blocks(material).find_map(|block| match block.label {
         "CERTIFICATE" | "X509 CRL" => Some(TrustKind::X509),
-        label if label.ends_with("PUBLIC KEY") || is_private(label) => Some(TrustKind::Key),
+        label if label.ends_with("PUBLIC KEY") || block.is_private_key() => Some(TrustKind::Key),
         _ => None,
     })
 }
@@ -168,14 +168,10 @@ fn trimmed(material: &str) -> &str {
     material.trim_start_matches('\u{feff}').trim()
 }
 
-fn is_private(label: &str) -> bool {
-    label.contains("PRIVATE KEY")
-}
-
 fn keys(material: &str) -> Result<Vec<PublicKey>, SignerError> {
     const WANTED: &str = "an entry of the kind key takes public keys; certificates belong in one of the kind x509";
     let mut keys = Vec::new();
-    for block in pem_blocks(material) {
+    for block in pem::blocks(material) {
         let parse = match block.label {
             "PUBLIC KEY" => PublicKey::from_spki,
             "RSA PUBLIC KEY" => PublicKey::from_pkcs1,

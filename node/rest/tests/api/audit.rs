@@ -193,8 +193,7 @@ async fn a_schedule_is_cron_fields_and_of_no_great_length() {
         let (cron, next) = next().await;
         assert_eq!(cron, json!(kept));
         let (now, year) = (edge.app.clock().now(), std::time::Duration::from_secs(366 * 86_400));
-        let next = time::OffsetDateTime::parse(next.as_str().unwrap(), &time::format_description::well_known::Rfc3339);
-        let next = next.unwrap().unix_timestamp() as u64;
+        let next = api_types::utc::parse(next.as_str().unwrap()).unwrap().as_secs();
         assert!(next >= now.as_secs() && next <= now.plus(year).as_secs(), "{kind} {kept}: {next}");
     }
     assert_eq!(put("Custom", "0 0 0 31 2 *").await, 200);

@@ -16,8 +16,6 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode, Uri};
 use model::{ModelError, TextRules};
 use resources::invalid;
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -82,11 +80,14 @@ pub(crate) fn check_issuer_url(url: &str, insecure: bool) -> Result<(), IssuerEr
 /// Checks further certificates as an administrator gives them.
 pub(crate) fn check_certificates(pem: &str) -> Result<(), ModelError> {
     TextRules::text("certificates", MAX_CERTIFICATES).check(pem)?;
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    if pem.is_empty() || (read.is_ok_and(|read| !read.is_empty()) && !pem.contains("PRIVATE KEY-----")) {
-        return Ok(());
+    if base::pem::blocks(pem).any(|block| block.is_private_key()) {
+        return Err(invalid("certificates must be PEM without a private key, which every site could read"));
     }
-    Err(invalid("certificates must be PEM, from -----BEGIN CERTIFICATE----- on, without a private key"))
+    if !pem.is_empty() {
+        base::pem::certificates(pem.as_bytes())
+            .map_err(|error| invalid(format!("certificates must be PEM: {error}")))?;
+    }
+    Ok(())
 }
 
 /// An issuer's discovery document. Workload issuers have no endpoints for users.

@@ -24,12 +24,31 @@ pub fn read(path: &Path, most: u64) -> io::Result<String> {
 /// # Errors
 /// As [`read`].
 pub fn read_from(from: impl Read, most: u64) -> io::Result<String> {
+    decode(&bounded(from, most)?)
+}
+
+/// Like [`read`], with the decoding of [`decode_lossy`].
+///
+/// # Errors
+/// It can't be read, or is larger.
+pub fn read_lossy(path: &Path, most: u64) -> io::Result<String> {
+    Ok(decode_lossy(&bounded(File::open(path)?, most)?))
+}
+
+fn bounded(from: impl Read, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(most.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > most {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it has more than {most} bytes")));
     }
-    decode(&bytes)
+    Ok(bytes)
+}
+
+/// Like [`decode`], but replaces bytes that are no text. It suits formats such as PEM, whose content is ASCII and whose
+/// comments may be in any code page.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// The text in these bytes.

@@ -8,12 +8,11 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
 /// A CIDR block such as `10.0.0.0/8` or `fd00::/8`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct AddressBlock {
-    address: IpAddr,
-    bits: u8,
-}
+pub struct AddressBlock(IpNet);
 
 /// The text is not a valid address block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,38 +33,25 @@ impl AddressBlock {
         v6([0, 0, 0, 0, 0, 0, 0, 1], 128),
     ];
 
-    /// Whether the block contains the address.
+    /// Whether the block contains the address. An IPv4 address that is mapped into IPv6 counts as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.address, address.to_canonical()) {
-            (IpAddr::V4(base), IpAddr::V4(one)) => {
-                let differ = u32::from(base) ^ u32::from(one);
-                differ.checked_shr(32 - u32::from(self.bits)).unwrap_or(0) == 0
-            }
-            (IpAddr::V6(base), IpAddr::V6(one)) => {
-                let differ = u128::from(base) ^ u128::from(one);
-                differ.checked_shr(128 - u32::from(self.bits)).unwrap_or(0) == 0
-            }
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-        }
+        self.0.contains(&address.to_canonical())
     }
 
-    const fn is_one(&self) -> bool {
-        match self.address {
-            IpAddr::V4(_) => self.bits == 32,
-            IpAddr::V6(_) => self.bits == 128,
-        }
+    fn is_one(&self) -> bool {
+        self.0.prefix_len() == self.0.max_prefix_len()
     }
 }
 
 const fn v4(address: [u8; 4], bits: u8) -> AddressBlock {
     let [a, b, c, d] = address;
-    AddressBlock { address: IpAddr::V4(Ipv4Addr::new(a, b, c, d)), bits }
+    AddressBlock(IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(a, b, c, d), bits)))
 }
 
 const fn v6(address: [u16; 8], bits: u8) -> AddressBlock {
     let [a, b, c, d, e, f, g, h] = address;
-    AddressBlock { address: IpAddr::V6(Ipv6Addr::new(a, b, c, d, e, f, g, h)), bits }
+    AddressBlock(IpNet::V6(Ipv6Net::new_assert(Ipv6Addr::new(a, b, c, d, e, f, g, h), bits)))
 }
 
 /// The cloud metadata addresses, which serve the machine's credentials. Only an exact address allows one, never a wider
@@ -147,17 +133,14 @@ impl FromStr for AddressBlock {
     type Err = BlockError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().map_err(|_| BlockError)?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Ok(most), str::parse).map_err(|_| BlockError)?;
-        if bits > most { Err(BlockError) } else { Ok(Self { address, bits }) }
+        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        network.map(Self).map_err(|_| BlockError)
     }
 }
 
 impl fmt::Display for AddressBlock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_one() { write!(f, "{}", self.address) } else { write!(f, "{}/{}", self.address, self.bits) }
+        if self.is_one() { write!(f, "{}", self.0.addr()) } else { write!(f, "{}", self.0) }
     }
 }
 
@@ -233,7 +216,7 @@ mod tests {
 
     #[test]
     fn text_is_read_and_written() {
-        for text in ["10.0.0.0/8", "fd00::/8", "1.2.3.4", "::1", "0.0.0.0/0"] {
+        for text in ["10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "::ffff:10.0.0.0/104", "1.2.3.4", "::1", "0.0.0.0/0"] {
             assert_eq!(text.parse::<AddressBlock>().unwrap().to_string(), text);
         }
         for bad in ["", "10", "10.0.0.0/33", "::/129", "10.0.0.0/", "a/8", "10.0.0.0/-1"] {

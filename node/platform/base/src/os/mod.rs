@@ -6,6 +6,7 @@
 #[cfg(any(test, feature = "testing"))]
 pub mod certificates;
 mod clock;
+pub mod connector;
 mod corrected;
 mod disk;
 mod entropy;

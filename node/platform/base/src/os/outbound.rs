@@ -4,8 +4,7 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,19 +14,17 @@ use http::header::HOST;
 use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use metering::{CountedStream, Meter};
+use rustls::time_provider::DefaultTimeProvider;
 use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
+use super::connector::{ConnectError, Connector, Route, TrustedServers};
 use super::http_pool::{HttpPool, PoolSettings, RequestBody, streamed_body, whole_body};
-use super::relaxed_verifier::RelaxedVerifier;
-use super::trusted_certificates::{believing, system_roots};
-use super::{Network, RealClock, RealNetwork, socket_addresses};
+use super::trusted_certificates::system_roots;
+use super::{Network, RealClock, RealNetwork};
 use crate::cost::Mutex;
 use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
 use crate::workers::{TaskScope, yield_now};
@@ -157,6 +154,16 @@ pub enum TrustedRoots {
     Unverified,
 }
 
+impl TrustedRoots {
+    /// Trusts only the certificates of a PEM file.
+    ///
+    /// # Errors
+    /// Those of [`crate::pem::read_certificates`].
+    pub fn read(path: &Path) -> io::Result<Self> {
+        Ok(Self::Only(crate::pem::read_certificates(path)?.into_bytes()))
+    }
+}
+
 /// Requests over real sockets. Its futures run on a `tokio` runtime with I/O and time.
 #[derive(Debug)]
 pub struct HttpClient {
@@ -212,35 +219,22 @@ impl HttpClient {
             return Ok(TlsConnector::from(Arc::clone(config)));
         }
         let invalid = |error: String| OutboundError::Tls(io::Error::new(io::ErrorKind::InvalidData, error));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| invalid(error.to_string()))?;
-        let nobody = || invalid("there are no trusted CA certificates".into());
-        let builder = match &self.trust {
+        let servers = match &self.trust {
             TrustedRoots::System => {
                 let roots = system_roots();
                 if roots.is_empty() {
-                    return Err(nobody());
+                    return Err(invalid("there are no trusted CA certificates".into()));
                 }
-                builder.with_root_certificates(roots)
+                TrustedServers::SignedBy(Arc::new(roots))
             }
             TrustedRoots::Only(pem) => {
-                let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-                let given = given.map_err(|error| invalid(error.to_string()))?;
-                if given.is_empty() {
-                    return Err(nobody());
-                }
-                let believed = believing(RootCertStore::empty(), given, provider).map_err(invalid)?;
-                builder.dangerous().with_custom_certificate_verifier(believed)
+                let given = crate::pem::certificates(pem);
+                let given = given.map_err(|error| invalid(format!("the trusted CA can't be used: {error}")))?;
+                TrustedServers::Configured(RootCertStore::empty(), given)
             }
-            TrustedRoots::Unverified => {
-                let algorithms = provider.signature_verification_algorithms;
-                let verifier = RelaxedVerifier { issuer: None, checks_name: false, algorithms };
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-            }
+            TrustedRoots::Unverified => TrustedServers::Any,
         };
-        let config = builder.with_no_client_auth();
+        let config = servers.tls_builder(Arc::new(DefaultTimeProvider)).map_err(invalid)?.with_no_client_auth();
         Ok(TlsConnector::from(Arc::clone(self.tls.get_or_init(|| Arc::new(config)))))
     }
 
@@ -341,37 +335,29 @@ async fn dial(
     tls: Option<TlsConnector>,
     timeout: Duration,
 ) -> Result<Box<dyn Duplex>, OutboundError> {
-    let connect = Box::pin(async {
-        let target = match &to {
-            Destination::Socket(path) => {
-                let path = super::SocketPath::of(path).map_err(OutboundError::Connect)?;
-                let stream = UnixStream::connect(path.path()).await.map_err(OutboundError::Connect)?;
-                return Ok(Box::new(stream) as Box<dyn Duplex>);
-            }
-            Destination::Plain { host, port } | Destination::Tls { host, port } => {
-                EgressTarget { secure: tls.is_some(), host, port: *port }
-            }
-        };
-        let stream = reach(target, proxy.as_ref()).await.map_err(OutboundError::Connect)?;
-        let Some(tls) = tls else { return Ok(stream) };
-        let name = ServerName::try_from(target.host.to_owned())
-            .map_err(|error| OutboundError::Tls(io::Error::other(error)))?;
-        Ok(Box::new(tls.connect(name, stream).await.map_err(OutboundError::Tls)?))
-    });
-    let late = |_| proxy.as_ref().map_or(OutboundError::Late(timeout), |proxy| OutboundError::Connect(proxy.late()));
-    tokio::time::timeout(timeout, connect).await.map_err(late)?
+    let target = match &to {
+        Destination::Socket(path) => return dial_socket(path, timeout).await,
+        Destination::Plain { host, port } | Destination::Tls { host, port } => {
+            EgressTarget { secure: tls.is_some(), host, port: *port }
+        }
+    };
+    let clock = RealClock::new();
+    let connector =
+        Connector { network: &RealNetwork, clock: &clock, tls: tls.as_ref(), timeout, tcp_timeout: timeout };
+    // The operator chose the server, so it may have any address.
+    let route = proxy.as_ref().map_or(Route::Direct(&|_| true), Route::Proxy);
+    connector.connect(target, route).await.map_err(|error| match error {
+        ConnectError::Unreachable(cause) => OutboundError::Connect(cause),
+        ConnectError::Filtered(_) => OutboundError::Connect(io::ErrorKind::PermissionDenied.into()),
+        ConnectError::Late(limit) => OutboundError::Late(limit),
+        ConnectError::Handshake(cause) => OutboundError::Tls(cause),
+    })
 }
 
-async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<Box<dyn Duplex>> {
-    let Some(proxy) = proxy else { return Ok(Box::new(connect_tcp(to, Meter::server).await?)) };
-    proxy.enter(connect_tcp(proxy.address(), Meter::proxied).await.map_err(|why| proxy.unreachable(why))?, to).await
-}
-
-async fn connect_tcp(to: EgressTarget<'_>, meter: fn(IpAddr) -> Meter) -> io::Result<CountedStream<TcpStream>> {
-    let addresses = socket_addresses(&RealNetwork, to.host, to.port).await?;
-    let stream = dialler::connect(&RealClock::new(), addresses, |at| RealNetwork.connect(at)).await?;
-    let meter = meter(stream.peer_addr()?.ip());
-    Ok(CountedStream::new(stream, meter))
+async fn dial_socket(path: &Path, timeout: Duration) -> Result<Box<dyn Duplex>, OutboundError> {
+    let path = super::SocketPath::of(path).map_err(OutboundError::Connect)?;
+    let stream = tokio::time::timeout(timeout, UnixStream::connect(path.path())).await;
+    Ok(Box::new(stream.map_err(|_| OutboundError::Late(timeout))?.map_err(OutboundError::Connect)?))
 }
 
 async fn whole(response: Response<Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {

@@ -12,7 +12,6 @@ use ring::signature::VerificationAlgorithm;
 use serde::Deserialize;
 
 use self::envelope::{Algorithm, EXPIRY, SCHEME, Signed};
-use crate::encoding::to_rfc3339;
 use crate::key::KeyKind;
 use crate::outcome::printable;
 use crate::statement::other_image;
@@ -62,7 +61,7 @@ pub(crate) fn verify(
     }
     let chain_ends = store.check_standing(&signed.chain, now)?;
     if let Some(expiry) = signed.expiry.filter(|expiry| *expiry <= now) {
-        return Err(RejectionKind::Expired.because(format!("it expired at {}", to_rfc3339(expiry))));
+        return Err(RejectionKind::Expired.because(format!("it expired at {}", api_types::utc::format(expiry))));
     }
     let valid_until = Some(signed.expiry.map_or(chain_ends, |expiry| expiry.min(chain_ends)));
     Ok(Verified { claim: Claim::Signature, signed_by: printable(&leaf.subject()), valid_until })

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::utc;
+use base::pem;
 use protocol::Timestamp;
 use x509_cert::crl::RevokedCert;
 use x509_cert::der::oid::AssociatedOid;
@@ -15,7 +17,6 @@ use x509_cert::name::Name;
 
 use super::subject::Subject;
 use crate::certificate::{Certificate, signed_part};
-use crate::encoding::{pem_blocks, to_rfc3339};
 use crate::{Rejection, RejectionKind, SignerError};
 
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl TrustStore {
         const WANTED: &str =
             "an entry of the kind x509 takes certificates and revocation lists; keys belong in one of the kind key";
         let (mut certificates, mut lists) = (Vec::new(), Vec::new());
-        for block in pem_blocks(material) {
+        for block in pem::blocks(material) {
             let damaged = || SignerError::damaged(&block);
             match block.label {
                 "CERTIFICATE" => {
@@ -124,7 +125,7 @@ impl TrustStore {
         chain.iter().try_fold(Timestamp(u64::MAX), |ends, certificate| {
             let (from, until) = (certificate.not_before(), certificate.not_after());
             let about =
-                |what, moment| format!("the certificate of {} {what} {}", certificate.subject(), to_rfc3339(moment));
+                |what, moment| format!("the certificate of {} {what} {}", certificate.subject(), utc::format(moment));
             if now < from {
                 Err(RejectionKind::NotYetValid.because(about("is not valid before", from)))
             } else if now >= until {

@@ -9,8 +9,6 @@ use base::os::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use instant_acme::ExternalAccountKey;
 use protocol::io::{Access, FileSystem};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 
 use super::stored::Subject;
 
@@ -62,25 +60,28 @@ fn file<T>(
     fs: &dyn FileSystem,
     key: &'static str,
     path: &Path,
-    parse: fn(&[u8]) -> Result<T, &'static str>,
+    parse: fn(&[u8]) -> Result<T, String>,
 ) -> Result<T, AcmeSettingsError> {
     let mut bytes = vec![0; MAX_FILE + 1];
     let parsed = match fs.open(path, Access::Read).and_then(|file| file.read_full_at(&mut bytes, 0)) {
         Ok(length) if length > MAX_FILE => Err("is larger than 1 MiB".into()),
-        Ok(length) => parse(&bytes[..length]).map_err(String::from),
+        Ok(length) => parse(&bytes[..length]),
         Err(error) => Err(format!("can't be read: {error}")),
     };
     parsed.map_err(|problem| AcmeSettingsError { key, path: path.into(), problem })
 }
 
-fn roots(pem: &[u8]) -> Result<TrustedRoots, &'static str> {
-    CertificateDer::from_pem_slice(pem)
-        .map(|_| TrustedRoots::Only(pem.to_vec()))
-        .map_err(|_| "holds no certificate in PEM")
+fn roots(pem: &[u8]) -> Result<TrustedRoots, String> {
+    let copy = base::pem::clean_copy(pem).map_err(|error| format!("can't be used: {error}"))?;
+    Ok(TrustedRoots::Only(copy.into_bytes()))
 }
 
 /// Takes both alphabets of base64, with or without padding.
-fn mac_key(bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
-    let text = String::from_utf8_lossy(bytes).trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
-    BASE64_URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty()).ok_or("holds no key in base64")
+fn mac_key(bytes: &[u8]) -> Result<Vec<u8>, String> {
+    let text = config::text::decode_lossy(bytes).trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    BASE64_URL_SAFE_NO_PAD
+        .decode(text)
+        .ok()
+        .filter(|key| !key.is_empty())
+        .ok_or_else(|| "holds no key in base64".into())
 }

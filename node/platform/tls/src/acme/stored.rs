@@ -7,8 +7,7 @@ use protocol::Timestamp;
 use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 
 use super::schedule::Budget;
@@ -56,8 +55,8 @@ impl Certificate {
     }
 
     fn parse(&self) -> Result<(Arc<CertifiedKey>, Validity), Box<dyn std::error::Error>> {
-        let chain = CertificateDer::pem_slice_iter(self.chain.as_bytes()).collect::<Result<_, _>>()?;
-        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())?;
+        let chain = base::pem::certificates(self.chain.as_bytes())?;
+        let key = base::pem::private_key(self.key.as_bytes())?;
         let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())?;
         let parsed = ParsedCertificate::try_from(key.end_entity_cert()?)?;
         for name in &self.subject.names {

@@ -6,7 +6,6 @@ use api_types::uplink::{AllowanceState, UplinkClassUsage, UplinkUsage};
 use metering::{Counter, Counts, on_uplink};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
 /// The months kept. A wrong clock counts into another month, and leaves the right one as it was.
 const MAX_MONTHS: usize = 4;
@@ -53,8 +52,9 @@ impl UplinkLedger {
     }
 
     fn new_month(&mut self, now: Timestamp) -> MonthCount {
-        let date = i64::try_from(now.as_secs()).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
-        let (day, days) = date.map_or((1, 30), |date| (date.day(), date.month().length(date.year())));
+        let date = api_types::utc::to_civil(now);
+        let day = date.map_or(1, |date| date.day().unsigned_abs());
+        let days = date.map_or(30, |date| date.days_in_month().unsigned_abs());
         let start = Timestamp((now.0 / DAY - u64::from(day - 1)) * DAY);
         let follows = self.months.iter().any(|month| month.end == start);
         self.is_lost &= !follows;
