@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api_types::images::IncompleteImage;
 use base::backoff::Backoff;
-use base::retry_queue::{Retry, RetryQueue, start_next};
+use base::retry_queue::{Backlog, Retry, RetryQueue, start_next, work_off};
 use cache::CacheError;
 use content::{ArtifactError, FetchObstacle, ImageFetch, ImageParts, Purpose};
 use futures::future::BoxFuture;
@@ -28,9 +28,6 @@ local_table!(INCOMPLETE: Completion = "incomplete-image ", JSON, Discard);
 /// Most entries of one project, and of all.
 const MAX_EACH: usize = 512;
 const MAX_ENTRIES: usize = 4096;
-
-/// Images that are fetched at once. Each project has one at a time.
-const AT_ONCE: usize = 4;
 
 /// The time after a client's last request before the site checks for parts that it skipped.
 const QUIET: Duration = Duration::from_millis(500);
@@ -74,7 +71,7 @@ impl Completion {
 type Key = (ScopeId, RepositoryName, Digest);
 
 #[derive(Debug)]
-struct Entry {
+pub(super) struct Entry {
     image: Completion,
     is_stored: bool,
 }
@@ -90,6 +87,23 @@ enum Attempt {
     /// A client or a policy is still downloading parts of it.
     Busy,
     Failed(String),
+}
+
+impl Backlog for CompletionQueue {
+    type Key = Key;
+    type Value = Entry;
+    type Work = Completion;
+
+    fn items(&mut self) -> &mut RetryQueue<Key, Entry> {
+        &mut self.0
+    }
+
+    /// Takes the due image that has failed least, among the projects that have none running.
+    fn take(&mut self, now: Duration) -> Option<Completion> {
+        let busy: Vec<_> =
+            self.0.values().filter(|entry| entry.is_running).map(|entry| entry.value.image.scope).collect();
+        Some(start_next(&mut self.0, now, |key| !busy.contains(&key.0))?.1.image.clone())
+    }
 }
 
 impl CompletionQueue {
@@ -108,13 +122,6 @@ impl CompletionQueue {
             self.0.insert(image.key(), Retry::new(Entry { image, is_stored }, due));
         }
         has_room
-    }
-
-    /// Takes the due image that has failed least, among the projects that have none running.
-    fn take(&mut self, now: Duration) -> Option<Completion> {
-        let busy: Vec<_> =
-            self.0.values().filter(|entry| entry.is_running).map(|entry| entry.value.image.scope).collect();
-        Some(start_next(&mut self.0, now, |key| busy.len() < AT_ONCE && !busy.contains(&key.0))?.1.image.clone())
     }
 
     /// Records the result of an attempt. Returns whether a stored entry has ended.
@@ -196,19 +203,10 @@ impl Registry {
         Ok(())
     }
 
-    /// Starts the attempts that are due, and returns whether the queue has entries.
-    pub(super) fn start_due_completions(&self, fetcher: &ImageFetcher) -> bool {
-        let mut queue = self.outage.queue.lock();
-        while let Some(image) = queue.take(self.clock.monotonic()) {
-            let (this, fetcher) = (self.clone(), Arc::clone(fetcher));
-            self.scope.spawn("completion of a pulled image", async move {
-                tokio::select! {
-                    () = Box::pin(this.run_completion(image, fetcher)) => {}
-                    () = this.scope.stopping() => {}
-                }
-            });
-        }
-        !queue.0.is_empty()
+    /// Works off the queue, for as long as the node runs.
+    pub(super) async fn complete_queued_images(&self, fetcher: &ImageFetcher) {
+        let attempt = |image| Box::pin(self.run_completion(image, Arc::clone(fetcher)));
+        work_off(&self.outage.queue, &self.outage.wake, &*self.clock, attempt).await;
     }
 
     async fn run_completion(&self, image: Completion, fetcher: ImageFetcher) {

@@ -33,9 +33,6 @@ use crate::Registry;
 /// The interval between reviews of stale tags and of the caches' earlier versions. A cached result is at most this old.
 const REVIEW: Duration = Duration::from_secs(30);
 
-/// The interval between checks of the completion queue while it has entries.
-const TICK: Duration = Duration::from_millis(250);
-
 /// Tags, and images, that a status names.
 const MAX_SHOWN: usize = 10;
 
@@ -75,18 +72,16 @@ impl Registry {
             self.clock.sleep(REVIEW).await;
         }
         report("old platforms of pulls can't be removed", self.forget_old_platforms().await);
-        let mut next_review = self.clock.monotonic() + REVIEW;
-        loop {
-            let has_entries = self.start_due_completions(&fetcher);
-            if self.clock.monotonic() >= next_review {
+        let reviews = async {
+            loop {
+                self.clock.sleep(REVIEW).await;
                 self.expire_watches();
                 self.review_fallbacks(None).await;
-                next_review = self.clock.monotonic() + REVIEW;
             }
-            let wait = if has_entries { TICK } else { next_review.saturating_sub(self.clock.monotonic()) };
-            if self.clock.within(wait, self.outage.wake.notified()).await.is_some() {
-                self.clock.sleep(TICK).await;
-            }
+        };
+        tokio::select! {
+            () = self.complete_queued_images(&fetcher) => {}
+            () = reviews => {}
         }
     }
 

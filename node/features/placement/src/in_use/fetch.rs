@@ -1,22 +1,19 @@
 //! Fetches the missing parts of images in use, and the signatures that their gates need. State: [`FetchQueue`], which the
 //! reviews fill.
 
+use std::time::Duration;
+
 use api_types::replication_status::ReplicationState;
 use base::backoff::Backoff;
-use base::retry_queue::{RetryQueue, start_next};
+use base::retry_queue::{Backlog, RetryQueue, start_next, work_off};
 use cache::ProxiedRepository;
 use content::ImageFetch;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use protocol::{Digest, Reference};
 use registry::LocalVersion;
 
 use super::names::Version;
 use super::review::{Target, summary};
 use crate::Placement;
-
-/// Images that are fetched at once.
-const AT_ONCE: usize = 4;
 
 const BACKOFF: Backoff = Backoff::seconds(1, 120);
 
@@ -38,26 +35,24 @@ impl FetchQueue {
     }
 }
 
+impl Backlog for FetchQueue {
+    type Key = Target;
+    type Value = ();
+    type Work = Target;
+
+    fn items(&mut self) -> &mut RetryQueue<Target> {
+        &mut self.0
+    }
+
+    fn take(&mut self, now: Duration) -> Option<Target> {
+        start_next(&mut self.0, now, |_| true).map(|(target, ())| target.clone())
+    }
+}
+
 impl Placement {
     /// Works off the queue, for as long as the node runs.
     pub(super) async fn fetch_images_in_use(&self) {
-        // A panic has dropped the attempts of the previous run.
-        self.in_use.fetches.lock().0.values_mut().for_each(|attempts| attempts.is_running = false);
-        let next = || Some(start_next(&mut self.in_use.fetches.lock().0, self.clock.monotonic(), |_| true)?.0.clone());
-        let mut running = FuturesUnordered::new();
-        loop {
-            while running.len() < AT_ONCE
-                && let Some(target) = next()
-            {
-                running.push(self.attempt_fetch(target));
-            }
-            let is_waiting = !self.in_use.fetches.lock().0.is_empty();
-            tokio::select! {
-                Some(()) = running.next() => {}
-                () = self.in_use.fetch.notified() => {}
-                () = self.clock.sleep(BACKOFF.first), if is_waiting => {}
-            }
-        }
+        work_off(&self.in_use.fetches, &self.in_use.fetch, &*self.clock, |target| self.attempt_fetch(target)).await;
     }
 
     async fn attempt_fetch(&self, target: Target) {
