@@ -111,6 +111,7 @@ fn some_dependencies_are_for_certain_crates_only() {
         crates.iter().filter(|(_, names)| names.iter().any(|name| name == library)).map(|(name, _)| &**name).collect()
     };
     assert_eq!(users("redb"), ["storage"]);
+    assert!(["time", "chrono"].iter().all(|library| users(library).is_empty()), "the library for dates is jiff");
     assert_eq!(users("axum"), ["rest", "server"]);
     assert_eq!(users("clap"), ["cli", "simulations"]);
     assert!(!users("content").iter().any(|name| ["server", "rest"].contains(name)), "handlers could bypass the gates");
@@ -182,6 +183,61 @@ fn randomness_has_one_source() {
         let is_the_source = file.ends_with("os/entropy.rs");
         for word in ["getrandom", "rand::", "fastrand", "thread_rng", "OsRng", "RandomState"] {
             assert!(is_the_source || !text.contains(word), "{} draws its own randomness: {word}", file.display());
+        }
+    }
+}
+
+/// The files of the node's crates, each with its code up to its tests.
+fn product_code() -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    sources(&root().join("node"), &mut files);
+    let is_for_tests = |path: &str| ["tests", "/hostile", "/examples/", "build.rs"].iter().any(|it| path.contains(it));
+    let mut found = Vec::new();
+    for file in files {
+        let path = file.strip_prefix(root()).expect("a path in the workspace").display().to_string();
+        let text = fs::read_to_string(&file).expect("a source");
+        let code = text.lines().take_while(|line| !line.ends_with("mod tests {")).collect();
+        if !is_for_tests(&path) {
+            found.push((path, code));
+        }
+    }
+    found
+}
+
+#[test]
+fn pem_has_one_parser() {
+    for (path, code) in product_code() {
+        for word in ["PemObject", "from_pem", "split(\"-----", "split_once(\"-----", "contains(\"-----"] {
+            assert!(
+                path == "node/platform/base/src/pem.rs" || !code.contains(word),
+                "{path}: use base::pem, not {word}"
+            );
+        }
+    }
+}
+
+/// The sources that read whole files which no person provides: the kernel or the program itself has written them.
+const READ_OWN_FILES: [&str; 12] = [
+    "node/cli/src/doctor/facts.rs",
+    "node/cli/src/mirror/backups.rs",
+    "node/cli/src/mirror/ca.rs",
+    "node/cli/src/mirror/fallback.rs",
+    "node/cli/src/mirror/follow.rs",
+    "node/cli/src/service.rs",
+    "node/platform/base/src/config/reference.rs",
+    "node/platform/base/src/os/machine.rs",
+    "node/platform/base/src/os/memory.rs",
+    "node/platform/metering/src/lan.rs",
+    "node/platform/scanners/src/",
+    "node/src/app/data_directory.rs",
+];
+
+#[test]
+fn files_that_people_provide_have_one_reader() {
+    for (path, code) in product_code() {
+        let reads_own_files = READ_OWN_FILES.iter().any(|start| path.starts_with(start));
+        for word in ["fs::read(", "fs::read_to_string", "serde_json::from_reader"] {
+            assert!(reads_own_files || !code.contains(word), "{path}: use base::config::text or base::pem, not {word}");
         }
     }
 }

@@ -11,6 +11,9 @@ use site::membership::founders::Founders;
 use super::sites::Retry;
 use super::*;
 
+const HAS_DATA: &str =
+    "this node has data of its own. To bring it into that mesh, set mesh.join_with_data; to stay, unset mesh.join";
+
 /// The outcome of the entry.
 #[derive(Default)]
 pub(super) struct Entry {
@@ -91,19 +94,21 @@ async fn join(
     if tokens.split(',').any(|token| token.parse::<InvitationToken>().is_ok_and(|token| Some(token.root) == root)) {
         return Ok(None);
     }
+    let with_data = config.mesh.join_with_data;
     let cause = match own_token(tokens, group) {
         Err(error) => error.to_string(),
-        Ok(_) if !config.mesh.join_with_data => {
-            "this node has data of its own. To bring it into that mesh, set mesh.join_with_data; to stay, unset mesh.join"
-                .into()
-        }
-        Ok(token) => match sites::take_up_with_data(config, env, &token.to_string(), Retry::Never, tell).await {
-            Ok(site) => {
-                tracing::info!(site, "the invitation was accepted; see `portolan mesh migration`");
-                return Ok(None);
+        // The nodes of a site share their metadata, so one of them can't take it into another mesh.
+        Ok(_) if config.cluster.database.is_some() => HAS_DATA.into(),
+        Ok(token) => {
+            match sites::take_up_with_data(config, env, &token.to_string(), with_data, Retry::Never, tell).await {
+                Ok(site) => {
+                    tracing::info!(site, "the invitation was accepted; see `portolan mesh migration`");
+                    return Ok(None);
+                }
+                Err(ServeError::Mesh(MeshStart::Used(_))) => HAS_DATA.into(),
+                Err(error) => format!("{error}. The next start tries again"),
             }
-            Err(error) => format!("{error}. The next start tries again"),
-        },
+        }
     };
     Ok(Some(format!("mesh.join was not followed: {cause}")))
 }

@@ -246,7 +246,8 @@ impl Node {
         // request.
         let left = self.requests.stop(config.http.drain.0 + WORKERS_END).await + self.workers.stop(WORKERS_END).await;
         // A push may have arrived since `portolan join` looked.
-        let marked = pre_join::mark_unused(config, &self.storage.env, || left == 0 && setup::is_unused(self));
+        let is_unused = || left == 0 && sites::is_unused(self.handles.store.meta(), &self.handles.model);
+        let marked = pre_join::mark_unused(config, &self.storage.env, is_unused);
         base::workers::report("this node's unused data will be migrated", marked);
         self.save().await;
         self.storage.publish_snapshot().await;

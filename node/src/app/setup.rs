@@ -19,15 +19,16 @@ use storage::meta::MeshMembership;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::UnixListener;
 
-use super::sites::{Retry, decide_join, is_with_others};
+use super::sites::{Retry, check_may_join, decide_join};
 use super::*;
 
 const HTTPS_PORT: u16 = 443;
 const MAX_REQUEST: u64 = 128 * 1024;
+const MAX_SETUP: u64 = 1 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The keys of the file [`SETUP`], with their values in TOML.
-type Keys = BTreeMap<String, String>;
+/// The keys of the file [`SETUP`], by their dotted names.
+type Keys = BTreeMap<String, toml::Value>;
 
 /// Binds the socket. Its folder admits only the node's user, and the caller holds the directory's lock.
 pub(super) fn listen(data: &Path) -> Option<UnixListener> {
@@ -77,7 +78,7 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     let mut keys = stored_keys(config)?;
     let present_port = mesh_port(config).filter(|_| !request.mesh_hosts.is_empty());
     let mut mesh = mesh_keys(&request.mesh_hosts, request.mesh_port.or(present_port));
-    mesh.extend(request.upgrade_keys.iter().map(|pem| ("upgrade.keys".into(), quoted(pem))));
+    mesh.extend(request.upgrade_keys.iter().map(|pem| ("upgrade.keys".into(), pem.as_str().into())));
     keys.extend(mesh.clone());
     mesh.extend(keys.get_key_value("upgrade.keys").map(|(key, value)| (key.clone(), value.clone())));
     let Some(token) = &request.token else {
@@ -93,18 +94,11 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
         keys.extend(https_keys(config, &https_hosts(&membership), request.https_port));
         return store_keys(node, &keys, progress);
     }
-    if is_with_others(store.meta()).map_err(|error| error.to_string())? {
-        return Err("this node is in a mesh with other sites: run `portolan mesh leave` first".into());
-    } else if pre_join::is_there(&*env.fs, &config.storage.data).map_err(|error| error.to_string())? {
-        return Err(MeshStart::Migrating.to_string());
-    } else if !request.with_data && !is_unused(node) {
-        return Err(
-            "this node has images, projects, accounts or settings: add --with-data to migrate its content".into()
-        );
-    }
+    check_may_join(config, env, store.meta(), &node.handles.model, request.with_data)
+        .map_err(|error| error.to_string())?;
     // The next start must not fail once the token is spent.
-    let listen = request.https_port.map(|port| ("http.listen".into(), quoted(&format!("127.0.0.1:{port}"))));
-    let usual = [("mesh.listen".into(), quoted(USUAL_MESH_LISTEN))];
+    let listen = request.https_port.map(|port| ("http.listen".into(), format!("127.0.0.1:{port}").into()));
+    let usual = [("mesh.listen".into(), USUAL_MESH_LISTEN.into())];
     check(node, &usual.into_iter().chain(mesh.clone()).chain(listen).collect())?;
     let joined = decide_join(config, env, secret, &token, Retry::ForApproval, progress).await;
     let membership = joined.map_err(|error| error.to_string())?;
@@ -115,27 +109,12 @@ async fn apply(node: &Node, request: &SetupRequest, progress: &mut dyn FnMut(&st
     Ok(true)
 }
 
-/// Whether a node has only what its first start has created.
-pub(super) fn is_unused(node: &Node) -> bool {
-    let has_defaults = node.handles.model.read(|snapshot| {
-        snapshot.projects().all(|project| project.name.as_str() == "library")
-            && snapshot.users().count() <= 1
-            && snapshot.robots().count() + snapshot.groups().count() == 0
-            && !snapshot.has_settings()
-    });
-    has_defaults && node.handles.store.meta().counts().is_ok_and(|it| it.repositories + it.manifests + it.blobs == 0)
-}
-
 /// The single hosts among those that a site's grant allows in its certificate.
 fn https_hosts(membership: &MeshMembership) -> Vec<String> {
     let trust = MeshTrust::from_records(membership.root, &membership.chain);
     let names = trust.grant(&membership.grant).map(|grant| site::ca::names_of(&grant.site, &grant.labels));
     let always = site::ca::names_of("", []);
     names.into_iter().flatten().filter(|name| !always.contains(name) && !name.contains('/')).collect()
-}
-
-fn quoted(text: &str) -> String {
-    format!("{text:?}")
 }
 
 fn port_of(listen: &str) -> Option<u16> {
@@ -160,14 +139,14 @@ fn listen_address(hosts: &[String], port: u16) -> SocketAddr {
 fn mesh_keys(hosts: &[String], port: Option<u16>) -> Keys {
     let Some(port) = port else { return Keys::new() };
     if hosts.is_empty() {
-        return [("mesh.listen".into(), quoted(&format!("0.0.0.0:{port}")))].into();
+        return [("mesh.listen".into(), format!("0.0.0.0:{port}").into())].into();
     }
     let with_port = |host: &String| match host.parse() {
         Ok(HostPattern::Address(ip, _)) => SocketAddr::new(ip, port).to_string(),
         Ok(HostPattern::Name(_)) | Err(_) => format!("{host}:{port}"),
     };
     let (listen, advertise) = (listen_address(hosts, port), Vec::from_iter(hosts.iter().map(with_port)).join(","));
-    [("mesh.listen".into(), quoted(&listen.to_string())), ("mesh.advertise".into(), quoted(&advertise))].into()
+    [("mesh.listen".into(), listen.to_string().into()), ("mesh.advertise".into(), advertise.into())].into()
 }
 
 /// Without a port, a plain listener moves to 443 if the node can have that.
@@ -176,17 +155,25 @@ fn https_keys(config: &Config, hosts: &[String], port: Option<u16>) -> Keys {
     let port = port.or_else(|| usual().then_some(HTTPS_PORT)).or_else(|| port_of(&config.http.listen));
     let Some(port) = port.filter(|_| !hosts.is_empty()) else { return Keys::new() };
     let listen = listen_address(hosts, port).to_string();
-    [("http.listen".into(), quoted(&listen)), ("http.names".into(), quoted(&hosts.join(",")))].into()
+    [("http.listen".into(), listen.into()), ("http.names".into(), hosts.join(",").into())].into()
 }
 
 fn stored_keys(config: &Config) -> Result<Keys, String> {
     let path = config.storage.data.join(SETUP);
-    let text = match std::fs::read_to_string(&path) {
+    let text = match config::text::read(&path, MAX_SETUP) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(format!("{}: {error}", path.display())),
         text => text.unwrap_or_default(),
     };
-    let lines = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
-    Ok(lines.map(|(key, value)| (key.trim().into(), value.trim().into())).collect())
+    from_text(&text).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn from_text(text: &str) -> Result<Keys, toml::de::Error> {
+    let sections: BTreeMap<String, toml::Table> = toml::from_str(text)?;
+    let mut keys = Keys::new();
+    for (section, table) in sections {
+        keys.extend(table.into_iter().map(|(key, value)| (format!("{section}.{key}"), value)));
+    }
+    Ok(keys)
 }
 
 fn to_text(keys: &Keys) -> String {
@@ -224,7 +211,7 @@ fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Resul
         ("mesh.advertise", next.mesh.advertise.as_ref()),
         ("upgrade.keys", next.upgrade.keys.as_ref()),
     ] {
-        if let Some(value) = keys.get(key).filter(|value| in_force.map(|it| quoted(it)).as_ref() != Some(value)) {
+        if let Some(value) = keys.get(key).filter(|value| value.as_str() != in_force.map(String::as_str)) {
             progress(&format!("warning: {key} = {value} does not apply: the node's configuration overrides it"));
         }
     }
@@ -244,6 +231,13 @@ fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_keys_are_read_back_whatever_they_hold() {
+        let mut keys = mesh_keys(&["hq.test".into()], Some(7420));
+        keys.insert("upgrade.keys".into(), "# \"a\" \u{200b}\nkey = AA==\r\n".into());
+        assert_eq!(from_text(&to_text(&keys)).unwrap(), keys);
+    }
 
     #[test]
     fn listeners_follow_the_hosts() {

@@ -64,20 +64,20 @@ pub enum MeshStart {
     /// The secret of the peer group.
     #[error("mesh.secret_file {0} can't be used: {1}")]
     Secret(String, String),
-    /// The data directory already holds data.
+    /// The node has data, and nobody asked to migrate it.
     #[error(
-        "{0} already holds a node's data: bring the data along (--with-data), or join with an empty directory \
-         (--data DIR)"
+        "{0} already holds images, projects, accounts or settings: add --with-data to migrate its content, or join \
+         with an empty directory (--data DIR)"
     )]
     Used(String),
     /// The node is in a mesh with other sites.
     #[error(
-        "this node is in a mesh with other sites: start it, run `portolan mesh leave`, stop it, then join. That \
-         is needed also if the site was removed"
+        "this node is in a mesh with other sites: run `portolan mesh leave` while it runs, then join. That is needed \
+         also if the site was removed"
     )]
     WithOthers,
     /// The node has not left the mesh that removed it.
-    #[error("this site was removed. Start it, run `portolan mesh leave`, stop it, then join")]
+    #[error("this site was removed. Start it if it is stopped, run `portolan mesh leave`, then join")]
     Removed,
     /// The node joined before, and has not finished importing its data into that mesh.
     #[error(
@@ -132,8 +132,8 @@ pub fn join_mesh(
 ) -> Result<String, ServeError> {
     let runtime = runtime()?;
     let joined = runtime.block_on(async {
-        if with_data && knows_something(config, env)? {
-            take_up_with_data(config, env, token, Retry::ForApproval, tell).await
+        if knows_something(config, env)? {
+            take_up_with_data(config, env, token, with_data, Retry::ForApproval, tell).await
         } else {
             take_up(config, env, token, tell).await
         }
@@ -186,25 +186,24 @@ pub(super) async fn take_up_with_data(
     config: &Config,
     env: &Environment,
     token: &str,
+    with_data: bool,
     retry: Retry,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     let data = &config.storage.data;
-    if pre_join::is_there(&*env.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
-        return Err(MeshStart::Migrating.into());
-    }
     // Held until the join commits, so that no node starts meanwhile.
     let scope = TaskScope::new();
     let mut opened = OpenedStorage::open(config, env, &scope)?;
     let joined = async {
-        if is_with_others(opened.store.meta())? {
-            let was_removed = site::was_removed(opened.store.meta());
-            return Err(if was_removed { MeshStart::Removed } else { MeshStart::WithOthers }.into());
-        }
+        let model = Model::open(Arc::clone(&opened.store), scope.clone())?;
+        check_may_join(config, env, opened.store.meta(), &model, with_data)?;
         // Earlier events are logged under the node's old identity.
         opened.audit.drain(opened.store.meta()).await?;
-        Ok(decide_join(config, env, &opened.secret, &token, retry, tell).await?.site().unwrap_or_default())
+        let membership = decide_join(config, env, &opened.secret, &token, retry, tell).await?;
+        let marked = pre_join::mark_unused(config, env, || !with_data);
+        base::workers::report("this node's unused data will be migrated", marked);
+        Ok(membership.site().unwrap_or_default())
     };
     let joined: Result<String, ServeError> = joined.await;
     scope.stop(WORKERS_END).await;
@@ -239,8 +238,42 @@ pub(super) async fn decide_join(
     Ok(membership)
 }
 
+/// The one check before a node with metadata joins, whether by `join`, by `mesh join` or by `mesh.join`.
+pub(super) fn check_may_join(
+    config: &Config,
+    env: &Environment,
+    meta: &MetaStore,
+    model: &Model,
+    with_data: bool,
+) -> Result<(), ServeError> {
+    let data = &config.storage.data;
+    let refusal = if is_with_others(meta)? && site::was_removed(meta) {
+        MeshStart::Removed
+    } else if is_with_others(meta)? {
+        MeshStart::WithOthers
+    } else if pre_join::is_there(&*env.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
+        MeshStart::Migrating
+    } else if !with_data && !is_unused(meta, model) {
+        MeshStart::Used(data.display().to_string())
+    } else {
+        return Ok(());
+    };
+    Err(refusal.into())
+}
+
+/// Whether a node has only what its first start has created.
+pub(super) fn is_unused(meta: &MetaStore, model: &Model) -> bool {
+    let has_defaults = model.read(|snapshot| {
+        snapshot.projects().all(|project| project.name.as_str() == "library")
+            && snapshot.users().count() <= 1
+            && snapshot.robots().count() + snapshot.groups().count() == 0
+            && !snapshot.has_settings()
+    });
+    has_defaults && meta.counts().is_ok_and(|it| it.repositories + it.manifests + it.blobs == 0)
+}
+
 /// Whether the node belongs to a mesh in which others have grants, too.
-pub(super) fn is_with_others(meta: &MetaStore) -> Result<bool, ServeError> {
+fn is_with_others(meta: &MetaStore) -> Result<bool, ServeError> {
     let me = meta.author();
     let trust = meta.trust();
     let is_in = |node: &NodeKey| trust.sound_grants(node).next().is_some();
@@ -326,7 +359,7 @@ fn machine_name(config: &Config, env: &Environment) -> Result<Option<String>, St
     let read = env.fs.open(path, Access::Read).and_then(|file| file.read_full_at(&mut bytes, 0));
     bytes.truncate(read.map_err(|error| unusable(error.to_string()))?);
     // A device tree ends its serial number with a zero.
-    let name = String::from_utf8_lossy(&bytes).trim_end_matches('\0').trim().to_owned();
+    let name = config::text::decode_lossy(&bytes).trim_end_matches('\0').trim().to_owned();
     if !join::is_machine_name(&name) {
         return Err(unusable(format!("it must hold 1 to {} printable ASCII characters", join::MAX_MACHINE_NAME)));
     }

@@ -31,6 +31,25 @@ fn pulls(web: &Web, reference: &str) -> bool {
 }
 
 #[test]
+fn a_node_that_was_only_started_joins_without_a_migration() {
+    let hub = TestNode::with(setup(None));
+    let mut typed = TestNode::with(setup(None));
+    typed.stop();
+    typed.cli(&["mesh", "join", &invite(&hub, "typed", &[])]).expect_success();
+    typed.restart();
+
+    let mut configured = TestNode::with(setup(None));
+    configured.stop();
+    configured.setup_mut().environment.push(("PORTOLAN__MESH__JOIN".into(), invite(&hub, "configured", &[])));
+    configured.restart();
+
+    for (node, site) in [(&typed, "typed"), (&configured, "configured")] {
+        assert_eq!(said(node, &["mesh", "status"])["site"], site);
+        assert!(!node.data().join("earlier/meta.redb").exists(), "{site} has nothing to migrate");
+    }
+}
+
+#[test]
 fn an_authority_brings_along_all_it_has() {
     let first = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(None));
@@ -48,7 +67,7 @@ fn an_authority_brings_along_all_it_has() {
     let (robot, secret) = robot(&here, "till");
     let later = push::image(&there, "library/app", "1", "as the mesh has it").digest;
     let release = push::image(&there, "library/release", "1", "the release of the mesh").digest;
-    said(&first, &["project", "immutable", "library", "create", "releases", "--repository", "release"]);
+    said(&first, &["immutable", "create", "releases", "--project", "library", "--repository", "release"]);
     let rival = push::image(&here, "library/release", "1", "a later push at the shop").digest;
 
     let token = invite(&first, "shop", &["--authority"]);
