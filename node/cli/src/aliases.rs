@@ -1,13 +1,11 @@
-//! Hidden spellings: those of earlier versions, and those that users know from other tools (`ls`, `rm -f`, `repo`).
-//!
-//! Other names become aliases in the command tree. A command that has moved is rewritten before it is parsed.
+//! Habits from other tools (`ls`, `rm -f`, `repo`) as hidden aliases, and a tip for a project in the wrong place.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use crate::vocabulary::{FORMER_COMMANDS, FORMER_FLAGS, FORMER_PROJECT_COMMANDS, HABITS};
+use crate::vocabulary::HABITS;
 
 /// The flag that deletes without confirmation.
 const FORCE: &str = "force";
@@ -18,15 +16,10 @@ fn habits(name: &str) -> &'static [&'static str] {
 
 /// Adds the aliases to all subcommands.
 pub(super) fn known(command: Command) -> Command {
-    let former: Vec<_> = FORMER_FLAGS.iter().filter(|(of, ..)| *of == command.get_name()).collect();
-    let with_former = |flag: Arg| match former.iter().find(|(.., first)| flag.get_long() == Some(*first)) {
-        Some((_, former, _)) => flag.alias(*former),
-        None => flag,
-    };
     command.mut_subcommands(|one| {
         let others = habits(one.get_name());
         let one = if one.get_name() == "delete" { one.arg(force()) } else { one };
-        known(one.aliases(others.iter().copied()).mut_args(with_former))
+        known(one.aliases(others.iter().copied()))
     })
 }
 
@@ -40,32 +33,11 @@ pub(super) fn is_forced(said: &ArgMatches) -> bool {
     here || said.subcommand().is_some_and(|(_, said)| is_forced(said))
 }
 
-/// Rewrites a command line with a former command to the first choice. Any other line stays as it is.
-pub(super) fn respell(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
-    let mut line = Line { root, arguments };
-    let help = line.next_word(root, 1).filter(|at| line.arguments[*at] == "help");
-    let start = help.map_or(1, |at| at + 1);
-    for (former, first) in FORMER_PROJECT_COMMANDS {
-        if let Some((command, end)) = line.replace(start, former, first) {
-            if help.is_none() {
-                line.move_project(command, end);
-            }
-            return line.arguments;
-        }
-    }
-    for (former, first) in FORMER_COMMANDS {
-        if line.replace(start, former, first).is_some() {
-            break;
-        }
-    }
-    line.arguments
-}
-
 /// Adds a tip to the error for a stray word, if the command takes `--project`.
 pub(super) fn with_project_tip(mut error: clap::Error, root: &Command, arguments: Vec<OsString>) -> clap::Error {
     let (line, mut command, mut from) = (Line { root, arguments }, root, 1);
     while let Some(at) = line.next_word(command, from)
-        && let Some(below) = verb(command, &line.arguments[at])
+        && let Some(below) = command.find_subcommand(&line.arguments[at])
     {
         (command, from) = (below, at + 1);
     }
@@ -79,27 +51,19 @@ pub(super) fn with_project_tip(mut error: clap::Error, root: &Command, arguments
     error
 }
 
-/// A subcommand by its name, an alias, or its flag.
-fn verb<'a>(command: &'a Command, word: &OsStr) -> Option<&'a Command> {
-    command.find_subcommand(word).or_else(|| {
-        let flag = word.to_str()?.strip_prefix("--")?;
-        command.get_subcommands().find(|verb| verb.get_long_flag() == Some(flag))
-    })
-}
-
 /// A command line with the program's name first.
 struct Line<'a> {
     root: &'a Command,
     arguments: Vec<OsString>,
 }
 
-impl<'a> Line<'a> {
+impl Line<'_> {
     /// The position of the next argument of `command` that is neither an option nor an option's value.
     fn next_word(&self, command: &Command, from: usize) -> Option<usize> {
         let mut is_value = false;
         for (at, argument) in self.arguments.iter().enumerate().skip(from) {
             let text = argument.to_string_lossy();
-            let is_option = text.starts_with('-') && verb(command, argument).is_none();
+            let is_option = text.starts_with('-');
             if !is_option && !is_value {
                 return Some(at);
             }
@@ -120,60 +84,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Replaces the words of `former`, if the line starts with them. Returns the command and the position after it.
-    fn replace(&mut self, start: usize, former: &str, first: &str) -> Option<(&'a Command, usize)> {
-        let (mut places, mut end) = (Vec::new(), start);
-        for name in former.split(' ') {
-            let at = self.next_word(self.root, end)?;
-            self.arguments[at].to_str().filter(|word| *word == name || habits(name).contains(word))?;
-            places.push(at);
-            end = at + 1;
-        }
-        let command = first.split(' ').try_fold(self.root, |parent, name| parent.find_subcommand(name))?;
-        // A name that is still in use has its former meaning only before one of its former verbs.
-        if self.root.find_subcommand(former).is_some() {
-            verb(command, &self.arguments[self.next_word(command, end)?])?;
-        }
-        for at in places.into_iter().rev() {
-            self.arguments.remove(at);
-            end -= 1;
-        }
-        self.arguments.splice(end..end, first.split(' ').map(OsString::from));
-        Some((command, end + first.split(' ').count()))
-    }
-
     fn has_project(&self) -> bool {
         self.arguments.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some("--project"))
-    }
-
-    /// Turns the word that names the project into `--project`.
-    fn move_project(&mut self, command: &Command, end: usize) {
-        if self.has_project() {
-            return;
-        }
-        let Some(first) = self.next_word(command, end) else { return };
-        if !command.has_subcommands() {
-            return self.make_flag(first, end);
-        }
-        let second = self.next_word(command, first + 1).filter(|at| verb(command, &self.arguments[*at]).is_some());
-        // A project may have the name of a verb that did not exist yet.
-        let is_new = |verb: &&Command| second.is_some() && ["enable", "disable", "schedule"].contains(&verb.get_name());
-        match (verb(command, &self.arguments[first]).filter(|verb| !is_new(verb)), second) {
-            (Some(verb), _) => match self.next_word(verb, first + 1) {
-                Some(project) => self.make_flag(project, first + 1),
-                // The flag without a value is refused. Without the flag, the command would act on the whole mesh.
-                None => self.arguments.push("--project".into()),
-            },
-            (None, Some(second)) => self.make_flag(first, second),
-            // There is no verb, so the parser prints the help or an error.
-            (None, None) if self.arguments[first] == "help" => {}
-            (None, None) => drop(self.arguments.remove(first)),
-        }
-    }
-
-    fn make_flag(&mut self, from: usize, to: usize) {
-        let mut flag = OsString::from("--project=");
-        flag.push(self.arguments.remove(from));
-        self.arguments.insert(to, flag);
     }
 }

@@ -204,7 +204,7 @@ impl Cli {
     /// Parses a command line, including the hidden aliases.
     fn read(line: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
         let known = aliases::known(examples::added(Self::command()));
-        let line = aliases::respell(&known, line.into_iter().map(Into::into).collect());
+        let line: Vec<OsString> = line.into_iter().map(Into::into).collect();
         let mut known =
             if line.last().is_some_and(|word| word == "help") { help::long(known) } else { help::short(known) };
         let said = known.try_get_matches_from_mut(&line);

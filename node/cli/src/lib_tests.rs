@@ -58,13 +58,12 @@ fn words_of_other_tools_are_understood_and_shown_nowhere() {
     let read =
         |line: &str| Cli::read(line.split_whitespace()).map(|cli| (format!("{:?}", cli.command), cli.global.yes));
     for (theirs, ours) in [
-        ("portolan repo ls team", "portolan repository list team"),
+        ("portolan repo ls --project team", "portolan repository list --project team"),
         ("portolan repo ls", "portolan repository list"),
-        ("portolan project member rm a eve", "portolan project member remove a eve"),
+        ("portolan member rm eve --project a", "portolan member remove eve --project a"),
         ("portolan mesh rm a", "portolan mesh remove a"),
         ("portolan mesh ls", "portolan mesh sites"),
         ("portolan upstreams view a", "portolan upstream show a"),
-        ("portolan project quota set a -1", "portolan project quota set a -- -1"),
         ("portolan projects ls -o json", "portolan project list --output json"),
         ("portolan tag rm -f a/b:c", "portolan tag delete a/b:c --yes"),
         ("portolan users rm eve --force", "portolan user delete eve -y"),

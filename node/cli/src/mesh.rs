@@ -35,7 +35,6 @@ pub(super) enum Mesh {
     /// Approve a machine that waits to join, or the machines of a file in advance.
     Approve(Approve),
     /// Reject a machine that waits to join.
-    #[command(alias = "deny")]
     Reject {
         /// The fingerprint that the machine prints, or a prefix of it.
         fingerprint: String,
@@ -49,7 +48,7 @@ pub(super) enum Mesh {
     Join {
         /// The token from `portolan mesh invite` or `portolan mesh enrol`, or - for stdin.
         token: String,
-        /// Migrate this node's data into the mesh. Otherwise the data directory must be empty.
+        /// Migrate this node's images and projects into the mesh. Without this, a node that has any is refused.
         #[arg(long)]
         with_data: bool,
     },
@@ -79,7 +78,6 @@ pub(super) enum Mesh {
     },
     /// Permanently remove a site. Images that only it has are first copied to other sites; if it is offline, this needs
     /// --force. For a stolen or compromised site, use `revoke`.
-    #[command(alias = "retire")]
     Remove {
         /// A site's name, or a selector such as tier=store.
         site: String,

@@ -1,4 +1,4 @@
-//! `portolan replication policy plan|history|rollback`, the dry run of `create` and `edit`, and `portolan why stored`.
+//! `portolan replication policy history|rollback`, the dry runs of `create`, `edit` and `run`, and `portolan why stored`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::{bytes, count};
-use crate::governed::Collection;
+use crate::governed::{Collection, DRY_RUN, Preview};
 use crate::job::{JOBS, until_ended};
 use crate::plain::line;
 use crate::terminal::Format;
@@ -25,7 +25,6 @@ use crate::transport::{API, segment};
 use crate::typed::{Field, listing, when};
 
 const NAME: &str = "name";
-const DRY_RUN: &str = "dry-run";
 const OFFLINE: &str = "offline";
 const VERSION: &str = "to-version";
 
@@ -35,26 +34,29 @@ const PLAN: Duration = Duration::from_secs(60);
 /// Images of a plan that are printed.
 const SHOWN: usize = 20;
 
+fn switch(flag: &'static str, help: &'static str) -> Arg {
+    Arg::new(flag).long(flag).action(ArgAction::SetTrue).help(help)
+}
+
+/// The preview of `run`.
+pub(crate) fn preview() -> Preview {
+    Preview {
+        verb: "run",
+        help: "Show which images belong at which sites, and how many bytes still have to move",
+        flags: vec![switch(OFFLINE, "Do not ask other sites what they store")],
+    }
+}
+
 /// Adds the policy-specific arguments and subcommands to the governed kind's command.
-pub(crate) fn extend(command: Command, in_project: bool) -> Command {
+pub(crate) fn extend(command: Command) -> Command {
     let name = || Arg::new(NAME).value_name("NAME").required(true).help("Name of the policy");
-    let switch =
-        |flag: &'static str, help: &'static str| Arg::new(flag).long(flag).action(ArgAction::SetTrue).help(help);
     let dry_run = |verb: Command| verb.arg(switch(DRY_RUN, "Show the images, sites and bytes, and save nothing"));
-    let planned = if in_project { name() } else { name().required(false).help("Default: all, also those of projects") };
-    let plan = Command::new("plan")
-        .about("Show which images belong at which sites, and how many bytes still have to move")
-        .args([planned, switch(OFFLINE, "Do not ask other sites what they store")]);
     let history = Command::new("history").about("List the versions of a policy, also of a deleted one").arg(name());
     let version = Arg::new(VERSION).value_name("VERSION").value_parser(value_parser!(u64));
     let rollback = Command::new("rollback")
         .about("Save an earlier version of a policy as its newest, or bring back a deleted policy")
         .args([name(), version.help("A number from `history`. Default: the version before the newest")]);
-    command.mut_subcommand("create", dry_run).mut_subcommand("edit", dry_run).subcommands([
-        plan,
-        history,
-        dry_run(rollback),
-    ])
+    command.mut_subcommand("create", dry_run).mut_subcommand("edit", dry_run).subcommands([history, dry_run(rollback)])
 }
 
 /// One command on the policies of a project or of the mesh.
@@ -75,7 +77,7 @@ impl PolicyCommand<'_> {
     ) -> Result<Option<Exit>, Failure> {
         let name = self.arguments.try_get_one::<String>(NAME).ok().flatten().map(String::as_str);
         match (verb, name) {
-            ("plan", _) => {
+            (DRY_RUN, _) => {
                 let id = name.map(|name| self.policies.id(name)).transpose()?;
                 self.plan(session, &json!({ "id": id, "offline": self.has(OFFLINE) }))
             }

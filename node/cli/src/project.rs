@@ -81,15 +81,6 @@ pub(super) enum Project {
     },
     /// Change a project.
     Edit(Edit),
-    /// Set metadata keys of a project.
-    #[command(hide = true)]
-    Set {
-        /// Project name.
-        name: String,
-        /// A key and its value, such as public=true.
-        #[arg(value_name = "KEY=VALUE", required = true)]
-        pairs: Vec<String>,
-    },
     /// Delete a project. By default it must be empty.
     Delete {
         /// Project name.
@@ -272,9 +263,6 @@ impl Project {
                 )
             }
             Self::Edit(edit) => edit.run(session, &node),
-            Self::Set { name, pairs } => {
-                Edit { name: name.clone(), set: pairs.clone(), ..Edit::default() }.run(session, &node)
-            }
             Self::Delete { name, full: true, .. } => {
                 session.sure(&format!("Delete the project {name} and all its content?"))?;
                 node.delete(&ours(name))?;

@@ -16,21 +16,6 @@ pub(super) use resources::read_size as size;
 pub(super) enum Quotas {
     /// List the storage limit and usage of each project.
     List,
-    /// Show the storage limit and usage of a project.
-    #[command(hide = true)]
-    Show {
-        /// Name of the project.
-        project: String,
-    },
-    /// Change the storage limit of a project.
-    #[command(hide = true)]
-    Set {
-        /// Name of the project.
-        project: String,
-        /// A size such as 10GiB or 10G (as in Kubernetes, a G is 1000 MB, a Gi 1024 MiB), or none.
-        #[arg(value_name = "SIZE|none", allow_negative_numbers = true)]
-        size: String,
-    },
 }
 
 impl Quotas {
@@ -39,16 +24,6 @@ impl Quotas {
             Self::List => {
                 let quotas = node.list(&format!("{API}/quotas"))?;
                 session.print(&text(&quotas), &quotas)
-            }
-            Self::Show { project } => {
-                let quota = find(node, project)?;
-                session.terminal.answer(&text(std::slice::from_ref(&quota)), &quota)?;
-                Ok(Exit::Ok)
-            }
-            Self::Set { project, size } => {
-                let limit = parse(size)?;
-                set(node, project, limit)?;
-                session.done(&shown(limit), &json!({ "name": project, "quota": limit }))
             }
         }
     }

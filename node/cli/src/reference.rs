@@ -37,7 +37,7 @@ healthy or rarely needed. A pipe and `--wide` get everything.
 | schedule | `--schedule '0 3 * * *'`, or `hourly`, `daily`, `weekly` |
 
 `create` and `edit` describe the change on stderr. If stdout is not a terminal, they print the object's name there.
-The commands and flags of earlier versions keep working, but are not listed.
+The commands and flags on this page keep working in the next version. [Upgrading](upgrading.md) maps former spellings to them.
 ";
 
 /// `docs/cli.md`.

@@ -14,12 +14,12 @@ use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::{count, moment, table};
+use crate::governed::{DRY_RUN, Preview};
 use crate::job::SCHEDULES;
 use crate::plain::{line, page};
 use crate::transport::{API, raw, segment};
 use crate::{Session, transport};
 
-const DRY_RUN: &str = "dry-run";
 const RUN: &str = "run";
 const RUNS: &str = "runs";
 const SCHEDULE: &str = "schedule";
@@ -34,20 +34,26 @@ const ANSWER: Duration = Duration::from_secs(280);
 /// Images in one answer.
 const PART: usize = 20_000;
 
-/// The subcommands.
-pub(crate) fn commands() -> [Command; 5] {
+/// The preview of `run`.
+pub(crate) fn run_preview() -> Preview {
     let repository =
         Arg::new(REPOSITORY).long(REPOSITORY).value_name("NAME").help("With --dry-run: only this repository");
     let only = Arg::new(ONLY_DELETED)
         .long(ONLY_DELETED)
         .action(ArgAction::SetTrue)
         .help("With --dry-run: only the images to delete");
+    Preview {
+        verb: RUN,
+        help: "Show which tags a run would keep or delete, and by which rule",
+        flags: vec![repository, only],
+    }
+}
+
+/// The subcommands.
+pub(crate) fn commands() -> [Command; 4] {
     let id =
         Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
     [
-        Command::new(DRY_RUN)
-            .about("Show which tags a run would keep or delete, and by which rule")
-            .args([repository, only]),
         Command::new(RUN).about("Delete the images that no rule keeps, at all sites, and wait for the end"),
         Command::new(RUNS).about("List the runs at this site"),
         Command::new(LOG).about("Show what a run did with each image").arg(id),

@@ -94,8 +94,6 @@ pub(super) enum Robot {
         /// Lifetime in whole days, such as 90d or 1y. Default: never.
         #[arg(long, value_name = "DURATION", value_parser = lifetime)]
         expires_in: Option<u32>,
-        #[arg(long, hide = true, conflicts_with = "expires_in")]
-        days: Option<u32>,
         /// A description of the robot.
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
@@ -114,8 +112,6 @@ pub(super) enum Robot {
         /// Lifetime from the robot's creation, such as 90d or 1y; or never.
         #[arg(long, value_name = "DURATION", value_parser = lifetime)]
         expires_in: Option<u32>,
-        #[arg(long, hide = true, conflicts_with = "expires_in")]
-        days: Option<u32>,
         /// A description of the robot.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
@@ -159,7 +155,7 @@ impl Robot {
                 session.print_list(&COLUMNS, &robots)
             }
             Self::Show { which } => session.print_item(&ROBOT, &find(&node, &which.name())?),
-            Self::Create { name, project, permission, on, expires_in, days, description, ignore_pulls } => {
+            Self::Create { name, project, permission, on, expires_in, description, ignore_pulls } => {
                 let places: Vec<&str> = match project {
                     Some(project) => vec![project],
                     None if on.is_empty() => {
@@ -175,7 +171,7 @@ impl Robot {
                     description: Some(description.clone()),
                     disable: Some(false),
                     ignore_pulls: Some(*ignore_pulls),
-                    duration: expires_in.or(*days).map(duration),
+                    duration: expires_in.map(duration),
                     permissions: Some(places.iter().map(|place| permit(place, &rights)).collect::<Result<_, _>>()?),
                     ..RobotCreate::default()
                 };
@@ -187,10 +183,10 @@ impl Robot {
                 session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown only once."));
                 session.done(&made.secret, &made.json)
             }
-            Self::Edit { which, permission, expires_in, days, description, ignore_pulls } => {
+            Self::Edit { which, permission, expires_in, description, ignore_pulls } => {
                 let robot = find(&node, &which.name())?;
                 let mut changes = RobotReq {
-                    duration: expires_in.or(*days).map(duration),
+                    duration: expires_in.map(duration),
                     description: description.clone(),
                     ignore_pulls: *ignore_pulls,
                     ..RobotReq::default()

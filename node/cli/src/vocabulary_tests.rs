@@ -1,9 +1,10 @@
 //! Tests that hold the whole command tree to the vocabulary. A new command enters them by itself.
 
+use clap::error::ErrorKind;
 use clap::{Command, CommandFactory};
 
 use super::*;
-use crate::{Cli, aliases};
+use crate::Cli;
 
 /// Spellings that no visible command, flag or value has, each with the first choice for its idea.
 const REPLACED: [(&str, &str); 10] = [
@@ -75,61 +76,51 @@ fn each_idea_has_one_spelling_and_each_thing_one_word() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
+/// The commands and flags that the help omits, each with its reason.
+const HIDDEN: [(&str, &str); 5] = [
+    ("portolan credential-provider", "the kubelet runs it"),
+    ("portolan login --password", "Docker's flag, which is refused with advice"),
+    ("portolan login --username", "Docker's flag"),
+    ("portolan mesh image", "the manual names it"),
+    ("portolan serve --check", "the launcher runs it"),
+];
+
 #[test]
-fn every_former_spelling_leads_to_a_visible_one() {
-    let all = visible();
-    for (former, first) in FORMER_COMMANDS.into_iter().chain(FORMER_PROJECT_COMMANDS) {
-        assert!(all.iter().any(|(path, _)| *path == format!("portolan {first}")), "{former}");
+fn nothing_is_hidden_without_a_reason() {
+    let mut hidden = Vec::new();
+    for (path, command) in visible() {
+        let commands = command.get_subcommands().filter(|one| one.is_hide_set());
+        hidden.extend(commands.map(|one| format!("{path} {}", one.get_name())));
+        let flags = command.get_arguments().filter(|flag| flag.is_hide_set()).filter_map(|flag| flag.get_long());
+        hidden.extend(flags.map(|flag| format!("{path} --{flag}")));
     }
-    let path = |name: &str| all.iter().find(|(_, one)| one.get_name() == name).unwrap().0.replace("portolan ", "");
-    for (name, former, first) in FORMER_FLAGS {
-        let accepts = |flag| {
-            ["1", "true"].iter().any(|value| {
-                ["", " --project p"]
-                    .iter()
-                    .any(|project| read(&format!("{} edit a --{flag}={value}{project}", path(name))).is_ok())
-            })
-        };
-        assert!(accepts(former) && accepts(first), "{name} --{former}");
-    }
-    for (name, _, verb) in FORMER_PREVIEWS {
-        assert!(read(&format!("{} {verb} --help", path(name))).unwrap_err().to_string().contains("--dry-run"));
-    }
+    hidden.sort();
+    assert_eq!(hidden, HIDDEN.map(|(spelling, _)| spelling));
 }
 
 #[test]
-fn former_commands_are_rewritten_wherever_the_options_stand() {
-    let root = aliases::known(Cli::command());
-    for (typed, first) in [
-        ("project policy shop create a --to b", "replication policy create --project=shop a --to b"),
-        ("project policy create shop a", "replication policy create --project=shop a"),
-        ("project policy list --project shop", "replication policy list --project shop"),
-        ("project webhook list test", "webhook list --project=test"),
-        ("project gate enable list", "gate list --project=enable"),
-        ("project gate shop --dry-run a", "gate --dry-run --project=shop a"),
-        ("--data deny projects -qo json gates shop -ueve ls", "--data deny -qo json gate -ueve ls --project=shop"),
-        ("project member add --group --role guest shop devs", "member add --project=shop --group --role guest devs"),
-        ("held shop", "tag pending --project=shop"),
-        ("held --drop a/b:c", "tag pending --drop a/b:c"),
-        ("repo ls shop", "repository list --project=shop"),
-        ("replication ls", "replication rule ls"),
-        ("replication policy ls", "replication policy ls"),
-        ("deleted release", "recycle-bin empty"),
-        ("project create policy", "project create policy"),
+fn a_former_spelling_gets_the_ordinary_error() {
+    for line in [
+        "policy list",
+        "project gate shop list",
+        "project set shop public=true",
+        "replication list",
+        "replication policy plan",
+        "replication policy edit a --prune",
+        "replication rule edit a --speed 1",
+        "gate --dry-run --project shop",
+        "webhook edit a --project shop --disabled",
+        "robot create ci --project shop --days 3",
     ] {
-        let line = aliases::respell(&root, format!("portolan {typed}").split(' ').map(Into::into).collect());
-        assert_eq!(line[1..], first.split(' ').collect::<Vec<_>>(), "{typed}");
-        assert!(read(typed).is_ok(), "{typed}");
+        let kind = read(line).unwrap_err().kind();
+        assert!(matches!(kind, ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument), "{line}: {kind:?}");
     }
 }
 
 #[test]
 fn a_forgotten_word_never_widens_a_command() {
     for line in [
-        "project gate list",
-        "project gate delete a",
-        "project gate shop x delete a",
-        "project policy shop plan",
+        "replication policy run --dry-run --project shop",
         "gate delete a --project=",
         "gate enable",
         "gate enable a --here",

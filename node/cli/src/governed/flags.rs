@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::uniform;
 use crate::connection::file_or_stdin;
 use crate::failure::Failure;
-use crate::security::dry_run;
 use crate::{quota, role, secret};
 
 pub(super) const NAME: &str = "name";
@@ -31,7 +30,7 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands) -> Command {
     let verb =
         |verb: &'static str, (_, summary): OperationSpec| Command::new(verb).about(summary.trim_end_matches('.'));
     let rename = option(RENAME, "NAME").help("New name");
-    let editable = commands.fields.iter().filter(|field| field.fixed.is_none()).flat_map(flags);
+    let editable = commands.fields.iter().filter(|field| field.fixed.is_none()).flat_map(|field| flags(field, false));
     let switch = |verb, about: &str| {
         uniform::switch(commands, true).map(|_| Command::new(verb).about(format!("{about} the {noun}")).arg(name()))
     };
@@ -39,23 +38,19 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands) -> Command {
         Some(verb("list", routes.list)),
         Some(verb("show", routes.get).arg(name())),
         commands.presets.map(|_| Command::new("presets").about("List the presets for create --preset")),
-        routes
-            .create
-            .map(|create| with_create_flags(verb("create", create).arg(name()), commands))
-            .map(uniform::with_flags),
-        Some(uniform::with_flags(verb("edit", routes.update).arg(name()).arg(rename).args(editable))),
+        routes.create.map(|create| with_create_flags(verb("create", create).arg(name()), commands)),
+        Some(verb("edit", routes.update).arg(name()).arg(rename).args(editable)),
         switch(uniform::ENABLE, if spec.record == RecordKind::GATE { "Enforce" } else { "Enable" }),
         switch(uniform::DISABLE, "Disable"),
         commands.ping.map(|help| Command::new("ping").about(help).arg(name())),
         routes.delete.map(|delete| verb("delete", delete).arg(name())),
-        (spec.record == RecordKind::GATE).then(dry_run::command),
         (spec.record == RecordKind::WORKLOAD_TRUST).then(crate::workload::test_command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
     let executions = (spec.record == RecordKind::REPLICATION_RULE).then(crate::replication::ExecutionCommand::commands);
     let command = command.subcommands(executions.into_iter().flatten());
     let command = if spec.record == RecordKind::PLACEMENT {
-        crate::policy::extend(command, false).subcommands(crate::policy_status::commands())
+        crate::policy::extend(command).subcommands(crate::policy_status::commands())
     } else {
         command
     };
@@ -63,14 +58,14 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands) -> Command {
     let command = command.subcommands(runs.into_iter().flatten());
     let is_webhook = spec.record == RecordKind::WEBHOOK;
     let command = if is_webhook { command.subcommands(crate::webhook::commands(&name())) } else { command };
-    let command = uniform::with_dry_run(command).subcommand_required(true).arg_required_else_help(true);
+    let command = uniform::with_dry_run(command, spec).subcommand_required(true).arg_required_else_help(true);
     if spec.access.lives(true) { command.mut_subcommands(|verb| with_project(verb, spec)) } else { command }
 }
 
 fn with_project(verb: Command, spec: &KindSpec) -> Command {
     let project = option(PROJECT, "PROJECT").value_parser(NonEmptyStringValueParser::new()).display_order(0);
-    // A plan without a name covers all projects.
-    let needs_name = spec.record == RecordKind::PLACEMENT && matches!(verb.get_name(), "plan" | "run");
+    // A dry run without a name covers all projects.
+    let needs_name = spec.record == RecordKind::PLACEMENT && verb.get_name() == "run";
     let project = if needs_name { project.requires(NAME) } else { project };
     verb.arg(if spec.access.lives(false) {
         project.help("The project. Default: mesh-wide")
@@ -96,7 +91,7 @@ fn with_create_flags(mut create: Command, commands: &KindCommands) -> Command {
         create = create.mut_arg(NAME, require).arg(option(PRESET, "NAME").conflicts_with_all(replaced).help(help));
     }
     for field in commands.fields {
-        let flags = flags(field).into_iter().map(|flag| flag.default_value(field.fixed));
+        let flags = flags(field, true).into_iter().map(|flag| flag.default_value(field.fixed));
         create = create.args(flags.map(|flag| if field.required { require(flag) } else { flag }));
     }
     create
@@ -111,7 +106,10 @@ fn option(flag: &'static str, placeholder: &'static str) -> Arg {
     Arg::new(flag).long(flag).value_name(placeholder)
 }
 
-fn flags(field: &FieldSpec) -> Vec<Arg> {
+fn flags(field: &FieldSpec, creates: bool) -> Vec<Arg> {
+    if let Some(shared) = uniform::flags(field, creates) {
+        return shared;
+    }
     let flag = |placeholder| option(field.flag, placeholder).help(field.help());
     let flag = match field.input {
         FieldInput::Text(placeholder) => flag(placeholder),

@@ -20,11 +20,11 @@ use crate::failure::{Code, Failure};
 use crate::policy::PolicyCommand;
 use crate::replication::ExecutionCommand;
 use crate::security::dry_run;
-use crate::vocabulary::FORMER_COMMANDS;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
 
 pub(crate) use collection::Collection;
 pub(crate) use flags::rate;
+pub(crate) use uniform::{DRY_RUN, Preview};
 
 /// The kinds with commands whose items live in projects, or in the system.
 pub(crate) fn kinds(in_project: bool) -> impl Iterator<Item = (&'static KindSpec, &'static KindCommands)> {
@@ -58,14 +58,15 @@ pub(crate) type IdentityCommand = KindCommand<1>;
 /// A command below `portolan replication`.
 pub(crate) type ReplicationCommand = KindCommand<2>;
 
-/// The parent and the name of a kind's command.
+/// The parent and the name of a kind's command. The kind's own word is part of the output of `apply`, so it may differ.
 fn place(spec: &KindSpec) -> (&'static str, &'static str) {
-    if is_of_identity(spec) {
-        return ("identity", spec.word());
+    match spec.record {
+        RecordKind::PLACEMENT => ("replication", "policy"),
+        RecordKind::REPLICATION_RULE => ("replication", "rule"),
+        RecordKind::TRUST_ENTRY => ("", "signer"),
+        _ if is_of_identity(spec) => ("identity", spec.word()),
+        _ => ("", spec.word()),
     }
-    let first =
-        FORMER_COMMANDS.iter().find(|(former, _)| *former == spec.word()).map_or(spec.word(), |(_, first)| first);
-    first.split_once(' ').unwrap_or(("", first))
 }
 
 /// The words of a kind's command.
@@ -110,7 +111,7 @@ impl<const PARENT: usize> FromArgMatches for KindCommand<PARENT> {
             let (spec, commands) = Self::kinds().find(|(spec, _)| place(spec).1 == word)?;
             let (verb, arguments) = matches.subcommand()?;
             let project = text(arguments, PROJECT).map(str::to_owned);
-            let verb = uniform::verb(word, verb, arguments);
+            let verb = uniform::verb(spec, verb, arguments);
             let has_executions = spec.record == RecordKind::REPLICATION_RULE;
             let execution = has_executions.then(|| ExecutionCommand::of(matches)).flatten();
             Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone(), execution })
@@ -147,7 +148,7 @@ impl<const PARENT: usize> KindCommand<PARENT> {
         if self.spec.record == RecordKind::WORKLOAD_TRUST && self.verb == crate::workload::TEST {
             return crate::workload::test(session, &node, &self.arguments);
         }
-        if self.verb == dry_run::VERB {
+        if self.spec.record == RecordKind::GATE && self.verb == DRY_RUN {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
         }
         if let Some(command) = &self.execution {

@@ -2,17 +2,18 @@
 //! `--dry-run`, `--rate` and `--schedule`.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use resources::{FieldInput, KindCommands};
+use protocol::record::RecordKind;
+use resources::{FieldInput, FieldSpec, KindCommands, KindSpec};
 use serde_json::{Value, json};
 
 use super::flags::{NAME, rate, text};
-use crate::vocabulary::FORMER_PREVIEWS;
 
 pub(super) const ENABLE: &str = "enable";
 pub(super) const DISABLE: &str = "disable";
 const DISABLED: &str = "disabled";
 const ENABLED: &str = "enabled";
-const DRY_RUN: &str = "dry-run";
+/// The flag of a preview, and the verb under which the preview runs.
+pub(crate) const DRY_RUN: &str = "dry-run";
 const RATE: &str = "rate";
 const SCHEDULE: &str = "schedule";
 /// Harbor's field for a rate, in KiB per second.
@@ -30,27 +31,22 @@ pub(super) fn switch(commands: &KindCommands, on: bool) -> Option<Value> {
     })
 }
 
-fn has(verb: &Command, id: &str) -> bool {
-    verb.get_arguments().any(|flag| flag.get_id() == id)
-}
-
 fn is_set(arguments: &ArgMatches, id: &str) -> bool {
     arguments.try_get_one::<bool>(id).ok().flatten() == Some(&true)
 }
 
-/// Adds the shared flags to `create` or `edit`, and hides those that they replace.
-pub(super) fn with_flags(mut verb: Command) -> Command {
-    if has(&verb, ENABLED) {
-        let disabled = Arg::new(DISABLED).long(DISABLED).action(ArgAction::SetTrue).conflicts_with(ENABLED);
-        verb = verb.arg(disabled.help("Create it disabled"));
+/// The flags that stand for a field in `create` or `edit`; `None` if the field has its own.
+pub(super) fn flags(field: &FieldSpec, creates: bool) -> Option<Vec<Arg>> {
+    match field.flag {
+        // The verbs `enable` and `disable` switch an item that exists.
+        ENABLED | DISABLED if !creates => Some(Vec::new()),
+        ENABLED => Some(vec![Arg::new(DISABLED).long(DISABLED).action(ArgAction::SetTrue).help("Create it disabled")]),
+        SPEED => {
+            let help = "Bandwidth limit of one execution, such as 20Mbit/s or 5MB/s; 0 for none";
+            Some(vec![Arg::new(RATE).long(RATE).value_name("RATE").value_parser(rate).help(help)])
+        }
+        _ => None,
     }
-    if has(&verb, SPEED) {
-        let help = "Bandwidth limit of one execution, such as 20Mbit/s or 5MB/s; 0 for none";
-        verb =
-            verb.arg(Arg::new(RATE).long(RATE).value_name("RATE").value_parser(rate).conflicts_with(SPEED).help(help));
-    }
-    let hidden: &[&str] = if verb.get_name() == "edit" { &[ENABLED, SPEED, DISABLED] } else { &[ENABLED, SPEED] };
-    verb.mut_args(|flag| if hidden.contains(&flag.get_id().as_str()) { flag.hide(true) } else { flag })
 }
 
 /// Puts the shared flags into a request body, in the terms of the kind's fields.
@@ -76,28 +72,43 @@ pub(super) fn as_typed(key: &str, value: &Value) -> Option<(&'static str, Value)
     (key == SPEED).then(|| (RATE, json!(value.as_u64().unwrap_or(0).saturating_mul(1024))))
 }
 
-/// Hides the verb of a kind's preview, and gives its flags and `--dry-run` to the verb that it previews.
-pub(super) fn with_dry_run(command: Command) -> Command {
-    let row = FORMER_PREVIEWS.iter().find(|(of, ..)| *of == command.get_name());
-    let found = row.and_then(|(_, former, first)| Some((command.find_subcommand(former)?.clone(), *first)));
-    let Some((preview, first)) = found else { return command };
-    command.mut_subcommands(|verb| match verb.get_name() {
-        name if name == preview.get_name() => verb.hide(true),
-        name if name == first => {
-            let own = verb.get_arguments().filter(|flag| !flag.is_positional()).map(|flag| flag.get_id().clone());
-            let dry_run = Arg::new(DRY_RUN).long(DRY_RUN).action(ArgAction::SetTrue).conflicts_with_all(own);
-            let flags = preview.get_arguments().filter(|flag| !flag.is_positional());
-            let optional = |name: Arg| name.required(false).required_unless_present(DRY_RUN);
-            verb.mut_args(|argument| if argument.get_id() == NAME { optional(argument) } else { argument })
-                .arg(dry_run.help(preview.get_about().cloned().unwrap_or_default()))
-                .args(flags.map(|flag| flag.clone().requires(DRY_RUN)))
+/// The `--dry-run` of a verb that acts on images.
+pub(crate) struct Preview {
+    /// The verb that it previews.
+    pub(crate) verb: &'static str,
+    /// The help of `--dry-run`.
+    pub(crate) help: &'static str,
+    /// The flags that need `--dry-run`.
+    pub(crate) flags: Vec<Arg>,
+}
+
+fn preview(spec: &KindSpec) -> Option<Preview> {
+    match spec.record {
+        RecordKind::GATE => Some(crate::security::dry_run::preview()),
+        RecordKind::PLACEMENT => Some(crate::policy::preview()),
+        RecordKind::RETENTION_RULE if spec.access.lives(true) => Some(crate::retention::run_preview()),
+        _ => None,
+    }
+}
+
+/// Adds a kind's preview to its verb, whose name is then optional.
+pub(super) fn with_dry_run(command: Command, spec: &KindSpec) -> Command {
+    let Some(preview) = preview(spec) else { return command };
+    command.mut_subcommands(|verb| {
+        if verb.get_name() != preview.verb {
+            return verb;
         }
-        _ => verb,
+        let own = verb.get_arguments().filter(|flag| !flag.is_positional()).map(|flag| flag.get_id().clone());
+        let dry_run = Arg::new(DRY_RUN).long(DRY_RUN).action(ArgAction::SetTrue).conflicts_with_all(own);
+        let optional = |name: Arg| name.required(false).required_unless_present(DRY_RUN);
+        verb.mut_args(|argument| if argument.get_id() == NAME { optional(argument) } else { argument })
+            .arg(dry_run.help(preview.help))
+            .args(preview.flags.iter().map(|flag| flag.clone().requires(DRY_RUN)))
     })
 }
 
-/// The verb to run: the preview, if `--dry-run` asks for it.
-pub(super) fn verb<'a>(command: &str, typed: &'a str, arguments: &ArgMatches) -> &'a str {
-    let row = FORMER_PREVIEWS.iter().find(|(of, _, first)| (*of, *first) == (command, typed));
-    row.filter(|_| is_set(arguments, DRY_RUN)).map_or(typed, |(_, preview, _)| preview)
+/// The verb to run: [`DRY_RUN`] if the kind's preview was asked for.
+pub(super) fn verb<'a>(spec: &KindSpec, typed: &'a str, arguments: &ArgMatches) -> &'a str {
+    let has_preview = preview(spec).is_some_and(|preview| preview.verb == typed);
+    if has_preview && is_set(arguments, DRY_RUN) { DRY_RUN } else { typed }
 }

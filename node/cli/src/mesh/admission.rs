@@ -132,9 +132,6 @@ struct TokenTerms {
     /// Lifetime of the token, such as 12h or 3d; at most 30d, or 730d for an enrolment key. It is rounded up to whole hours.
     #[arg(long, value_name = "DURATION", default_value = "24h")]
     expires_in: Period,
-    /// The same in hours.
-    #[arg(long, value_name = "HOURS", hide = true, conflicts_with = "expires_in")]
-    hours: Option<u64>,
     /// An address at which new machines reach this node. Can be repeated. Default: mesh.advertise.
     #[arg(long = "address", value_name = "ADDRESS:PORT")]
     addresses: Vec<SocketAddr>,
@@ -142,7 +139,7 @@ struct TokenTerms {
 
 impl TokenTerms {
     fn hours(&self) -> u64 {
-        self.hours.unwrap_or(self.expires_in.0.as_secs().div_ceil(3600))
+        self.expires_in.0.as_secs().div_ceil(3600)
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -363,7 +360,6 @@ mod tests {
                 may_delete: false,
                 token: TokenTerms {
                     expires_in: "2h".parse().unwrap(),
-                    hours: None,
                     addresses: vec!["10.0.0.1:7420".parse().unwrap()],
                 },
             },

@@ -39,7 +39,7 @@ pub(crate) enum Root {
         /// The action.
         act: Act,
         /// The site that the action applies to; none for new-ca.
-        #[arg(required_if_eq_any = ["renew", "authority", "remove", "retire", "revoke", "reinstate"].map(|act| ("act", act)))]
+        #[arg(required_if_eq_any = ["renew", "authority", "remove", "revoke", "reinstate"].map(|act| ("act", act)))]
         site: Option<String>,
         /// For renew: a label to set, such as region=north. An empty value removes it. Can be repeated.
         #[arg(long = "label", value_name = "NAME=VALUE")]
@@ -85,7 +85,6 @@ pub(crate) enum Act {
     /// Make a site an additional authority.
     Authority,
     /// Remove a site. Its records stay valid.
-    #[value(alias = "retire")]
     Remove,
     /// Remove a compromised site.
     Revoke,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::security::{DryRunImage, GateDryRun, PullOutcome};
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -12,20 +12,20 @@ use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::count;
+use crate::governed::Preview;
 use crate::plain::line;
 use crate::transport::{API, raw, segment};
 
-/// The subcommand of `gate`.
-pub(crate) const VERB: &str = "dry-run";
 const GATE: &str = "name";
 const HERE: &str = "here";
 
-pub(crate) fn command() -> Command {
-    Command::new(VERB)
-        .long_flag(VERB)
-        .about("List what would be refused if the gates were enforced now, and at which sites. Changes nothing")
-        .arg(Arg::new(GATE).value_name("NAME").help("Only this gate"))
-        .arg(Arg::new(HERE).long(HERE).action(ArgAction::SetTrue).help("Do not ask other sites"))
+/// The preview of `gate enable`.
+pub(crate) fn preview() -> Preview {
+    Preview {
+        verb: "enable",
+        help: "List what would be refused if the gates were enforced now, and at which sites. Changes nothing",
+        flags: vec![Arg::new(HERE).long(HERE).action(ArgAction::SetTrue).help("Do not ask other sites")],
+    }
 }
 
 /// An image, with the sites that reach the same result for it.

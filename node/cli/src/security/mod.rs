@@ -91,17 +91,11 @@ impl Pending {
 #[derive(Debug, Args)]
 pub(crate) struct Block {
     /// A digest, or an image whose digest is looked up: PROJECT/REPOSITORY:TAG.
-    #[arg(value_name = "DIGEST|IMAGE", required_unless_present = "list")]
-    what: Option<String>,
+    #[arg(value_name = "DIGEST|IMAGE")]
+    what: String,
     /// The reason. Everybody whose pull is refused reads it.
-    #[arg(long, value_name = "TEXT", required_unless_present_any = ["lift", "list"])]
-    reason: Option<String>,
-    /// The former spelling of `unblock`.
-    #[arg(long, hide = true, conflicts_with = "reason")]
-    lift: bool,
-    /// The former spelling of `blocked`.
-    #[arg(long, hide = true, conflicts_with_all = ["what", "reason", "lift"])]
-    list: bool,
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
 }
 
 fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
@@ -118,12 +112,8 @@ fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
 
 impl Block {
     pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let Some(what) = self.what.as_deref().filter(|_| !self.list) else { return blocked(session) };
-        if self.lift {
-            return unblock(session, what);
-        }
         let node = session.connection()?;
-        let digest = digest_of(&node, what)?;
+        let digest = digest_of(&node, &self.what)?;
         node.put(&format!("{API}/mesh/denials/{digest}"), &json!({ "reason": self.reason }))?;
         let text = format!("{digest} is blocked. Offline sites serve it until they reconnect: portolan mesh sites");
         let (mut lines, mut data) = (vec![text], json!({ "digest": digest, "denied": true }));
