@@ -231,8 +231,8 @@ fn a_fleet_viewer_reads_all_sites_and_changes_and_pulls_nothing() {
         let login = ["--user", "ann", "--password-file", password.to_str().unwrap()];
         first.cli(&Vec::from_iter(line.split(' ').chain(login)))
     };
-    let reads = "mesh sites,mesh status,problem list,status --site shop,rollout,rollout zeppelin/engine:1,policy status,\
-                 artifact vulnerabilities,keep";
+    let reads = "mesh sites,mesh status,problem list,status --site shop,rollout,rollout zeppelin/engine:1,\
+                 replication policy status,artifact vulnerabilities,keep";
     for line in reads.split(',') {
         let outcome = run(line);
         // 7 says that something is degraded.

@@ -54,7 +54,7 @@ fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
     assert_eq!(listed["stored"], ours.manifest.len() + ours.config.len() + ours.layers[0].len());
     assert!(first.cli(&["status"]).stdout().contains("1 deleted manifest ("));
     let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
-    assert!(plant.cli(&["--site", &name, "deleted", "release", "--yes"]).expect_failure().contains("'s machine"));
+    assert!(plant.cli(&["--site", &name, "recycle-bin", "empty", "--yes"]).expect_failure().contains("'s machine"));
     plant.stop();
 
     first.stop();

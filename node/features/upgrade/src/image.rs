@@ -52,7 +52,7 @@ pub(crate) fn platforms() -> BTreeSet<String> {
 pub fn release_keys(keys: &str) -> Result<(Signer, String), String> {
     let read =
         || base::config::text::read(Path::new(keys), MAX_KEYS).map_err(|it| format!("{keys} can't be read: {it}"));
-    let material = if keys.contains("-----BEGIN") { keys.to_owned() } else { read()? };
+    let material = if base::pem::blocks(keys).next().is_some() { keys.to_owned() } else { read()? };
     let entry = TrustEntry { kind: TrustKind::Key, material, ..TrustEntry::default() };
     Ok((Signer::parse(&entry).map_err(|error| error.to_string())?, entry.material))
 }
