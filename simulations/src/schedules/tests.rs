@@ -109,12 +109,12 @@ fn each_rule_is_needed() {
         (CutRule::Age, 9),
         (CutRule::Restart, 831),
         (CutRule::Authorities, 2625),
-        (CutRule::Patience, 10),
+        (CutRule::Patience, 22),
         (CutRule::Running, 504),
-        (CutRule::Last, 55),
+        (CutRule::Last, 115),
         (CutRule::Aside, 87),
         (CutRule::Endorse, 132),
-        (CutRule::Final, 16),
+        (CutRule::Final, 274),
     ] {
         // Only the lack of patience may show as a mere waste of space.
         let is_found = |fault: String| match rule == CutRule::Patience {
