@@ -203,12 +203,8 @@ impl List {
             Ok(())
         });
         let lacking = match outcome {
-            // An older node lacks the route, and a site with only some projects may not forward it.
-            Err(failure)
-                if (failure.code == Code::NotFound || failure.code == Code::Denied && site.is_some())
-                    && self.at.is_none()
-                    && !self.changes =>
-            {
+            // A site with only some projects may not forward the route.
+            Err(failure) if failure.code == Code::Denied && site.is_some() && self.at.is_none() && !self.changes => {
                 entries = self.ask(&node)?;
                 Vec::new()
             }

@@ -235,8 +235,7 @@ impl Connection {
     /// Deletes an account or a membership. Returns the robots it created, which keep working.
     pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
         let body = self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?;
-        // Older nodes answer with an empty body.
-        Ok(decode::<Received<RobotsLeft>>(&body).unwrap_or_default().typed.robots)
+        Ok(decode::<Received<RobotsLeft>>(&body)?.typed.robots)
     }
 
     pub(super) fn pause(&self, clock: &dyn Clock, time: Duration) {

@@ -358,8 +358,6 @@ pub(super) fn create(
 ) -> Result<Received<RobotCreated>, Failure> {
     (request.name, request.level) = (Some(name.into()), Some(if in_project { "project" } else { "system" }.into()));
     request.duration.get_or_insert(duration(0));
-    // Older nodes refuse the field.
-    request.ignore_pulls.take_if(|ignore| !*ignore);
     node.call(&format!("{API}/robots"), &request, SHORT)
 }
 

@@ -280,11 +280,8 @@ fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize)
 
 pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let pending = session.connection()?.read::<PendingJoins>(&format!("{API}/mesh/pending"))?;
-    // A node before 0.4 does not tell the projects.
-    let is_told = ["invitations", "keys"].iter().any(|list| pending.json[list][0]["projects"].is_array());
-    let unlimited = if is_told { "all" } else { "unknown" };
     let row = |kind: &str, token: &OpenToken| {
-        let projects = if token.projects.is_empty() { unlimited.into() } else { token.projects.join(" ") };
+        let projects = if token.projects.is_empty() { "all".into() } else { token.projects.join(" ") };
         vec![token.name.clone(), kind.into(), moment(Timestamp(token.expires)), projects, label_list(&token.labels)]
     };
     let invitations = pending.invitations.iter().map(|token| row("invitation", token));

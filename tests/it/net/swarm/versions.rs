@@ -13,8 +13,6 @@ use crate::net::Site;
 #[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
 fn the_previous_version_sends_and_receives_large_blobs() {
     let previous = PathBuf::from(std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary"));
-    let stated = std::process::Command::new(&previous).arg("--version").output().unwrap().stdout;
-    let has_deltas = !stated.starts_with(b"portolan 0.3.");
     let network = Network::new(64);
     let (hub, lan) = (Site::first(network.host(line())), network.lan(line()));
     let token = invite(&hub.node, "older", &["--authority", "--label", "uplink=pier"]);
@@ -40,13 +38,13 @@ fn the_previous_version_sends_and_receives_large_blobs() {
 
     // It would fetch some layers for its neighbour, without having their bases.
     newer.node.stop();
-    // With 0.3.0, upgrades move whole in both directions, although the lines are slow.
+    // The lines are slow, so new versions of a layer move as deltas in both directions.
     for (name, from, to) in [("library/up", &older, &hub), ("library/down", &hub, &older)] {
         let [_, moved] = [1, 2].map(|it| version(name, it)).map(|layer| {
             release(&layer, from, &[to]);
             pull(&layer, to)
         });
-        assert_eq!(moved < SIZE / 2, has_deltas, "{name}: {moved} bytes");
+        assert!(moved < SIZE / 2, "{name}: {moved} bytes");
     }
 
     for site in [&hub, &older, &newer] {
