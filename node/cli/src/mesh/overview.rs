@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn a_glance_counts_who_is_there() {
         let sites = json!([
-            { "site": "a", "standing": "in", "fresh": true, "path": "quic", "status": { "lag": 40, "last_error": "full" } },
+            { "site": "a", "standing": "in", "fresh": true, "path": "quic", "lag": 40, "status": { "last_error": "full" } },
             { "site": "b", "standing": "in", "fresh": false, "path": null },
             { "site": "c", "standing": "ended", "fresh": false, "path": null },
             { "site": "d", "standing": "lapsed", "fresh": false, "path": null },

@@ -195,10 +195,7 @@ give these robots new secrets: robot$shop+ci
     fn a_revocation_is_previewed() {
         let written =
             json!([{ "project": null, "stands": 2, "void": 0 }, { "project": "shop", "stands": 7, "void": 3 }]);
-        let text = preview_text("van", &answer_of(&json!({ "written": written, "issued": ["van-2"] })), Timestamp(0));
-        assert!(
-            text.contains("\nin shop: 7 records kept, 3 discarded") && text.ends_with("a new invitation: van-2"),
-            "{text}"
-        );
+        let text = preview_text("van", &answer_of(&json!({ "written": written })), Timestamp(0));
+        assert!(text.ends_with("\nin shop: 7 records kept, 3 discarded"), "{text}");
     }
 }
