@@ -218,26 +218,22 @@ fn a_fleet_outlives_all_its_machines() {
 }
 
 #[test]
-#[ignore = "wants 0.5.0 in PORTOLAN_PREVIOUS: tests/long lifetime"]
+#[ignore = "wants 0.6.0 in PORTOLAN_PREVIOUS: tests/long lifetime"]
 fn a_fleet_of_the_previous_version_outlives_all_its_machines() {
     Life::of_previous_version().live_three_years();
 }
 
 #[test]
-#[ignore = "wants 0.5.0 in PORTOLAN_PREVIOUS: tests/long lifetime"]
-fn a_fleet_that_lost_its_first_site_before_the_upgrade_gets_a_new_ca() {
+#[ignore = "wants 0.6.0 in PORTOLAN_PREVIOUS: tests/long lifetime"]
+fn a_fleet_that_lost_its_first_site_before_the_upgrade_keeps_its_ca() {
     let mut life = Life::of_previous_version();
     life.off.insert(HQ);
     life.advance(STEP);
     life.fleet.sites[STANDBY].run(&format!("mesh root request remove hq --root-key {}", life.root_key));
-    // The clients have the former CA until day 295, and then only the new one.
-    for days in [0, 125, 125] {
+    // The clients keep their CA file beyond the 400 days of the last certificate that the first site issued.
+    for days in [0, 125, 125, 125] {
         life.advance(days);
         life.follow_warnings();
         life.check(ALL.end - 1);
     }
-    fs::write(life.fleet.ca(), life.fleet.sites[STANDBY].node.cli(&["mesh", "ca"]).expect_success().stdout()).unwrap();
-    life.advance(125);
-    life.follow_warnings();
-    life.check(ALL.end - 1);
 }
