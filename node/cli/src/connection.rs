@@ -130,7 +130,7 @@ impl Connection {
     /// [`Failure`] if the URL is invalid or the certificates can't be read.
     pub(super) fn anonymous(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
         let trust = match ca {
-            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            Some(path) => TrustedRoots::read(path).map_err(|error| unreadable(path, &error))?,
             None => TrustedRoots::System,
         };
         Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), destination(url)?, None)
@@ -146,7 +146,7 @@ impl Connection {
             guard(&to)?;
         }
         let trust = match global.ca.as_ref().or(login.ca.as_ref()) {
-            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            Some(path) => TrustedRoots::read(path).map_err(|error| unreadable(path, &error))?,
             None => TrustedRoots::System,
         };
         let authorization = basic(&login.user, login.password.reveal())?;
@@ -239,8 +239,7 @@ impl Connection {
     /// Deletes an account or a membership. Returns the robots it created, which keep working.
     pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
         let body = self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?;
-        // Older nodes answer with an empty body.
-        Ok(decode::<Received<RobotsLeft>>(&body).unwrap_or_default().typed.robots)
+        Ok(decode::<Received<RobotsLeft>>(&body)?.typed.robots)
     }
 
     pub(super) fn pause(&self, clock: &dyn Clock, time: Duration) {

@@ -132,9 +132,6 @@ struct TokenTerms {
     /// Lifetime of the token, such as 12h or 3d; at most 30d, or 730d for an enrolment key. It is rounded up to whole hours.
     #[arg(long, value_name = "DURATION", default_value = "24h")]
     expires_in: Period,
-    /// The same in hours.
-    #[arg(long, value_name = "HOURS", hide = true, conflicts_with = "expires_in")]
-    hours: Option<u64>,
     /// An address at which new machines reach this node. Can be repeated. Default: mesh.advertise.
     #[arg(long = "address", value_name = "ADDRESS:PORT")]
     addresses: Vec<SocketAddr>,
@@ -142,7 +139,7 @@ struct TokenTerms {
 
 impl TokenTerms {
     fn hours(&self) -> u64 {
-        self.hours.unwrap_or(self.expires_in.0.as_secs().div_ceil(3600))
+        self.expires_in.0.as_secs().div_ceil(3600)
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -283,11 +280,8 @@ fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize)
 
 pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let pending = session.connection()?.read::<PendingJoins>(&format!("{API}/mesh/pending"))?;
-    // A node before 0.4 does not tell the projects.
-    let is_told = ["invitations", "keys"].iter().any(|list| pending.json[list][0]["projects"].is_array());
-    let unlimited = if is_told { "all" } else { "unknown" };
     let row = |kind: &str, token: &OpenToken| {
-        let projects = if token.projects.is_empty() { unlimited.into() } else { token.projects.join(" ") };
+        let projects = if token.projects.is_empty() { "all".into() } else { token.projects.join(" ") };
         vec![token.name.clone(), kind.into(), moment(Timestamp(token.expires)), projects, label_list(&token.labels)]
     };
     let invitations = pending.invitations.iter().map(|token| row("invitation", token));
@@ -363,7 +357,6 @@ mod tests {
                 may_delete: false,
                 token: TokenTerms {
                     expires_in: "2h".parse().unwrap(),
-                    hours: None,
                     addresses: vec!["10.0.0.1:7420".parse().unwrap()],
                 },
             },
