@@ -131,6 +131,8 @@ impl Edge {
 
     /// Gives the name `app` to a public project. Returns the path that copies from the old one, and that of the quota.
     async fn replace_app(&self) -> (String, String) {
+        // Nothing is copied from a private project into a public one.
+        assert_eq!(self.order("PUT", "/projects/app", json!({ "metadata": { "public": "true" } })).await.status, 200);
         assert_eq!(self.done("DELETE", "/mesh/projects/app").await, 200);
         let listed = self.admin("GET", &format!("{API}/mesh/node/deleted"), "", b"").await.json();
         let id = listed["projects"][0]["id"].as_str().unwrap();
