@@ -168,22 +168,22 @@ fn two_repositories_never_share_a_name_at_the_destination() {
     push::image(&admin, "a/api", "v1", "api");
 
     // The older repository gets the name, and the others are still copied.
-    replication(&node, "create out --to there --repositories {a,b}/** --namespace all");
+    replication(&node, "create out --to there --repository {a,b}/** --namespace all");
     let (execution, log) = run(&node, "out", "Failed");
     assert!(log.contains("the rule sends b/web to all/web already"), "{log}");
     assert_eq!((&execution["succeed"], &execution["failed"]), (&json!(2), &json!(1)));
     assert_eq!(named(&far, "all/web", "v1").as_ref(), Some(&of_b));
 
     // It keeps the name when the rule comes to select a still older one, and loses it when it is left out.
-    replication(&node, "edit out --repositories {b,c}/**");
+    replication(&node, "edit out --repository {b,c}/**");
     run(&node, "out", "Failed");
     assert_eq!(named(&far, "all/web", "v1").as_ref(), Some(&of_b));
-    replication(&node, "edit out --repositories a/**");
+    replication(&node, "edit out --repository a/**");
     run(&node, "out", "Succeed");
     assert_eq!(named(&far, "all/web", "v1"), Some(of_a));
 
     // An event concerns one repository, and still does not take the name of another.
-    replication(&node, "create events --to there --repositories {a,c}/** --namespace live --when event");
+    replication(&node, "create events --to there --repository {a,c}/** --namespace live --schedule event");
     push::image(&admin, "a/web", "v2", "second");
     let first = wait::until("an execution", SOON, || replication(&node, "executions events").get(0).cloned());
     let (_, log) = ends(&node, &first["id"], "Failed");
