@@ -237,3 +237,20 @@ fn a_fleet_that_lost_its_first_site_before_the_upgrade_keeps_its_ca() {
         life.check(ALL.end - 1);
     }
 }
+
+#[test]
+#[ignore = "takes minutes: tests/long lifetime"]
+fn a_fleet_serves_under_a_replaced_ca() {
+    let mut life = Life::begin(Fleet::start());
+    let former = fs::read_to_string(life.fleet.ca()).unwrap();
+    life.fleet.sites[HQ].run(&format!("mesh root request new-ca --root-key {}", life.root_key));
+    let new = life.fleet.sites[HQ].node.cli(&["mesh", "ca"]).expect_success().stdout();
+    assert_ne!(new, former);
+    // Clients with the former CA go on, also after the sites have restarted.
+    life.advance(STEP);
+    life.check(ALL.end);
+    fs::write(life.fleet.ca(), new).unwrap();
+    life.check(ALL.end);
+    life.advance(STEP);
+    life.check(ALL.end);
+}
