@@ -106,8 +106,6 @@ impl ProjectRules<'_> {
         let path = format!("{}/immutabletagrules", self.path);
         let rules = match self.theirs.list(&path) {
             Err(failure) if failure.code == Code::Denied => return Ok(Some(HIDDEN.to_owned())),
-            // Portolan 0.2 has no such rules.
-            Err(failure) if failure.code == Code::NotFound => return Ok(None),
             rules => rules?,
         };
         if rules.is_empty() {

@@ -9,23 +9,20 @@ use storage::local_table;
 use transfer::{CarriedRecipe, RecipeFormat};
 
 use super::export::Order;
-use super::format::{DeltaPart, FORMAT, MAX_DELTAS, ONE_BASE_FORMAT, Part, Statement};
+use super::format::{DeltaPart, FORMAT, MAX_DELTAS, Part, Statement};
 use super::images::Content;
 use super::import::Received;
 use super::{BundleError, open_staged};
 use crate::Bundles;
 
-// The sites that read bundles with deltas, and their newest format. 0.4.0 has stored 1 for the format 2.
+// The newest format of bundles that each site has stated to read.
 local_table!(READS_DELTAS: u32 = "bundle-deltas.", POSTCARD, Discard);
 
 impl Bundles {
-    /// Records whether the exporter of a bundle reads deltas.
+    /// Records the newest format that the exporter of a bundle reads.
     pub(super) async fn record_format(&self, statement: &Statement) -> Result<(), BundleError> {
-        let value = match statement.exporter.key {
-            site if statement.reads >= ONE_BASE_FORMAT => READS_DELTAS.row(site, &statement.reads),
-            site => READS_DELTAS.removal(site),
-        };
-        Ok(self.store.meta().put_locals(vec![value]).await?)
+        let row = READS_DELTAS.row(statement.exporter.key, &statement.reads);
+        Ok(self.store.meta().put_locals(vec![row]).await?)
     }
 
     /// Takes the layers that have a recipe out of `content`. Returns their parts, and the recipes by their digests.
@@ -37,9 +34,8 @@ impl Bundles {
         let (mut parts, mut recipes) = (Vec::new(), BTreeMap::new());
         let Some(receiver) = &order.receiver else { return Ok((parts, recipes)) };
         let reads = READS_DELTAS.get(self.store.meta(), &receiver.key.to_string())?;
-        let format = if reads >= Some(FORMAT) { RecipeFormat::V2 } else { RecipeFormat::V1 };
         for (digest, (name, held)) in std::mem::take(&mut content.bases) {
-            if reads.is_none()
+            if reads < Some(FORMAT)
                 || held.is_empty()
                 || parts.len() == MAX_DELTAS
                 || content.manifests.contains_key(&digest)
@@ -47,17 +43,17 @@ impl Bundles {
                 continue;
             } else if order.is_dry_run {
                 content.notes.insert("layers are counted whole; deltas may make the file smaller".into());
-            } else if let Some((recipe, own)) = self.transfers.recipe_to_carry(&name, digest, held, format).await
+            } else if let Some((recipe, own)) = self.transfers.recipe_to_carry(&name, digest, held).await
                 && !content.has(&own)
                 && !recipes.contains_key(&own)
                 && let Some(size) = content.blobs.remove(&digest)
             {
                 let (CarriedRecipe { mut bases, root, bytes, .. }, layer) = (recipe, Part { digest, size });
-                let (base, further_bases) = (bases.remove(0), (format > RecipeFormat::V1).then_some(bases));
+                let base = bases.remove(0);
                 parts.push(DeltaPart {
                     layer,
                     base,
-                    further_bases,
+                    further_bases: Some(bases),
                     root,
                     recipe: Part { digest: own, size: bytes.size },
                 });

@@ -230,11 +230,7 @@ impl Bundles {
         let (inventory, index) = (canonical::encode(&chosen.inventory), content.index());
         let blobs = content.blobs.iter().filter(|(digest, _)| !content.manifests.contains_key(*digest));
         let statement = Statement {
-            format: match deltas.first().map(|delta| &delta.further_bases) {
-                None => format::PLAIN_FORMAT,
-                Some(None) => format::ONE_BASE_FORMAT,
-                Some(Some(_)) => format::FORMAT,
-            },
+            format: if deltas.is_empty() { format::PLAIN_FORMAT } else { format::FORMAT },
             reads: format::FORMAT,
             mesh: order.mesh.to_string(),
             exporter: NamedKey { site: self.site.name(), key: meta.author() },

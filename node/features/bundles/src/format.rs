@@ -9,9 +9,8 @@ use protocol::identity::NodeKey;
 use protocol::{ContentRoot, Digest, MediaType, RepositoryName};
 use serde::{Deserialize, Serialize};
 
-/// The newest version of the format, that with the deltas of 0.4.0, and that without deltas, which 0.3.0 reads too.
+/// The newest version of the format, and that of a bundle without deltas. Version 2, whose deltas have one base, is only read.
 pub(super) const FORMAT: u32 = 3;
-pub(super) const ONE_BASE_FORMAT: u32 = 2;
 pub(super) const PLAIN_FORMAT: u32 = 1;
 
 /// The derivation context of the exporter's signature.

@@ -39,8 +39,8 @@ impl Transfers {
         repository: &RepositoryName,
         digest: Digest,
         held: Arc<BTreeSet<Digest>>,
-        format: Format,
     ) -> Option<(CarriedRecipe, Digest)> {
+        let format = Format::V2;
         let row = self.0.parts.store.meta().blob(repository, &digest).ok()??;
         let (project, size) = (self.scope_of(repository).filter(|_| is_worth_asking(row.size, 0))?, row.size);
         let (target, name) = (Target { project, repository: repository.clone(), digest, size }, repository.clone());

@@ -70,12 +70,9 @@ impl Transfers {
         affordable.retain(|base| best(base) == Some(TOKEN_PERCENTS[0]));
         let (bases, share) = match predecessor {
             Some(found) => found,
-            None => self.cover(target, affordable, if format == Format::V1 { 1 } else { MAX_BASES }, rate).await,
+            None => self.cover(target, affordable, rate).await,
         };
-        let options = [
-            (share >= MIN_SHARED).then_some((bases, share)),
-            (is_compressible && format > Format::V1).then(Default::default),
-        ];
+        let options = [(share >= MIN_SHARED).then_some((bases, share)), is_compressible.then(Default::default)];
         for (bases, share) in options.into_iter().flatten() {
             let is_begun = self.recipes(target, format).iter().any(|(known, _)| *known == bases);
             match if is_begun { Ok(None) } else { choice(&bases, share, backlog).map(Some) } {
@@ -106,7 +103,7 @@ impl Transfers {
     }
 
     /// Compares the candidates that have a sketch, and reads the others until too many bytes were read in vain.
-    async fn cover(&self, target: &Target, candidates: Vec<&Base>, most: usize, rate: u64) -> (Vec<Base>, f64) {
+    async fn cover(&self, target: &Target, candidates: Vec<&Base>, rate: u64) -> (Vec<Base>, f64) {
         let layer = if candidates.is_empty() { None } else { self.sketch(target.digest).await };
         let Some(layer) = layer else { return Default::default() };
         let (mut compared, mut sketches, mut unread) = (Vec::new(), Vec::new(), Vec::new());
@@ -119,14 +116,14 @@ impl Transfers {
                 unread.push(base);
             }
         }
-        let (mut cover, mut wasted) = (layer.cover(&sketches, most), 0);
+        let (mut cover, mut wasted) = (layer.cover(&sketches, MAX_BASES), 0);
         for base in unread {
             if cover.share >= COVERED || wasted >= search_budget(target.size, rate) {
                 break;
             }
             sketches.push(weighed(self.sketch(base.digest).await.unwrap_or_default(), base));
             compared.push(base);
-            let before = std::mem::replace(&mut cover, layer.cover(&sketches, most));
+            let before = std::mem::replace(&mut cover, layer.cover(&sketches, MAX_BASES));
             wasted += if cover.bases == before.bases { base.size } else { 0 };
         }
         (cover.bases.iter().map(|at| compared[*at].clone()).collect(), cover.share)
