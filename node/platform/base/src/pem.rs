@@ -142,6 +142,14 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError
     if found.is_empty() { Err(PemError::NoCertificate) } else { Ok(found) }
 }
 
+/// Returns the certificates of a bundle of roots. Other programs share it, so it may have blocks that only they can use.
+#[must_use]
+pub fn usable_certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    let text = without_comments(pem);
+    let certificates = blocks(&text).filter(|block| block.label == "CERTIFICATE");
+    certificates.filter_map(|block| block.der()).map(CertificateDer::from).collect()
+}
+
 /// Returns the first private key of a text.
 ///
 /// # Errors
@@ -200,6 +208,7 @@ mod tests {
         ];
         for (index, bytes) in saved.iter().enumerate() {
             assert_eq!(clean_copy(bytes).as_ref(), Ok(&chain), "form {index}");
+            assert_eq!(Ok(usable_certificates(bytes)), certificates(chain.as_bytes()), "form {index}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use protocol::Timestamp;
 use rustls::sign::CertifiedKey;
-use x509_cert::Certificate;
+use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::Decode as _;
 use x509_cert::time::Time;
 
@@ -15,7 +15,8 @@ pub fn validity_of(chain: &CertifiedKey) -> Option<Validity> {
 }
 
 fn parse(der: &[u8]) -> Option<Validity> {
-    let dates = Certificate::from_der(der).ok()?.tbs_certificate.validity;
+    // Clients accept serial numbers that are longer than RFC 5280 allows.
+    let dates = CertificateInner::<Raw>::from_der(der).ok()?.tbs_certificate.validity;
     let timestamp = |time: Time| Timestamp(0).plus(time.to_unix_duration());
     Some(Validity { not_before: timestamp(dates.not_before), not_after: timestamp(dates.not_after) })
 }
@@ -43,7 +44,7 @@ mod tests {
 
     #[test]
     fn the_serial_numbers_and_lifetimes_of_old_authorities_are_accepted() {
-        for serial in [&[0][..], &[0x7f; 16], &[0xff; 20]] {
+        for serial in [&[0][..], &[0x7f; 16], &[0xff; 20], &[0x7f; 24]] {
             assert_eq!(parse(&certificate(serial, 9999)).unwrap().not_after.as_secs(), 253_370_764_800);
         }
     }

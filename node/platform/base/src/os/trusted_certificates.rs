@@ -10,6 +10,8 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
+use crate::pem;
+
 /// A verifier that also accepts pinned certificates. A typical self-signed certificate (`openssl req -x509`) is marked
 /// as a CA, which web PKI forbids for a server; a client configured with that exact certificate can still trust it.
 #[derive(Debug)]
@@ -23,6 +25,10 @@ struct ConfiguredRoots {
 pub fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    // A person provides this file, and the library's parser loses the certificates of one that was joined carelessly.
+    if let Some(text) = std::env::var_os("SSL_CERT_FILE").and_then(|path| pem::read(path.as_ref()).ok()) {
+        roots.add_parsable_certificates(pem::usable_certificates(text.as_bytes()));
+    }
     roots
 }
 
