@@ -9,18 +9,24 @@ const MAX_EDITS: usize = 2;
 const METADATA: &str = "metadata";
 
 /// The keys of Harbor's bodies that govern access, besides [`access_keys`].
-const OF_BODIES: [&str; 21] = [
+const OF_BODIES: [&str; 27] = [
     METADATA,
     "expires_at",
+    "robot_token_duration",
     "token_expiration",
     // Directories and providers.
     "ldap_base_dn",
     "ldap_filter",
     "ldap_group_admin_dn",
+    "ldap_group_attribute_name",
+    "ldap_group_base_dn",
+    "ldap_group_membership_attribute",
     "ldap_group_search_filter",
     "ldap_verify_cert",
     "oidc_admin_group",
+    "oidc_auto_onboard",
     "oidc_group_filter",
+    "oidc_groups_claim",
     "oidc_verify_cert",
     // Registries, scanners and webhooks.
     "credential",
