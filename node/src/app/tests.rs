@@ -97,7 +97,8 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     assert!(matches!(refused, ServeError::Identity(IdentityError::Missing(_))), "{refused}");
     assert!(std::fs::read(file(METADATA)).unwrap() == before && !key.exists(), "nothing was moved or made");
     std::fs::rename(&kept, &key).unwrap();
-    // Neither snapshot nor metadata, but an older one set aside.
+    // Neither snapshot, journal nor metadata, but an older one set aside.
+    std::fs::remove_file(file("meta.journal")).unwrap();
     std::fs::remove_file(file(METADATA)).unwrap();
     std::fs::remove_dir_all(file("snapshots")).unwrap();
     rebuild_index(&config, &Environment::real()).unwrap();
