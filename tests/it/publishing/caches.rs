@@ -188,6 +188,7 @@ fn a_mirror_request_gets_the_image_of_the_registry_that_it_names() {
     };
     assert_eq!(digest_of(&node.web().get("/v2/both/library/app/manifests/1").body), registries[0].1);
     assert_eq!(mirrored(&registries[0].0, "two"), None);
+    let prefetched = digest_of(&node.web().get("/v2/both/library/app/manifests/two").body);
     for is_up in [true, false] {
         for (registry, digest) in &mut registries {
             assert_eq!(mirrored(registry, "1").as_ref(), Some(&*digest), "up: {is_up}");
@@ -196,6 +197,7 @@ fn a_mirror_request_gets_the_image_of_the_registry_that_it_names() {
             }
         }
     }
+    assert_eq!(mirrored(&registries[1].0, "two"), Some(prefetched), "a pull of the plain tag serves in an outage");
     run(&node, &format!("upstream edit one --mirror-of {}", registries[1].0.registry().host));
     assert_eq!(mirrored(&registries[1].0, "1").as_ref(), Some(&registries[0].1));
 }

@@ -100,6 +100,9 @@ pub enum CacheError {
     /// No upstream has it.
     #[error("the content is not cached, and {0} has nothing of that name")]
     Absent(String),
+    /// No upstream gives it without a login, and the cache has none. Many registries answer alike for a missing name.
+    #[error("the content is not cached, and the upstream {0} gives nothing of that name without a login")]
+    NotPublic(String),
     /// The project's patterns exclude it.
     #[error("the project does not take {0} from its upstream: its filters exclude it")]
     NotTaken(String),
@@ -122,7 +125,7 @@ impl CacheError {
     #[must_use]
     pub fn summary(&self) -> String {
         match self {
-            Self::Absent(_) | Self::NotTaken(_) | Self::Pinned => self.to_string(),
+            Self::Absent(_) | Self::NotPublic(_) | Self::NotTaken(_) | Self::Pinned => self.to_string(),
             Self::Upstream(error) => {
                 format!(
                     "the content is not cached, and the upstream {}: see `portolan why pull IMAGE`",
@@ -566,7 +569,7 @@ impl Inner {
             }
         }
         let is_lasting = match why {
-            CacheError::Absent(_) => true,
+            CacheError::Absent(_) | CacheError::NotPublic(_) => true,
             CacheError::Upstream(error) => matches!(error, UpstreamError::Denied { .. }),
             CacheError::NotTaken(_) | CacheError::Pinned | CacheError::Broken(_) | CacheError::Here(_) => false,
         };

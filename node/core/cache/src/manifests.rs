@@ -263,6 +263,7 @@ impl Inner {
                     if let Reference::Tag(tag) = reference {
                         self.checked(proxied, tag, digest, self.parts.clock.now());
                     }
+                    self.name_for_runtimes(proxied, reference, upstream, digest).await;
                     return trail.ended(Ok(Brought { digest, manifest: None, is_stale: false }));
                 }
                 Ok(Some(Said::Here(here))) => {
@@ -277,7 +278,9 @@ impl Inner {
                     if let Err(error) = self.confirm_audience(proxied, &remote, here.digest, Obtained::Directly).await {
                         return trail.ended(Err(error));
                     }
-                    return trail.ended(Ok(self.keep(proxied, reference, here).await));
+                    let brought = self.keep(proxied, reference, here).await;
+                    self.name_for_runtimes(proxied, reference, upstream, brought.digest).await;
+                    return trail.ended(Ok(brought));
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
                 Err(error) => {
@@ -427,6 +430,19 @@ impl Inner {
     async fn named(self: &Arc<Self>, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
         if self.set_tag(proxied, tag, digest, self.parts.clock.now()).await {
             self.observe(proxied, tag, digest).await;
+        }
+    }
+
+    /// Records an upstream's answer for a plain tag also under the tags that mirror requests use.
+    async fn name_for_runtimes(
+        self: &Arc<Self>,
+        proxied: &ProxiedRepository,
+        reference: &Reference,
+        source: &model::UpstreamEntry,
+        digest: Digest,
+    ) {
+        for tag in proxied.qualified_tags_of(reference, source) {
+            self.named(proxied, &tag, digest).await;
         }
     }
 

@@ -44,4 +44,16 @@ impl ProxiedRepository {
         };
         qualified().unwrap_or_else(|| (self.upstreams.iter().collect(), reference.clone()))
     }
+
+    /// The qualified tags that an upstream's answer for a plain tag also settles. They let runtimes find a prefetched
+    /// image during an outage.
+    pub(crate) fn qualified_tags_of(&self, reference: &Reference, source: &UpstreamEntry) -> Vec<Tag> {
+        let Reference::Tag(tag) = reference else { return Vec::new() };
+        let is_of_source = |upstream: &&UpstreamEntry| registry_of(upstream) == registry_of(source);
+        if split(tag.as_str()).is_some() || self.upstreams.iter().all(|upstream| is_of_source(&upstream)) {
+            return Vec::new();
+        }
+        let upstreams = self.upstreams.iter().filter(is_of_source);
+        upstreams.filter_map(|upstream| qualified_tag(tag, upstream.id)).filter(|qualified| qualified != tag).collect()
+    }
 }

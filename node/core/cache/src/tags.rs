@@ -119,7 +119,9 @@ impl ProxyCache {
             Err(CacheError::Absent(_)) if inner.outlives_deletion(proxied, tag) => {
                 inner.stale(copy, "has no such tag any more", proxied, tag)
             }
-            Err(why @ (CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => Err(why),
+            Err(
+                why @ (CacheError::Absent(_) | CacheError::NotPublic(_) | CacheError::NotTaken(_) | CacheError::Pinned),
+            ) => Err(why),
             Err(CacheError::Upstream(error)) => inner.stale(copy, error.summary(), proxied, tag),
             Err(CacheError::Broken(error) | CacheError::Here(error)) => {
                 tracing::info!(repository = %proxied.repository, %tag, error, "a tag could not be checked");

@@ -76,6 +76,7 @@ impl Error {
         match &error {
             // Many registries deny access to content that does not exist.
             CacheError::Absent(_)
+            | CacheError::NotPublic(_)
             | CacheError::NotTaken(_)
             | CacheError::Pinned
             | CacheError::Upstream(UpstreamError::Denied { .. }) => Self::absent(absent, message),

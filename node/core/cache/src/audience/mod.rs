@@ -101,6 +101,30 @@ pub(crate) enum Obtained {
     ThroughSite,
 }
 
+/// A set of repositories, each of which leaves it after [`RECHECK_AFTER`]. The times are monotonic.
+#[derive(Debug, Default)]
+struct RecentRepositories(Mutex<HashMap<(ScopeId, RepositoryName), Duration>>);
+
+impl RecentRepositories {
+    fn insert(&self, proxied: &ProxiedRepository, now: Duration) {
+        let mut times = self.0.lock();
+        if times.len() >= MOST_KNOWN {
+            // Each dropped entry costs one request.
+            times.clear();
+        }
+        times.insert((proxied.scope, proxied.repository.clone()), now);
+    }
+
+    fn remove(&self, proxied: &ProxiedRepository) {
+        self.0.lock().remove(&(proxied.scope, proxied.repository.clone()));
+    }
+
+    fn contains(&self, proxied: &ProxiedRepository, now: Duration) -> bool {
+        let added = self.0.lock().get(&(proxied.scope, proxied.repository.clone())).copied();
+        added.is_some_and(|added| now < added + RECHECK_AFTER)
+    }
+}
+
 /// The part of the state that is only in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Audiences {
@@ -108,8 +132,10 @@ pub(crate) struct Audiences {
     writing: tokio::sync::Mutex<()>,
     /// The number of times that a public repository has stopped being public.
     closings: AtomicU64,
-    /// The monotonic time of each repository's last check.
-    checked: Mutex<HashMap<(ScopeId, RepositoryName), Duration>>,
+    /// The repositories for which a check has started lately.
+    checked: RecentRepositories,
+    /// The repositories that an upstream has lately given without a login.
+    confirmed: RecentRepositories,
     probes: Probes,
     schedule: Mutex<review::Schedule>,
     unsettled: Mutex<review::Unsettled>,
@@ -155,7 +181,7 @@ impl ProxyCache {
         let finding = if needs_challenge { inner.briefly(proxied, probe).await } else { Some(probe.await) };
         match finding {
             Some(Ok(Finding::Refused { has_login: false })) if !may_have_private => {
-                Err(CacheError::Absent(proxied.names()))
+                Err(CacheError::NotPublic(proxied.names()))
             }
             Some(Err(error)) if !needs_challenge => Err(error),
             Some(_) | None => Ok(()),
@@ -301,6 +327,7 @@ impl Inner {
     /// Makes a repository public, unless a manifest other than `given` was refused.
     async fn open(&self, proxied: &ProxiedRepository, given: Option<Digest>) -> Result<(), CacheError> {
         self.mark_checked(proxied);
+        self.audiences.confirmed.insert(proxied, self.parts.clock.monotonic());
         let decide = |access: Option<Access>| match access.and_then(Access::witness) {
             Some(witness) if Some(witness) != given => access,
             Some(_) | None => Some(Access::Public),
@@ -361,11 +388,13 @@ impl Inner {
         } else {
             self.parts.clock.within(CONFIRM_TIMEOUT, check).await
         };
+        let was_public_lately =
+            before == Some(Access::Public) && self.audiences.confirmed.contains(proxied, self.parts.clock.monotonic());
         match answer.and_then(Result::ok) {
             Some(Ok(())) => Ok(()),
             // The login is there to lift this limit. The next use of the login checks again.
-            Some(Err(CacheError::Upstream(UpstreamError::Limited { .. }))) if before == Some(Access::Public) => {
-                self.audiences.checked.lock().remove(&(proxied.scope, proxied.repository.clone()));
+            Some(Err(error)) if is_limit(&error) && was_public_lately => {
+                self.audiences.checked.remove(proxied);
                 Ok(())
             }
             Some(Err(error)) if is_public && obtained == Obtained::Directly && !is_limit(&error) => Err(error),
@@ -380,9 +409,7 @@ impl Inner {
     /// Checks a public repository again from time to time while a login is used for it. Call it after an upstream or
     /// another site has confirmed that a tag names `digest`.
     pub(crate) async fn recheck_audience(self: &Arc<Self>, proxied: &ProxiedRepository, digest: Digest) {
-        let key = (proxied.scope, proxied.repository.clone());
-        let last = self.audiences.checked.lock().get(&key).copied();
-        if last.is_some_and(|last| self.parts.clock.monotonic() < last + RECHECK_AFTER) {
+        if self.audiences.checked.contains(proxied, self.parts.clock.monotonic()) {
             return;
         }
         self.mark_checked(proxied);
@@ -440,11 +467,6 @@ impl Inner {
     }
 
     fn mark_checked(&self, proxied: &ProxiedRepository) {
-        let mut checked = self.audiences.checked.lock();
-        if checked.len() >= MOST_KNOWN {
-            // Each dropped entry costs one request.
-            checked.clear();
-        }
-        checked.insert((proxied.scope, proxied.repository.clone()), self.parts.clock.monotonic());
+        self.audiences.checked.insert(proxied, self.parts.clock.monotonic());
     }
 }

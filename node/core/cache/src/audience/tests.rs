@@ -11,6 +11,9 @@ use model::ProjectChange;
 use super::*;
 use crate::tests::{Hub, described, known, tag};
 
+/// The status that stands for a limit on all anonymous requests, also those for tag lists.
+const ALL_LIMITED: u16 = 0;
+
 /// A public cache with a login. Without the login, manifests get the status in the returned cell, and tags are listed.
 /// 418 stands for a failure that is not retried, since the clock of the test stands still.
 async fn cache_with_login(status: u16) -> (Hub, Arc<AtomicU16>) {
@@ -23,6 +26,7 @@ async fn cache_with_login(status: u16) -> (Hub, Arc<AtomicU16>) {
         let status = if has_login { 200 } else { current.load(Ordering::Relaxed) };
         match status {
             _ if needs_challenge || status == 401 => answer(401, &[("www-authenticate", "Basic realm=\"r\"")], ""),
+            ALL_LIMITED => answer(429, &[("retry-after", "600")], ""),
             _ if asked.is("/tags/list") => answer(200, &[], r#"{"tags":["v1"]}"#),
             200 if asked.is("HEAD ") => vec![Act::Say(described())],
             200 => index(MANIFEST),
@@ -65,12 +69,22 @@ async fn a_new_repository_is_for_members_while_its_check_fails() {
 
 #[tokio::test]
 async fn a_public_repository_takes_no_manifest_whose_check_fails() {
-    let (hub, anonymous) = cache_with_login(200).await;
-    assert!(visit(&hub).await);
-    anonymous.store(418, Ordering::Relaxed);
+    let (hub, _) = cache_with_login(418).await;
+    hub.mirror.0.open(&hub.place, None).await.unwrap();
     assert!(matches!(hub.pull().await, Err(CacheError::Upstream(_))));
     assert!(hub.mirror.is_found_public(&hub.place));
     assert!(hub.mirror.0.local(&hub.place, &known()).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn only_a_recent_result_lets_a_new_image_pass_a_limit_on_all_anonymous_requests() {
+    for (age, is_public) in [(Duration::ZERO, true), (RECHECK_AFTER, false)] {
+        let (hub, _) = cache_with_login(ALL_LIMITED).await;
+        hub.mirror.0.open(&hub.place, None).await.unwrap();
+        hub.evil.clock.advance(age);
+        hub.pull().await.unwrap();
+        assert_eq!(hub.mirror.is_found_public(&hub.place), is_public, "{age:?}");
+    }
 }
 
 #[tokio::test]
