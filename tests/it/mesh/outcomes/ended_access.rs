@@ -109,6 +109,22 @@ fn a_removal_outlasts_a_later_addition_label_and_name() {
 }
 
 #[test]
+fn keeping_the_first_version_of_a_conflict_gives_no_access_back() {
+    let mut hq = TestNode::with(setup(None));
+    let mut dc = authority(&hq, "dc", 0);
+    push::project(&hq.admin(), "team", true);
+    agree(&hq, &dc);
+    let closing = |node: &TestNode| run(node, "project edit team --public false");
+    let edit = |node: &TestNode| run(node, "project edit team --set auto_scan=true");
+    apart(&mut hq, closing, &mut dc, edit);
+    let is_merged = |conflict: &Value| conflict["heads"][0]["actor"] == "portolan/merge";
+    let merged = wait::until("the merge", SOON, || conflict(&hq, "project").filter(is_merged));
+    typed(&hq, "conflicts resolve --record ID", &[merged["heads"][0]["record"].as_str().unwrap()]);
+    let metadata = &run(&hq, "project show team")["metadata"];
+    assert_eq!((&metadata["public"], &metadata["auto_scan"]), (&json!("false"), &json!("true")), "{metadata}");
+}
+
+#[test]
 fn a_password_and_a_place_in_a_group_stay_ended_after_later_edits() {
     const NEW: &str = "Another-Pilot-42";
     let mut hq = TestNode::with(setup(None));

@@ -209,7 +209,7 @@ impl Site {
         record: String,
         act: AuditContext,
     ) -> Result<(), MeshError> {
-        let about = format!("{} {}", topic.kind, called(topic));
+        let about = format!("{} {}", topic.kind, self.conflict_subject(topic));
         let event = EventDetail::ConflictSettled { about, record };
         let value = value.as_ref().map(Value::encode);
         self.store.meta().write_trust_record(topic.clone(), value, self.store.due(), act, Some(event)).await?;
@@ -279,6 +279,10 @@ impl Site {
     /// The name of a conflict's subject. For a grant it is that of its site.
     #[must_use]
     pub fn conflict_subject(&self, topic: &Topic) -> String {
+        let roster = self.records.present();
+        if let Some(project) = roster.name_of(&topic.scope).filter(|_| topic.kind == RecordKind::PROJECT) {
+            return project.to_string();
+        }
         grants::node_of(topic).map_or_else(|| called(topic), |node| self.name_of(&node))
     }
 

@@ -173,7 +173,9 @@ pub(super) fn conflicts(conflicts: &ConflictSummary) -> Problem {
     let at_least = if conflicts.more { "At least " } else { "" };
     let summary = format!("{at_least}{} for a decision.", counted(conflicts.count, "conflict waits", "conflicts wait"));
     let which = if conflicts.count == 1 { "" } else { ", among others," };
-    Problem::new(Kind::Conflicts, Warning, summary, "Choose the version to keep. All sites then follow it.")
+    let advice = "Choose the version to keep. All sites then follow it. In a conflict about access, an authority lists \
+                  the version in force first: another one can give back access that was ended.";
+    Problem::new(Kind::Conflicts, Warning, summary, advice)
         .since(conflicts.since)
         .because([format!("Several sites changed {}{which} concurrently", conflicts.oldest)])
         .command("portolan conflicts list")

@@ -48,7 +48,16 @@ impl Versions {
         }
         let history = self.history();
         assert_eq!(values::correction(&topic, &history), None, "a merge is final");
-        effective(kind, history.heads().into_iter().map(Version::said).collect())
+        let in_force = effective(kind, history.heads().into_iter().map(Version::said).collect());
+        let listed = Vec::from_iter(history.heads().into_iter().filter_map(|head| head.value.as_ref()));
+        if kind.can_conflict() && listed.len() > 1 {
+            assert_eq!(
+                listed.last().copied(),
+                in_force.as_ref(),
+                "the first version of a conflict is the one in force"
+            );
+        }
+        in_force
     }
 }
 

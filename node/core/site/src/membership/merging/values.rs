@@ -18,7 +18,8 @@ use super::sides::Sides;
 /// The signer or site that a gate asks for if its sides accept none in common. No image passes until that is resolved.
 const NONE_IN_COMMON: &str = "(none in common)";
 
-/// The value to write if the one in force differs from the merge of the last changes. The inner `None` is a delete.
+/// The value to write if the one in force differs from the merge of the last changes, or from the version that a list of
+/// conflicts would show first. The inner `None` is a delete.
 pub(super) fn correction(topic: &Topic, history: &History) -> Option<Option<Value>> {
     let changes = history.last_changes();
     // The view itself keeps a deleted project closed, whatever else was written.
@@ -27,7 +28,10 @@ pub(super) fn correction(topic: &Topic, history: &History) -> Option<Option<Valu
         return None;
     }
     let in_force = effective(topic.kind, history.heads().into_iter().map(Version::said).collect());
-    Some(merged(topic, history, &changes)).filter(|merged| *merged != in_force)
+    // The view can combine the sides. Without a version that has the result, each choice would undo a side's change.
+    let listed = Vec::from_iter(history.heads().into_iter().filter_map(|head| head.value.as_ref()));
+    let hides_result = topic.kind.can_conflict() && listed.len() > 1 && listed.last().copied() != in_force.as_ref();
+    Some(merged(topic, history, &changes)).filter(|merged| hides_result || *merged != in_force)
 }
 
 fn merged(topic: &Topic, history: &History, changes: &[&Version]) -> Option<Value> {
