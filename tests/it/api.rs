@@ -402,6 +402,8 @@ fn errors_are_said_in_the_form_of_the_specification() {
 fn a_name_of_one_word_belongs_to_library() {
     let node = TestNode::plain();
     let web = node.admin();
+    // Only a name with its project creates a public repository.
+    push::image(&web, "library/nginx", "0", "first");
     let image = push::image(&web, "nginx", "1", "nginx");
     assert_eq!(web.get("/v2/library/nginx/manifests/1").expect(200).body, image.manifest);
     // Anyone may pull it: the project library is public.
@@ -412,7 +414,7 @@ fn a_name_of_one_word_belongs_to_library() {
 fn the_main_listener_asks_no_upstream() {
     let node = TestNode::plain();
     let web = node.admin();
-    push::image(&web, "nginx", "1", "local");
+    push::image(&web, "library/nginx", "1", "local");
     // `ns` names an upstream: a local repository of the same name must not answer for it.
     web.get("/v2/nginx/manifests/1?ns=docker.io").expect(404);
 }

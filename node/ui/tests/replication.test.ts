@@ -59,7 +59,9 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await press('Save');
   await expect(dialog).toHaveCount(0);
   await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/of 977/, { timeout: 60_000 });
-  await expect.poll(() => store.run('project', 'policy', 'shop', 'show', 'releases')).toMatch(/1000000|1 ?MB/);
+  await expect
+    .poll(() => store.run('replication', 'policy', 'show', 'releases', '--project', 'shop'))
+    .toMatch(/1000000|1 ?MB/);
   await pushImage(office, 'shop/till:v2', { steps: [['ADD larger /', 3_000_000]] });
 
   await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/Budget used up.*shop\/till:v2/s, {

@@ -214,11 +214,11 @@ export async function addReplication({ office }: Sample, text?: string) {
   await create({ name: 'releases', repositories: ['till'], sites: ['region=north'], monthly_bytes: '50GB', ...own });
   await create({ name: 'tools', repositories: ['tools/**'], monthly_bytes: '1MB', ...own });
   await create({ name: 'two-copies', projects: ['library'], min_copies: 2, description, scope: 'g' });
-  await office.run('project', 'policy', 'shop', 'edit', 'releases', '--rate', '20Mbit/s');
-  await office.run('project', 'policy', 'shop', 'status', 'releases', '--wait');
+  await office.run('replication', 'policy', 'edit', 'releases', '--project', 'shop', '--rate', '20Mbit/s');
+  await office.run('replication', 'policy', 'status', 'releases', '--project', 'shop', '--wait');
   const rule = { from: 'public-hub', repositories: 'library/nginx', dest_namespace: 'library', description };
   await office.api('POST', '/replication/policies', { name: 'base-images', ...rule });
-  await office.run('replication', 'run', 'base-images', '--wait');
+  await office.run('replication', 'rule', 'run', 'base-images', '--wait');
 }
 
 /** Adds a directory and a provider, which nobody asks, with a group, a workload trust and a key. Not for the shared sample. */
