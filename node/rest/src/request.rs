@@ -315,7 +315,15 @@ fn project(call: &ApiContext, matched: &Matched, permission: Permission) -> Resu
         let (ProjectKey::Name(project), path) = (&key, matched.param("repository_name")?) else { return None };
         format!("{project}/{path}").parse::<RepositoryName>().ok()
     };
-    let permit = match in_repository() {
+    // In a public cache, a visitor's rights depend on the repository. A route about one image has that in its query.
+    let in_public_cache = || {
+        let param = matched.route.params.iter().find(|param| param.name == "image" && param.required)?;
+        let query = call.query().ok()?;
+        let repository: RepositoryName = model::TypedImage::parse(query.one(param.name).ok()??).name.parse().ok()?;
+        let is_in_project = matches!(&key, ProjectKey::Name(project) if project == repository.project_str());
+        (is_in_project && call.authorizer().may_visit(&call.principal, &repository)).then_some(repository)
+    };
+    let permit = match in_repository().or_else(in_public_cache) {
         Some(repository) => call.authorizer().permit_in_repository(&call.principal, permission, &repository),
         None => call.authorizer().permit_project(&call.principal, permission, &key),
     };

@@ -297,6 +297,7 @@ async fn only_administrators_see_traffic_by_source() {
     assert_eq!(shown, [json!(["there"]), json!(["upstream"]), json!(["pull"]), json!([bytes])]);
     assert_eq!(edge.looked_at(&why.replace(":v1", ":v2")).await["downloads"]["sources"], json!([]));
     assert_eq!(edge.seen_by("", why).await["downloads"], Value::Null);
+    assert_eq!(edge.get_by("", &why.replace("open/app", "open/unchecked")).await.status, 401);
 
     let series = r#"portolan_transfer_bytes_total{peer="there",direction="received",link="upstream",class="pull"}"#;
     let metrics = String::from_utf8(edge.admin("GET", "/metrics", "", b"").await.body).unwrap();
