@@ -107,9 +107,11 @@ async fn issue(
 }
 
 fn token(issued: &IssuedToken) -> serde_json::Value {
-    let at = api_types::utc::format(issued.issued_at);
     let expires_in = issued.expires_in.as_secs();
-    json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in, "issued_at": at })
+    let mut answer = json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in });
+    // The macro would copy the text.
+    answer["issued_at"] = api_types::utc::format(issued.issued_at).into();
+    answer
 }
 
 /// Builds an OAuth2 error response (RFC 6749 5.2).
