@@ -92,7 +92,7 @@ fn a_pull_through_two_sites_and_an_upstream_is_one_trace() {
     let logins = tempfile::tempdir().unwrap();
     std::fs::write(logins.path().join("outside"), format!("{ADMIN}:{PASSWORD}")).unwrap();
     let url = upstream.registry().address();
-    said(&hub, &["upstream", "create", "outside", "--url", &url, "--public", "--private-address"]);
+    said(&hub, &["upstream", "create", "outside", "--url", &url, "--public", "--private-address", "--publish-all"]);
     said(&hub, &["project", "create", "cache", "--public", "--upstream", "outside"]);
     let [shop, depot] = ["shop", "depot"].map(|name| {
         let mut setup = setup(Some(invite(&hub, name, &["--label", "uplink=pier"])));
