@@ -1,5 +1,6 @@
 """containerd pulls a private image from a node with the mesh's CA, and with plain HTTP. The site keeps it."""
 
+import posixpath
 import tomllib
 
 from kit import daemons, images, nodes
@@ -36,7 +37,12 @@ def https_and_plain(world: World) -> None:
     daemons.pull_for_pod(worker, f"{name}-typo", ADMIN).has("not found")
 
     file = f"/etc/containerd/certs.d/{HOST}/hosts.toml"
-    assert tomllib.loads(worker.read(file)) == tomllib.loads(world.page.file(f"# {file}"))
+    # The command names its own copy of the CA, where the page's file names the original.
+    written = worker.read(file)
+    copy = tomllib.loads(written)["ca"][0]
+    original = "/etc/containerd/ca.crt"
+    assert worker.read(posixpath.normpath(posixpath.join(posixpath.dirname(file), copy))) == worker.read(original)
+    assert tomllib.loads(written.replace(copy, original)) == tomllib.loads(world.page.file(f"# {file}"))
     worker.type("ctr images pull", password=PASSWORD).has(image.digest)
 
     image, name = of_every_site, f"{HOST}/shop/till:1.5"
