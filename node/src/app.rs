@@ -17,6 +17,7 @@ mod node_storage;
 mod opened_storage;
 mod ports;
 mod pre_join;
+mod process;
 mod recovery;
 mod reopening;
 mod roles;
@@ -86,6 +87,7 @@ use ports::Ports;
 use workers::{Drain, drain_audit};
 
 pub use opened_storage::OpenedStorage;
+pub use process::Process;
 pub use recovery::rebuild_index;
 pub use sites::{MeshStart, join_mesh};
 
@@ -98,7 +100,7 @@ const SET_ASIDE: &str = "meta.redb.before-";
 /// Longest wait for background work to end after the last request.
 const WORKERS_END: Duration = Duration::from_secs(20);
 
-/// A node's environment: file system, clock and randomness.
+/// A node's environment: file system, clock, randomness and process.
 #[derive(Clone, Debug)]
 pub struct Environment {
     /// The disk.
@@ -107,13 +109,20 @@ pub struct Environment {
     pub clock: Arc<dyn Clock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
+    /// The process.
+    pub process: Arc<dyn Process>,
 }
 
 impl Environment {
     /// The real environment.
     #[must_use]
     pub fn real() -> Self {
-        Self { fs: Arc::new(RealDisk), clock: Arc::new(RealClock::new()), entropy: Arc::new(RealEntropy) }
+        Self {
+            fs: Arc::new(RealDisk),
+            clock: Arc::new(RealClock::new()),
+            entropy: Arc::new(RealEntropy),
+            process: Arc::new(process::RealProcess),
+        }
     }
 }
 
@@ -216,13 +225,17 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
 
 /// Runs a node until it is signalled to stop.
 pub fn serve(config: &Config, env: &Environment) -> Result<(), ServeError> {
-    telemetry::logs::init(&config.log)?;
+    env.process.set_logger(telemetry::logs::logger(&config.log)?)?;
     let env = world_for(config, env);
     let runtime = runtime()?;
     let outcome = runtime.block_on(run(config, &env));
     // Threads that hang in the kernel must not keep the process alive: their state is recovered at the next start.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    if let Err(ServeError::Reopening(count)) = outcome { Err(reopening::start_again(count)) } else { outcome }
+    if let Err(ServeError::Reopening(count)) = outcome {
+        Err(reopening::start_again(&*env.process, count))
+    } else {
+        outcome
+    }
 }
 
 fn world_for(config: &Config, env: &Environment) -> Environment {
@@ -247,7 +260,7 @@ async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
 }
 
 async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
-    let mut signals = Signals::listen().map_err(ServeError::Process)?;
+    let mut signals = Signals(env.process.stop_signals().map_err(ServeError::Process)?);
     if let Some(database) = &config.cluster.database {
         return roles::live(config, database, env, untold, &mut signals).await;
     }
@@ -320,21 +333,6 @@ fn write_address(fs: &dyn FileSystem, file: &Path, url: Option<&str>) -> io::Res
 struct Signals(mpsc::Receiver<()>);
 
 impl Signals {
-    #[expect(clippy::disallowed_methods, reason = "it lives as long as the process, before and after every scope")]
-    fn listen() -> io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let (sender, receiver) = mpsc::channel(2);
-        for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
-            let (mut stream, sender) = (signal(kind)?, sender.clone());
-            tokio::spawn(async move { while stream.recv().await.is_some() && sender.send(()).await.is_ok() {} });
-        }
-        // Hooks that renew certificates send it, and the files are read again without it. In a terminal it still ends the node.
-        if !io::IsTerminal::is_terminal(&io::stdout()) {
-            drop(signal(SignalKind::hangup())?);
-        }
-        Ok(Self(receiver))
-    }
-
     /// Awaits the node's stop, or the next signal.
     async fn unless_repeated(
         &mut self,

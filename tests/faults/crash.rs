@@ -68,7 +68,7 @@ impl Process {
         // key.
         let start = STARTS.with(|starts| starts.replace(starts.get() + 1));
         let entropy = Arc::new(SimEntropy::new(Rng::from_seed(SEED + start)));
-        let world = Environment { fs, clock: Arc::new(clock.clone()), entropy };
+        let world = Environment { fs, clock: Arc::new(clock.clone()), entropy, ..Environment::real() };
         let ground =
             OpenedStorage::open(&config(), &world, &scope).map_err(|error| format!("it does not start: {error}"))?;
         Ok(Self { ground, scope, clock })

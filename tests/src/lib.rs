@@ -2,7 +2,7 @@
 //!
 //! Everything here starts real programs and talks to them over sockets, without using `node`'s internals. Dropping a
 //! value kills its processes and removes its directories. Only the cache of built images is kept between runs (see
-//! [`image`]).
+//! [`image`]). The tests in virtual time use the same kit, with a [`simulator`] in place of the operating system.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -28,6 +28,7 @@ pub mod push;
 pub mod replay;
 pub mod scanning;
 pub mod server;
+pub mod simulator;
 pub mod slapd;
 pub mod tls;
 pub mod tools;

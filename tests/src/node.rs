@@ -1,4 +1,4 @@
-//! [`TestNode`]: one real `portolan` process with a data directory of its own.
+//! [`TestNode`]: one `portolan` process, real or simulated, with a data directory of its own.
 //!
 //! A `TestNode` owns the process, the temporary directory and, with TLS, the authority its certificate comes from.
 //! Killing and restarting keep the data directory and the port, so clients go on with the same address.
@@ -16,6 +16,7 @@ use crate::{
     net::{self, Space},
     port,
     process::{self, Daemon, Finished, Signal},
+    simulator,
     tls::Authority,
     tools, wait,
     web::Web,
@@ -227,9 +228,7 @@ impl TestNode {
 
     /// Whether the node is paused.
     pub fn is_paused(&self) -> bool {
-        let stat =
-            self.daemon.as_ref().and_then(|daemon| fs::read_to_string(format!("/proc/{}/stat", daemon.id())).ok());
-        stat.is_some_and(|stat| stat.contains(") T "))
+        self.daemon.as_ref().is_some_and(Daemon::is_paused)
     }
 
     /// Lets a paused node go on.
@@ -385,6 +384,9 @@ impl TestNode {
 
 /// The node's binary: `PORTOLAN_BIN` when set, else the one of this build, brought up to date once per test run.
 pub fn binary() -> PathBuf {
+    if simulator::installed().is_some() {
+        return simulator::PROGRAM.into();
+    }
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| env::var_os("PORTOLAN_BIN").map_or_else(build, PathBuf::from)).clone()
 }

@@ -20,7 +20,8 @@ pub fn free() -> u16 {
     (0..COUNT)
         .map(|_| FIRST + begin.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT)
         .filter_map(|port| u16::try_from(port).ok())
-        .find(|port| reserve(*port) && is_free(*port))
+        // A simulation shares its ports with no other process.
+        .find(|port| (crate::simulator::installed().is_some() || reserve(*port)) && is_free(*port))
         .expect("a free port")
 }
 

@@ -6,12 +6,16 @@
 use std::{
     env,
     fs::{self, File},
+    io::{Read as _, Seek as _},
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Output, Stdio},
+    process::{Command, ExitStatus, Output, Stdio},
     time::Duration,
 };
 
-use crate::{tools, wait};
+use crate::{
+    simulator::{self, Invocation, Simulator},
+    tools, wait,
+};
 
 /// The timeout for one client command: generous for two busy cores, and short enough to notice a hang.
 const CLIENT_LIMIT: &str = "600";
@@ -53,6 +57,46 @@ impl Signal {
     }
 }
 
+/// A process of the operating system, or of a simulator.
+#[derive(Debug)]
+enum Child {
+    Real(std::process::Child),
+    Simulated(&'static dyn Simulator, u32),
+}
+
+impl Child {
+    fn id(&self) -> u32 {
+        match self {
+            Self::Real(child) => child.id(),
+            Self::Simulated(_, id) => *id,
+        }
+    }
+
+    fn try_wait(&mut self) -> Option<ExitStatus> {
+        match self {
+            Self::Real(child) => child.try_wait().expect("the child can be asked"),
+            Self::Simulated(simulator, id) => simulator.try_wait(*id),
+        }
+    }
+
+    /// Sends a signal, and returns whether that has worked.
+    fn signal(&mut self, signal: Signal) -> bool {
+        match self {
+            Self::Real(child) if signal == Signal::Kill => child.kill().is_ok(),
+            // The standard library can only kill; the others take the command.
+            Self::Real(child) => {
+                let sent =
+                    Command::new("kill").args([&format!("-{}", signal.name()), &child.id().to_string()]).status();
+                sent.is_ok_and(|status| status.success())
+            }
+            Self::Simulated(simulator, id) => {
+                simulator.signal(*id, signal);
+                true
+            }
+        }
+    }
+}
+
 /// A long-running process started by a test. Dropping it ends it.
 ///
 /// The parent-death signal is tied to the thread that started the process, so a daemon lives in the test that needs it,
@@ -77,6 +121,20 @@ impl Daemon {
         farewell: Signal,
     ) -> Self {
         let output = File::options().create(true).append(true).open(log).expect("the log opens");
+        if let Some(simulator) = simulator::for_program(program) {
+            let id = simulator.start(Invocation {
+                arguments: arguments.to_vec(),
+                environment: environment.to_vec(),
+                directory: None,
+                output: [output.try_clone().expect("the log's handle is copied"), output],
+            });
+            return Self {
+                name: name.to_owned(),
+                child: Child::Simulated(simulator, id),
+                log: log.to_owned(),
+                farewell,
+            };
+        }
         let mut command = Command::new(tools::require("setpriv"));
         // Do not inherit the node settings of a developer's shell.
         for (inherited, _) in env::vars_os() {
@@ -96,7 +154,7 @@ impl Daemon {
             .stderr(output)
             .spawn()
             .unwrap_or_else(|error| panic!("{name} did not start: {error}"));
-        Self { name: name.to_owned(), child, log: log.to_owned(), farewell }
+        Self { name: name.to_owned(), child: Child::Real(child), log: log.to_owned(), farewell }
     }
 
     /// The process id.
@@ -120,7 +178,7 @@ impl Daemon {
     /// As [`Daemon::await_ready`], but `None` when the daemon ends first.
     pub fn try_await_ready<T>(&mut self, limit: Duration, mut ready: impl FnMut() -> Option<T>) -> Option<T> {
         let outcome = wait::within(limit, || {
-            let ended = self.child.try_wait().expect("the child can be asked");
+            let ended = self.child.try_wait();
             if ended.is_some() { Some(None) } else { ready().map(Some) }
         });
         outcome.unwrap_or_else(|| panic!("{} is not ready after {limit:?}; its log:\n{}", self.name, self.log()))
@@ -128,7 +186,7 @@ impl Daemon {
 
     /// Whether the process still runs.
     pub fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("the child can be asked").is_none()
+        self.child.try_wait().is_none()
     }
 
     /// Sends `signal` to this process alone.
@@ -136,19 +194,22 @@ impl Daemon {
         if !self.is_running() {
             return;
         }
-        match signal {
-            Signal::Kill => self.child.kill().expect("the child can be killed"),
-            // The standard library can only kill; the others take the command.
-            Signal::Term | Signal::Quit | Signal::Hangup | Signal::Stop | Signal::Continue => {
-                let sent = Command::new("kill").args([&format!("-{}", signal.name()), &self.id().to_string()]).status();
-                assert!(sent.is_ok_and(|status| status.success()), "{} did not get {signal:?}", self.name);
+        assert!(self.child.signal(signal), "{} did not get {signal:?}", self.name);
+    }
+
+    /// Whether a signal has paused the process.
+    pub fn is_paused(&self) -> bool {
+        match &self.child {
+            Child::Real(child) => {
+                fs::read_to_string(format!("/proc/{}/stat", child.id())).is_ok_and(|stat| stat.contains(") T "))
             }
+            Child::Simulated(simulator, id) => simulator.is_paused(*id),
         }
     }
 
     /// Waits for the process to end, and panics with its log when it does not.
     pub fn await_end(&mut self, limit: Duration) -> ExitStatus {
-        let ended = wait::within(limit, || self.child.try_wait().expect("the child can be asked"));
+        let ended = wait::within(limit, || self.child.try_wait());
         ended.unwrap_or_else(|| panic!("{} did not end within {limit:?}; its log:\n{}", self.name, self.log()))
     }
 }
@@ -157,11 +218,15 @@ impl Drop for Daemon {
     fn drop(&mut self) {
         let asked = self.farewell != Signal::Kill && self.is_running();
         if asked {
-            let _ = Command::new("kill").args([format!("-{}", self.farewell.name()), self.id().to_string()]).status();
-            let _ = wait::within(GRACE, || self.child.try_wait().ok().flatten());
+            self.child.signal(self.farewell);
+            let _ = wait::within(GRACE, || self.child.try_wait());
         }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        if self.is_running() {
+            self.child.signal(Signal::Kill);
+        }
+        if let Child::Real(child) = &mut self.child {
+            let _ = child.wait();
+        }
         if std::thread::panicking() {
             let log = self.log();
             let tail: Vec<&str> = log.lines().rev().take(40).collect();
@@ -219,6 +284,10 @@ impl Finished {
 
 /// Runs a command to its end, within a fixed timeout, and returns its output.
 pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)], folder: Option<&Path>) -> Finished {
+    let asked = format!("{} {}", program.display(), arguments.join(" "));
+    if let Some(simulator) = simulator::for_program(program) {
+        return Finished { asked, output: run_simulated(simulator, arguments, environment, folder) };
+    }
     let mut command = Command::new(tools::require("timeout"));
     command.args(["--kill-after=5", CLIENT_LIMIT]).arg(program).args(arguments).stdin(Stdio::null());
     for inherited in PROXY_VARIABLES {
@@ -230,9 +299,30 @@ pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)
     if let Some(folder) = folder {
         command.current_dir(folder);
     }
-    let asked = format!("{} {}", program.display(), arguments.join(" "));
     let output = command.output().unwrap_or_else(|error| panic!("`{asked}` did not start: {error}"));
     Finished { asked, output }
+}
+
+fn run_simulated(
+    simulator: &dyn Simulator,
+    arguments: &[String],
+    environment: &[(String, String)],
+    folder: Option<&Path>,
+) -> Output {
+    let files = [(); 2].map(|()| tempfile::tempfile().expect("a temporary file"));
+    let id = simulator.start(Invocation {
+        arguments: arguments.to_vec(),
+        environment: environment.to_vec(),
+        directory: folder.map(Path::to_path_buf),
+        output: files.each_ref().map(|file| file.try_clone().expect("the file's handle is copied")),
+    });
+    let status = simulator.wait(id);
+    let [stdout, stderr] = files.map(|mut file| {
+        let mut bytes = Vec::new();
+        file.rewind().and_then(|()| file.read_to_end(&mut bytes)).expect("the output can be read");
+        bytes
+    });
+    Output { status, stdout, stderr }
 }
 
 /// Runs a command that has to succeed, and returns its standard output.

@@ -89,7 +89,9 @@ pub fn skip(reason: &str) -> ! {
 
 /// The environment that puts a program's wall clock `seconds` ahead, and leaves its monotonic clock alone.
 pub fn skewed(seconds: i64) -> [(String, String); 3] {
-    let library = clock_library().unwrap_or_else(|| skip("libfaketime is missing (tests/setup installs it)"));
+    // A simulator reads the variable itself.
+    let library = if crate::simulator::installed().is_some() { Some(PathBuf::new()) } else { clock_library() };
+    let library = library.unwrap_or_else(|| skip("libfaketime is missing (tests/setup installs it)"));
     [
         ("LD_PRELOAD", library.display().to_string()),
         ("FAKETIME", format!("{seconds:+}")),

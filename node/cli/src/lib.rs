@@ -438,18 +438,36 @@ impl Session<'_> {
 /// Runs the command on the command line and returns the process's exit code.
 #[must_use]
 pub fn main(host: &CommandHost) -> ExitCode {
-    let mut cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    if !cli.pasted.is_empty() {
-        let terminal = Terminal::standard(cli.global.output, true);
-        let session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
-        let line = pasted::without_hosts(&session, &cli.pasted, std::env::args_os());
-        let password = Arc::clone(&cli.global.password);
-        cli = Cli::read(line).unwrap_or_else(|error| error.exit());
-        cli.global.password = password;
-    }
+    ExitCode::from(run_line(host, std::env::args_os().collect()))
+}
+
+/// Runs a command line, whose first word is the program, and returns the exit code.
+#[must_use]
+pub fn run_line(host: &CommandHost, line: Vec<OsString>) -> u8 {
+    let cli = match read_line(host, line) {
+        Ok(cli) => cli,
+        Err(error) => {
+            // A closed stream does not change the code.
+            drop(error.print());
+            return if error.use_stderr() { Exit::Usage.number() } else { Exit::Ok.number() };
+        }
+    };
     let terminal = Terminal::standard(cli.global.output, cli.global.quiet);
     let width = screen::of_stdout().filter(|_| !cli.global.wide && cli.global.output == Format::Table);
-    screen::with_width(width, || run(&cli, host, terminal)).into()
+    screen::with_width(width, || run(&cli, host, terminal)).number()
+}
+
+/// Parses a command line, and takes this node's host from the names that were pasted with it.
+fn read_line(host: &CommandHost, line: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let cli = Cli::read(line.iter().cloned())?;
+    if cli.pasted.is_empty() {
+        return Ok(cli);
+    }
+    let terminal = Terminal::standard(cli.global.output, true);
+    let session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
+    let mut without_hosts = Cli::read(pasted::without_hosts(&session, &cli.pasted, line.into_iter()))?;
+    without_hosts.global.password = Arc::clone(&cli.global.password);
+    Ok(without_hosts)
 }
 
 /// Runs one command.

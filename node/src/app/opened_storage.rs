@@ -54,7 +54,7 @@ impl OpenedStorage {
         scope: &TaskScope,
         absent: Absent,
     ) -> Result<Self, ServeError> {
-        let Environment { fs, clock, entropy } = env;
+        let Environment { fs, clock, entropy, .. } = env;
         let data = &config.storage.data;
         let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
         let bucket = open_bucket(config, env, scope)?;
@@ -209,17 +209,30 @@ pub(super) fn lock(fs: &dyn FileSystem, data: &Path) -> Result<Arc<dyn File>, Se
     })
 }
 
+/// The errors of a sync of a directory that belongs to another user, or to a file system that takes no writes.
+const NOT_OURS: [io::ErrorKind; 4] = [
+    io::ErrorKind::PermissionDenied,
+    io::ErrorKind::ReadOnlyFilesystem,
+    io::ErrorKind::InvalidInput,
+    io::ErrorKind::Unsupported,
+];
+
 /// Creates the directories that other modules expect, and makes their names durable.
 pub(super) fn make_directories(fs: &dyn FileSystem, data: &Path) -> io::Result<()> {
     for name in ["snapshots", "uploads"] {
         fs.create_dir_all(&data.join(name))?;
     }
     fs.sync_dir(data)?;
-    match data.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => fs.sync_dir(Path::new(".")),
-        Some(parent) => fs.sync_dir(parent),
-        None => Ok(()),
+    let mut ancestors = data.ancestors().skip(1).map(|it| if it.as_os_str().is_empty() { Path::new(".") } else { it });
+    ancestors.next().map_or(Ok(()), |parent| fs.sync_dir(parent))?;
+    // The first start may have created any of the others. One that the node can't open or write is not among those.
+    for ancestor in ancestors {
+        match fs.sync_dir(ancestor) {
+            Err(error) if NOT_OURS.contains(&error.kind()) => break,
+            outcome => outcome?,
+        }
     }
+    Ok(())
 }
 
 fn room_limits(config: &Config) -> DiskLimits {

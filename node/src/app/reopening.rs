@@ -1,9 +1,6 @@
 //! Reopens a store that has failed: the node stops, and its process starts the program again. So no state of the failed
 //! engine is left, and the usual start repairs what it finds.
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-
 use super::*;
 
 /// The variable with the number of reopenings in a row.
@@ -43,12 +40,9 @@ pub(super) async fn until_due(storage: &NodeStorage) -> u32 {
 }
 
 /// Replaces this process, or has the launcher do that. Returns only on failure.
-pub(super) fn start_again(count: u32) -> ServeError {
+pub(super) fn start_again(process: &dyn Process, count: u32) -> ServeError {
     if count == 0 && upgrade::launcher::is_launched() {
         std::process::exit(upgrade::launcher::RESTART);
     }
-    let start = |program| Command::new(program).args(std::env::args_os().skip(1)).env(COUNT, count.to_string()).exec();
-    drop(std::env::current_exe().map(start));
-    // An upgrade has replaced the file.
-    ServeError::Process(start("/proc/self/exe".into()))
+    ServeError::Process(process.start_again(COUNT, &count.to_string()))
 }

@@ -12,14 +12,20 @@ use std::sync::Arc;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::{process, tools};
+use crate::{process, simulator, tools};
 
 /// The namespace the calling thread is in.
 const HERE: &str = "/proc/thread-self/ns/net";
 
 /// A network of its own, with nothing but a loopback at first. Clones are the same network.
 #[derive(Clone, Debug)]
-pub struct Space(Arc<File>);
+pub struct Space(Kind);
+
+#[derive(Clone, Debug)]
+enum Kind {
+    Namespace(Arc<File>),
+    SimulatedMachine(u32),
+}
 
 impl Space {
     /// Creates a network with its loopback up. Ends the test as not run where that is impossible.
@@ -46,7 +52,7 @@ impl Space {
             }
         };
         first.wait()?;
-        let space = Self(Arc::new(held?));
+        let space = Self(Kind::Namespace(Arc::new(held?)));
         space.inside(|| {
             process::output("ip", &["link", "set", "lo", "up"]);
             // Unsolicited IPv6 traffic would be counted on the links.
@@ -55,10 +61,14 @@ impl Space {
         Ok(space)
     }
 
+    /// The network of a machine of the installed simulator.
+    pub fn of_simulated_machine(machine: u32) -> Self {
+        Self(Kind::SimulatedMachine(machine))
+    }
+
     /// Runs `act` with the calling thread in this network.
     pub fn inside<T>(&self, act: impl FnOnce() -> T) -> T {
-        let back = Back(File::open(HERE).expect("a thread knows its network"));
-        enter(&self.0);
+        let back = Back(enter(&self.0));
         let done = act();
         drop(back);
         done
@@ -85,16 +95,28 @@ impl Space {
 
     /// The path by which `ip` and `nsenter` find it.
     pub fn path(&self) -> String {
-        format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
+        let Kind::Namespace(namespace) = &self.0 else { panic!("no program can enter a simulated network") };
+        format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd())
     }
 }
 
-fn enter(network: &File) {
-    move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).expect("the network can be entered");
+/// Moves the calling thread to a network, and returns the one that it was in.
+fn enter(network: &Kind) -> Kind {
+    match network {
+        Kind::Namespace(namespace) => {
+            let before = File::open(HERE).expect("a thread knows its network");
+            let kind = Some(LinkNameSpaceType::Network);
+            move_into_link_name_space(namespace.as_fd(), kind).expect("the network can be entered");
+            Kind::Namespace(Arc::new(before))
+        }
+        Kind::SimulatedMachine(machine) => {
+            Kind::SimulatedMachine(simulator::installed().expect("this is a simulation").enter_machine(*machine))
+        }
+    }
 }
 
 /// Returns the thread to its namespace on drop, also after a panic.
-struct Back(File);
+struct Back(Kind);
 
 impl Drop for Back {
     fn drop(&mut self) {

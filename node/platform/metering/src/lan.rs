@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{PoisonError, RwLock};
 
-static SITES: RwLock<BTreeSet<IpAddr>> = RwLock::new(BTreeSet::new());
+use process_local::ProcessLocal;
+
+static SITES: ProcessLocal<RwLock<BTreeSet<IpAddr>>> = ProcessLocal::new(RwLock::default);
 
 /// Replaces the addresses of the sites that share this one's uplink.
 pub fn set_lan_sites(addresses: impl IntoIterator<Item = IpAddr>) {

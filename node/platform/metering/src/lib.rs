@@ -9,6 +9,8 @@ mod tcp;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use process_local::ProcessLocal;
+
 pub use lan::set_lan_sites;
 pub use tcp::{CountedStream, SITE_SEGMENT, dial};
 
@@ -36,8 +38,8 @@ pub type Counts = [u64; COUNTERS];
 
 const COUNTERS: usize = Counter::Lan as usize + 1;
 
-static COUNTS: [AtomicU64; COUNTERS] = [const { AtomicU64::new(0) }; COUNTERS];
-static TAKEN: [AtomicU64; COUNTERS] = [const { AtomicU64::new(0) }; COUNTERS];
+static COUNTS: ProcessLocal<[AtomicU64; COUNTERS]> = ProcessLocal::new(Default::default);
+static TAKEN: ProcessLocal<[AtomicU64; COUNTERS]> = ProcessLocal::new(Default::default);
 
 const UDP_HEADER: usize = 8;
 

@@ -4,6 +4,8 @@ mod recent;
 
 use std::sync::OnceLock;
 
+use process_local::ProcessLocal;
+use tracing::Dispatch;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
@@ -24,7 +26,7 @@ pub enum LogError {
 
 type Reload = Box<dyn Fn(EnvFilter) + Send + Sync>;
 
-static RELOAD: OnceLock<Reload> = OnceLock::new();
+static RELOAD: ProcessLocal<OnceLock<Reload>> = ProcessLocal::new(OnceLock::new);
 
 /// Replaces the filter of the running process. An invalid one changes nothing.
 pub fn set_filter(text: &str) {
@@ -37,25 +39,24 @@ fn keep_handle<S: 'static>(handle: tracing_subscriber::reload::Handle<EnvFilter,
     RELOAD.get_or_init(|| Box::new(move |filter| _ = handle.reload(filter)));
 }
 
-/// Sets up logging for the whole process. Called once, by `main`.
-pub fn init(log: &LogConfig) -> Result<(), LogError> {
+/// Makes the logger of the process. The caller installs it.
+pub fn logger(log: &LogConfig) -> Result<Dispatch, LogError> {
     let filter = parse_filter(&log.filter).map_err(LogError::Filter)?;
     let lines =
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(RecentLog::default().and(std::io::stderr));
-    let set = match log.format {
+    Ok(match log.format {
         LogFormat::Text => {
             let colour = std::io::IsTerminal::is_terminal(&std::io::stderr()) && std::env::var_os("NO_COLOR").is_none();
             let lines = lines.with_ansi(colour).with_target(false).with_filter_reloading();
             keep_handle(lines.reload_handle());
-            lines.try_init()
+            lines.into()
         }
         LogFormat::Json => {
             let lines = lines.json().flatten_event(true).with_filter_reloading();
             keep_handle(lines.reload_handle());
-            lines.try_init()
+            lines.into()
         }
-    };
-    set.map_err(|_| LogError::Twice)
+    })
 }
 
 /// Reads `log.filter`, for its check and for its use. A blank filter is the default.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 
+use process_local::ProcessLocal;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -13,8 +14,8 @@ use crate::redact::redact;
 const MAX_BYTES: usize = 128 << 10;
 const MAX_LINE: usize = 4096;
 
-static WARNINGS: Mutex<Lines> = Mutex::new(Lines::new());
-static OTHERS: Mutex<Lines> = Mutex::new(Lines::new());
+static WARNINGS: ProcessLocal<Mutex<Lines>> = ProcessLocal::new(|| Mutex::new(Lines::new()));
+static OTHERS: ProcessLocal<Mutex<Lines>> = ProcessLocal::new(|| Mutex::new(Lines::new()));
 
 struct Lines {
     lines: VecDeque<Box<str>>,
@@ -78,7 +79,7 @@ impl MakeWriter<'_> for RecentLog {
     fn make_writer_for(&self, line: &Metadata<'_>) -> Self {
         // The details that libraries log can hold the bytes of a request.
         let is_ours = ["node", "mesh"].iter().any(|name| line.target().starts_with(name));
-        Self(if *line.level() <= Level::WARN { Some(&WARNINGS) } else { is_ours.then_some(&OTHERS) })
+        Self(if *line.level() <= Level::WARN { Some(&*WARNINGS) } else { is_ours.then_some(&*OTHERS) })
     }
 }
 
