@@ -11,6 +11,7 @@ use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Clock;
 use protocol::record::{
     HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord,
+    UnverifiedRecord, ValueHash, ValueRef,
 };
 use protocol::record_rate::RecordAllowance;
 use protocol::roster::{Audience, Roster, SitePlacement};
@@ -626,6 +627,48 @@ async fn two_halves_that_were_apart_agree_again() {
     assert!(!scene.agree());
     scene.wires.heal();
     scene.within(Duration::from_secs(1800), Scene::agree).await;
+}
+
+/// Signs a record of an unknown kind and one of an unknown format, as a later version at site 0 might.
+fn unknown_records(time: HybridTime) -> [StoredRecord; 2] {
+    let value = *b"value";
+    let draft = RecordDraft {
+        scope: open(),
+        time,
+        kind: RecordKind(999),
+        key: RecordKey::named("x"),
+        value: Some(&value),
+        position: Position { incarnation: Incarnation(1), seq: 1 },
+        grant: RecordId([1; 32]),
+        actor: "ann",
+        prev: Vec::new(),
+    };
+    let named = ValueRef { hash: ValueHash::of(&value), len: 5 };
+    let mut bytes = canonical::encode(&(9_u16, open(), time, key(0), Some(named), b"body".to_vec()));
+    let signature = site(0).sign(&RecordId::of(&bytes).0);
+    bytes.extend_from_slice(&signature.0);
+    let of_format = UnverifiedRecord::parse(bytes).and_then(UnverifiedRecord::open).unwrap();
+    [draft.sign(&site(0)).unwrap(), of_format].map(|record| StoredRecord { record, value: Some(Arc::from(&value[..])) })
+}
+
+#[tokio::test]
+async fn unknown_kinds_and_formats_travel_with_their_values() {
+    let mut scene = Scene::new(3, 0).await;
+    scene.pass(Duration::from_secs(10)).await;
+    // Site 1 runs while the records are written. Site 2 gets them later, by reconciliation.
+    scene.stop(2).await;
+    let records = unknown_records(HybridTime::at(scene.clock.seam().now()));
+    records.iter().for_each(|held| scene.stores[0].put(held.clone()));
+    scene.within(Duration::from_secs(900), Scene::agree).await;
+    scene.start(2, Guards::default()).await;
+    scene.within(Duration::from_secs(300), Scene::agree).await;
+    for n in [1, 2] {
+        assert_eq!(scene.blamed(n, 0).await, None);
+        let shelves = scene.stores[n].shelves.lock().unwrap();
+        for held in &records {
+            assert_eq!(shelves.records[&held.record.id()].value, held.value);
+        }
+    }
 }
 
 #[tokio::test]

@@ -10,13 +10,16 @@ use std::sync::Arc;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::ledger::{Identity, Ledger, Say};
 use protocol::record::value::{ProjectLife, TagMode, Value};
-use protocol::record::{GrantAction, Incarnation, Position, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord};
+use protocol::record::{
+    GrantAction, HybridTime, Incarnation, Position, RecordId, RecordKey, RecordKind, RecordLookup as _, ScopeId,
+    StoredRecord, UnverifiedRecord, ValueHash, ValueRef,
+};
 use protocol::trust::{
     Compromise, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent, Target,
     list_digest,
 };
 use protocol::view::Topic;
-use protocol::{Digest, Reference, Timestamp};
+use protocol::{Digest, Reference, Timestamp, canonical};
 
 use super::{Site, act, at, blob, checks, manifest, repository, tag};
 use crate::meta::check::rows_follow_records;
@@ -38,6 +41,8 @@ checks! {
     a_record_counts_when_its_grant_arrives
     a_renewal_does_not_read_the_records_of_its_site
     two_machines_under_one_key_part_ways
+    a_later_record_of_its_own_begins_a_new_incarnation
+    unknown_kinds_and_formats_are_stored_and_sent_unchanged
     what_a_clock_that_was_ahead_wrote_is_said_again
     older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes
     records_a_few_minutes_ahead_are_not_written_again
@@ -263,6 +268,56 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     site.published(manifest("p/a", "later")).await;
     assert_ne!(last_place(&site).incarnation, place.incarnation);
     assert!(site.serves("here") && site.serves("later"));
+    site.sound().await;
+}
+
+/// The machine was set back to a snapshot, and a peer returns a record that it wrote after that snapshot.
+async fn a_later_record_of_its_own_begins_a_new_incarnation(site: Site) {
+    let (_others, scope) = site.among_others().await;
+    let place = last_place(&site);
+    let author = tests_author();
+    let mut author_state = author.take_up(Default::default());
+    author_state.incarnation = place.incarnation;
+    // No stored record has this position, so only the counter shows that the node is behind.
+    author_state.seq = place.seq + 10;
+    let value = crate::meta::author::tagged(Some(blob("n")), 0);
+    let topic = Topic::tag(scope, &repository("p/a"), &tag("forgotten"));
+    let record = author.write(&mut author_state, topic, Some(&value), &[], &act(50)).unwrap();
+    hear(&site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
+    assert_eq!(site.names("forgotten"), Some(blob("n")));
+    site.published(manifest("p/a", "later")).await;
+    assert_ne!(last_place(&site).incarnation, place.incarnation);
+    site.sound().await;
+}
+
+/// Signs a record of the first site in a format that no version has yet.
+fn of_unknown_format(scope: ScopeId, value: &[u8]) -> StoredRecord {
+    let named = ValueRef { hash: ValueHash::of(value), len: u32::try_from(value.len()).unwrap() };
+    let header = (9_u16, scope, HybridTime::at(at(50)), secret(8).key(), Some(named), b"body".to_vec());
+    let mut bytes = canonical::encode(&header);
+    let signature = secret(8).sign(&RecordId::of(&bytes).0);
+    bytes.extend_from_slice(&signature.0);
+    let record = UnverifiedRecord::parse(bytes).and_then(UnverifiedRecord::open).unwrap();
+    StoredRecord { record, value: Some(value.into()) }
+}
+
+async fn unknown_kinds_and_formats_are_stored_and_sent_unchanged(site: Site) {
+    let (mut others, project) = site.among_others().await;
+    let newer = &mut others.sites[0];
+    let mut unknown = Vec::new();
+    for scope in [project, ScopeId::trust(newer.mesh())] {
+        let delete = Say::delete(scope, RecordKind(999), RecordKey::named("x"), "one");
+        let id = newer.write(Say { value: Some(b"kind".to_vec()), ..delete }, at(50)).unwrap();
+        unknown.extend([newer.set().get(&id).unwrap(), of_unknown_format(scope, b"format")]);
+    }
+    let (_, cursor) = site.meta.kept(0, 1000).unwrap();
+    hear(&site.meta, unknown.clone()).await;
+    let ids = |records: &[StoredRecord]| Vec::from_iter(records.iter().map(|held| held.record.id()));
+    assert_eq!(ids(&site.meta.kept(cursor, 1000).unwrap().0), ids(&unknown));
+    let bytes = |held: &StoredRecord| (held.record.as_bytes().to_vec(), held.value.clone());
+    let sent = site.meta.records_to_send(ids(&unknown)).unwrap();
+    assert_eq!(Vec::from_iter(sent.iter().map(bytes)), Vec::from_iter(unknown.iter().map(bytes)));
+    assert_eq!(site.names("t"), Some(blob("m")));
     site.sound().await;
 }
 
