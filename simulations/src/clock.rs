@@ -1,7 +1,7 @@
 //! Virtual time.
 //!
 //! Each [`SimClock`] is one node's view of a shared time line. Monotonic time moves only through [`SimClock::advance`].
-//! Wall time is monotonic time plus the epoch plus the view's own skew. The world owns the time line, and a node owns
+//! Wall time is monotonic time plus the epoch plus the view's own skew. A test owns the time line, and a node owns
 //! its view. The clock keeps running through a node's crash, as real time does.
 
 use std::collections::BTreeMap;

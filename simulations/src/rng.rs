@@ -1,4 +1,4 @@
-//! The seeded generator behind every decision of a simulated world.
+//! The seeded generator behind every decision of a simulation.
 //!
 //! A generator is a key and a position. A fork depends only on the key and a label, never on the position. An extra
 //! draw in the network therefore does not shift the disk's draws, and a seed stays meaningful for the parts that did

@@ -1,23 +1,19 @@
-//! `sim`: runs seeds of scenarios, replays one, or compares two runs of one.
+//! `sim`: runs the simulations at their full size.
 //!
-//! It stores nothing, since a seed and a scenario determine a run. Exits with 1 if anything failed.
+//! It stores nothing, since a seed determines a run. Exits with 1 if anything failed.
 
 use std::error::Error;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use simulations::event_log::EventLog;
 use simulations::fleet::genesis::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
 use simulations::placement::{Estate, EstateSize};
-use simulations::report::{Report, Verdict};
-use simulations::scenario::Scenario;
 use simulations::schedules::{self, Counts, ScheduleRun};
 use simulations::swarm::Swarm;
-use simulations::world::World;
 
-/// Breaks a seeded world and looks whether what must hold still holds.
+/// Runs seeded simulations of the protocol, and checks their results.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -27,17 +23,6 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run many seeds of one scenario, or of all.
-    Run {
-        /// The number of seeds.
-        #[arg(long, default_value_t = 50)]
-        seeds: u64,
-        /// The first of them.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// A built-in name or a path; all built-in ones without it.
-        scenario: Option<String>,
-    },
     /// Run schedules of cuts, holds, restores, wrong clocks, thefts and revocations, and print what was counted.
     Schedules(Schedules),
     /// Push and delete at one site for three years, and print what it keeps after each.
@@ -68,20 +53,6 @@ enum Command {
         /// The seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-    },
-    /// Run one seed and print its event log.
-    Replay {
-        /// The seed.
-        seed: u64,
-        /// A built-in name or a path.
-        scenario: String,
-    },
-    /// Run one seed twice and compare the event logs.
-    Compare {
-        /// The seed.
-        seed: u64,
-        /// A built-in name or a path.
-        scenario: String,
     },
 }
 
@@ -133,17 +104,6 @@ fn main() -> ExitCode {
 
 fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error>> {
     match command {
-        Command::Run { seeds, from, scenario } => {
-            let names =
-                scenario.map_or_else(|| Scenario::names().into_iter().map(str::to_owned).collect(), |name| vec![name]);
-            let mut good = true;
-            for name in names {
-                let verdict = Verdict::of(&Scenario::load(&name)?, from..from.saturating_add(seeds))?;
-                writeln!(out, "{verdict}")?;
-                good &= verdict.is_good();
-            }
-            Ok(good)
-        }
         Command::Schedules(schedules) => schedules.run(out),
         Command::Years { pushes } => {
             let years = schedules::years(pushes)?;
@@ -191,30 +151,7 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
             }
             Ok(good)
         }
-        Command::Replay { seed, scenario } => {
-            let (report, log) = run(&scenario, seed)?;
-            for entry in log.entries() {
-                writeln!(out, "{}", entry.line())?;
-            }
-            writeln!(out, "{report}")?;
-            Ok(report.violation.is_none())
-        }
-        Command::Compare { seed, scenario } => {
-            let ((first, log), (second, again)) = (run(&scenario, seed)?, run(&scenario, seed)?);
-            writeln!(out, "{first}\n{second}")?;
-            if let Some(at) = log.first_difference(&again) {
-                let line = |log: &EventLog| log.entries().get(at).map_or("(the end)".to_owned(), |entry| entry.line());
-                writeln!(out, "event {at} differs:\n  {}\n  {}", line(&log), line(&again))?;
-            }
-            Ok(first.hash == second.hash)
-        }
     }
-}
-
-fn run(scenario: &str, seed: u64) -> Result<(Report, EventLog), Box<dyn Error>> {
-    let mut world = World::new(Scenario::load(scenario)?, seed)?;
-    let report = world.run();
-    Ok((report, world.log().clone()))
 }
 
 fn chain(error: &dyn Error) -> String {

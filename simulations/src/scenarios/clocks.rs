@@ -47,7 +47,7 @@ fn a_clock_ten_years_ahead_moves_nobody_elses_and_what_it_dated_is_written_again
 fn a_write_that_was_refused_under_a_wrong_clock_leaves_no_time_behind() {
     let (mut islands, scope) = Islands::with_project(&["box", "paris"]);
     islands.site_mut("box").clock = Clock::Off(TEN_YEARS);
-    let grant = crate::site::grant(key("friend"), "friend", &[]);
+    let grant = super::islands::grant(key("friend"), "friend", &[]);
     let refused = islands.act("box", |ledger, now| ledger.grant(&grant, "x", now));
     assert_eq!(refused, Err(WriteError::Void(VoidReason::NoRight)));
     assert_eq!(islands.set_clock("box"), []);

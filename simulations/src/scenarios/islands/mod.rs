@@ -13,10 +13,10 @@ use protocol::ledger::{Bytes, Identity, Ledger, Reception};
 use protocol::record::{
     GrantAction, Incarnation, Record, RecordId, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
 };
-use protocol::trust::{Grant, Handshake};
+use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, RightExtent};
 
 pub(crate) use crate::site::Clock;
-use crate::site::{SimSite, grant};
+use crate::site::SimSite;
 pub(crate) use acts::Forged;
 pub(crate) use sight::{image, manifest_topic, named, pushed, repository, tag_topic, view_of, void, voids};
 
@@ -24,6 +24,13 @@ pub(crate) const DAY: u64 = 86_400_000;
 pub(crate) const YEAR: u64 = 365 * DAY;
 /// The start time of every test: a day in 2026.
 pub(crate) const START: u64 = 1_795_000_000_000;
+
+/// A grant of these actions on everything, which never expires.
+pub(crate) fn grant(node: NodeKey, site: &str, actions: &[GrantAction]) -> Grant {
+    let rights = actions.iter().map(|&action| GrantRight { action, over: RightExtent::Everything }).collect();
+    let first = Grant::of_first_site(node, site.into(), Timestamp(0));
+    Grant { rights, ids: IdBlock::default(), not_after: Timestamp(u64::MAX), ..first }
+}
 
 /// All sites of a mesh.
 pub(crate) struct Islands {
