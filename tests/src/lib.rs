@@ -21,6 +21,7 @@ pub mod image;
 pub mod net;
 pub mod node;
 pub mod oidc;
+pub mod oracles;
 pub mod pebble;
 pub mod port;
 pub mod process;

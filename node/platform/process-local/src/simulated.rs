@@ -1,4 +1,5 @@
 //! The values of simulated processes. They are never freed, since a simulation is a short process itself.
+#![expect(clippy::disallowed_types, reason = "this crate is below the counted locks of `base`")]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,5 +1,7 @@
 //! The work of users, and the faults. Each action leaves all sites running, with their lines up.
 
+use tests::oracles::privacy::{self, PrivateImage};
+
 use super::canary::{canary, rollback};
 use super::projects::changing_projects;
 use super::tenant::careless_tenant;
@@ -103,6 +105,9 @@ fn private_release(fleet: &mut Soak) {
     assert_eq!(wait::until("a private pull", SOON, || pull(shop.admin()).ok()), build.digest);
     shop.await_kept();
     host.link().cut();
+    let layer = digest_of(&build.layers[0]);
+    let private = PrivateImage { repository: TILL, tag: &tag, digest: &build.digest, layer: &layer };
+    assert_eq!(privacy::check_hidden(&shop.web(), private, APP), Ok(()));
     assert_eq!(pull(shop.admin()), Ok(build.digest));
     assert!(pull(shop.web()).is_err_and(|why| why.ends_with("(401)")));
     host.link().heal();

@@ -1,14 +1,22 @@
 //! Compares the answers of commands and routes with real pulls, and both with what was acknowledged.
 
-use super::*;
+use tests::oracles::pushes::{self, Admission};
+use tests::oracles::{Pulled, convergence, problems, stored};
 
-/// The digest that a pull got with all its layers, or the request that failed.
-type Pulled = Result<String, String>;
+use super::*;
 
 /// The kinds of problems that the soak's fleet does have.
 const TRUE_ALARMS: [&str; 3] = ["root_key", "copies", "conflicts"];
 /// The same by their words: the depot has one node, and that upstream is out of the shops' reach, and was made to fail.
 const TRUE_CAUSES: [&str; 2] = ["Only one node is running", "upstream walled"];
+
+/// Waits until an oracle finds no violation.
+#[track_caller]
+fn until_kept(check: impl Fn() -> Result<(), String>) {
+    if wait::within(SOON, || check().ok()).is_none() {
+        assert_eq!(check(), Ok(()));
+    }
+}
 
 impl Soak {
     pub(super) fn pull(&self, at: usize, reference: &str) -> Pulled {
@@ -54,25 +62,18 @@ impl Soak {
         let is_served = |tag: &String| self.live.iter().any(|it| it.tag == *tag && it.passes());
         let withdrawn = self.in_use.iter().filter(|(_, tag)| !is_served(tag));
         let true_ids = Vec::from_iter(withdrawn.map(|(at, _)| format!("images_in_use@{}", self.sites[*at].name)));
-        let alarms = || {
+        let has_lasting_cause = |problem: &Value| {
+            TRUE_ALARMS.iter().any(|kind| problem["kind"] == *kind)
+                || true_ids.iter().any(|id| problem["id"] == *id)
+                || TRUE_CAUSES.iter().any(|cause| problem.to_string().contains(cause))
+        };
+        until_kept(|| {
             // While the newest build is unsigned, the tag counts as stale until a shop's next pull.
             SHOPS.for_each(|at| drop(self.pull(at, "stable")));
-            let (list, found) = (self.console("site-list"), self.console("problems"));
-            let is_silent =
-                |it: &&Value| it["state"] == "online" && (it["here"] == true || it["report"]["overdue"] == false);
-            let sites =
-                list["sites"].as_array().unwrap().iter().filter(|it| it["state"] != "removed" && !is_silent(it));
-            let is_false = |it: &&Value| {
-                it["severity"] != "notice"
-                    && !TRUE_ALARMS.iter().any(|kind| it["kind"] == *kind)
-                    && !true_ids.iter().any(|id| it["id"] == *id)
-                    && !TRUE_CAUSES.iter().any(|cause| it.to_string().contains(cause))
-            };
-            Vec::from_iter(sites.chain(found["problems"].as_array().unwrap().iter().filter(is_false)).cloned())
-        };
-        if wait::within(SOON, || alarms().is_empty().then_some(())).is_none() {
-            panic!("false alarms: {:#}", Value::from(alarms()));
-        }
+            let admin = self.hq().admin();
+            problems::check_sites_report(&admin)?;
+            problems::check_problems(&admin, has_lasting_cause)
+        });
     }
 
     /// The routes that the console reads come to agree with a shop's own answers, which the caller holds against pulls.
@@ -98,6 +99,8 @@ impl Soak {
     /// Every site lists what is alive and nothing else, and one of them serves all of it that passes.
     pub(super) fn check_online(&mut self) {
         self.settle();
+        let admins = Vec::from_iter(self.sites.iter().map(|site| (site.name.as_str(), site.node.admin())));
+        until_kept(|| convergence::check_project(&admins, APP));
         let mut expected = Vec::from_iter(self.live.iter().map(|version| version.tag.clone()));
         expected.sort();
         for Site { name, node, .. } in &self.sites {
@@ -123,13 +126,8 @@ impl Soak {
         for version in &self.live {
             let is_final = |pulled: &Pulled| !pulled.as_ref().is_err_and(|why| why.ends_with("(503)"));
             let pulled = wait::until(&version.tag, SOON, || Some(self.pull(at, &version.tag)).filter(is_final));
-            let expected = if version.passes() { Ok(&version.digest) } else { Err(true) };
-            assert_eq!(
-                pulled.as_ref().map_err(|why| why.ends_with("(403)")),
-                expected,
-                "{} at {at}: {pulled:?}",
-                version.tag
-            );
+            let admission = if version.passes() { Admission::Passes } else { Admission::Refused };
+            assert_eq!(pushes::check_pull(&version.digest, admission, &pulled), Ok(()), "{} at {at}", version.tag);
         }
     }
 
@@ -157,12 +155,9 @@ impl Soak {
             pulls.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
         for (rollout, tag) in &rollouts {
-            let (pulled, newest) =
-                (pulls[tag].as_deref(), rollout["sites"][0]["override_digest"].as_str().or(rollout["digest"].as_str()));
-            assert_eq!(rollout["stored"] == 1, pulled.ok() == newest, "rollout of {tag}: {pulled:?}, {rollout}");
-            let why = run(shop, &format!("why pull {APP}:{tag}"));
-
-            assert_eq!(why["offline"]["digest"].as_str(), pulled.ok(), "why pull {tag}: {pulled:?}, {why}");
+            assert_eq!(stored::check_rollout(rollout, &name, &pulls[tag]), Ok(()), "{tag}");
+            let explanation = run(shop, &format!("why pull {APP}:{tag}"));
+            assert_eq!(stored::check_explanation(&explanation, &pulls[tag]), Ok(()), "{tag}");
         }
         let running = self.live.iter().filter(|version| self.in_use.get(&at) == Some(&version.tag));
         for version in self.newest(PLACED).chain(running) {
