@@ -94,6 +94,15 @@ impl Meter {
         self.readings.lock().unwrap_or_else(PoisonError::into_inner).heard.0
     }
 
+    /// Takes the total of received bytes. Keep-alives pass it at each step, because an idle member measures seldom.
+    pub(super) fn note_received(&self, total: u64, now: Duration) {
+        let received = total + self.read.load(Ordering::Relaxed);
+        let mut readings = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
+        if received > readings.heard.1 {
+            readings.heard = (now, received);
+        }
+    }
+
     /// Records the round trip of a keep-alive.
     pub(super) fn record_round_trip(&self, time: Duration) {
         self.count_received(PONG);
@@ -114,14 +123,11 @@ impl Meter {
         (round_trip, totals): (Option<Duration>, Totals),
         now: Duration,
     ) -> LinkFigures {
+        self.note_received(totals.received, now);
         let mut readings = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
         let (last_at, last) = readings.newer;
         let packets = readings.packets + totals.packets.saturating_sub(last.packets) as f64;
         let lost = readings.lost + totals.lost.saturating_sub(last.lost) as f64;
-        let received = totals.received + self.read.load(Ordering::Relaxed);
-        if received > readings.heard.1 {
-            readings.heard = (now, received);
-        }
         if now >= last_at + PERIOD {
             let (packets, lost) = (packets * FADE, lost * FADE);
             *readings = Readings { older: (last_at, last), newer: (now, totals), packets, lost, heard: readings.heard };

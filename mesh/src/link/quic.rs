@@ -173,6 +173,7 @@ async fn silence(connection: &Connection, dialled: bool, terms: &Terms) {
         tokio::time::sleep(state.step()).await;
         age += state.step();
         let stats = connection.stats();
+        terms.meter.note_received(stats.udp_rx.bytes, terms.clock.monotonic());
         let received = stats.frame_rx.acks + stats.frame_rx.datagram + stats.frame_rx.ping + stats.frame_rx.stream;
         match state.poll((received, stats.frame_tx.stream), terms.ceiling(QUIC_KEEP_ALIVE), age) {
             // A version without datagrams sends keep-alives of its own.

@@ -357,6 +357,7 @@ async fn silence(ping: Option<PingPong>, dialled: bool, terms: Terms) {
         }
         loop {
             terms.clock.sleep(state.step()).await;
+            terms.meter.note_received(terms.meter.counted().1.received, terms.clock.monotonic());
             let (read, age) =
                 (terms.meter.read.load(Ordering::Relaxed), terms.clock.monotonic().saturating_sub(opened));
             if state.poll((read, 0), terms.ceiling(TCP_KEEP_ALIVE), age) != Due::Nothing {

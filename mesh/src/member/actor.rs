@@ -41,6 +41,16 @@ use crate::tasks::Tasks;
 /// The interval at which the state machines are polled for due work.
 const TICK: Duration = Duration::from_secs(1);
 
+/// The same interval while the member is idle: only routine timers of minutes run then.
+const IDLE_TICK: Duration = Duration::from_secs(5);
+
+/// The time without an event after which the member may be idle. It outlasts the batches that an event starts.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// The lifetime of the node's status fields if nothing is committed. They are costly to read, and signed once a minute at
+/// most.
+const FIELDS_LIFETIME: Duration = Duration::from_secs(5);
+
 /// Records read at once from the store.
 const PAGE: usize = 1024;
 
@@ -126,6 +136,12 @@ pub(super) struct Actor {
     read_again: bool,
     changes: watch::Receiver<u64>,
     next_tick: Duration,
+    /// The time of the last event that may have changed anything.
+    last_event: Duration,
+    /// See [`super::MeshMember::wait_for_activity`].
+    pub(super) is_idle: watch::Sender<bool>,
+    /// The node's status fields, and the time at which they expire.
+    fields: Option<(presence::PresenceFields, Duration)>,
 }
 
 impl Actor {
@@ -223,6 +239,9 @@ impl Actor {
             read_again: false,
             changes,
             next_tick: now,
+            last_event: now,
+            is_idle: watch::Sender::new(false),
+            fields: None,
         })
     }
 
@@ -246,7 +265,11 @@ impl Actor {
                     None => return,
                 },
                 changed = self.changes.changed() => match changed {
-                    Ok(()) => self.look_again(),
+                    Ok(()) => {
+                        self.fields = None;
+                        self.note_event(clock.monotonic());
+                        self.look_again();
+                    }
                     // The store is closed, so nothing more can be stored.
                     Err(_) => return,
                 },
@@ -274,8 +297,42 @@ impl Actor {
             self.try_quic(now);
             self.keep_memory(now);
             self.observe(now);
+            let is_idle = self.has_nothing_to_do(now);
+            self.set_idle(is_idle);
+            if is_idle {
+                self.next_tick = now + IDLE_TICK;
+            }
         } else {
             self.drive(SiteInput::Wake, now);
+        }
+    }
+
+    /// Whether nothing is under way or missing, so that no retry or timeout waits for the next tick.
+    fn has_nothing_to_do(&self, now: Duration) -> bool {
+        let presence = &self.site.presence;
+        now >= self.last_event + IDLE_AFTER
+            && (self.site.neighbours().next().is_some() || self.roster.count() <= 1)
+            && self.dialling.is_empty()
+            && self.streams.is_empty()
+            && self.limited.states.is_empty()
+            && self.network.blob_links().is_empty()
+            && !presence.sites().any(|site| presence.is_lost(site))
+    }
+
+    /// Returns whether that is a change.
+    fn set_idle(&self, is_idle: bool) -> bool {
+        self.is_idle.send_if_modified(|was_idle| std::mem::replace(was_idle, is_idle) != is_idle)
+    }
+
+    /// Returns to the usual interval of ticks. Call it before the event is handled.
+    fn note_event(&mut self, now: Duration) {
+        self.last_event = now;
+        if self.set_idle(false) {
+            self.next_tick = self.next_tick.saturating_sub(IDLE_TICK - TICK);
+            // The event may end the last link, which has lasted until now.
+            if self.site.neighbours().next().is_some() {
+                self.linked = now;
+            }
         }
     }
 
@@ -290,7 +347,9 @@ impl Actor {
     }
 
     fn report_on_this_site(&mut self, now: Duration) {
-        let mut fields = self.carrier.services.fields();
+        self.fields.take_if(|(_, expiry)| now >= *expiry);
+        let read = || (self.carrier.services.fields(), now + FIELDS_LIFETIME);
+        let mut fields = self.fields.get_or_insert_with(read).0.clone();
         fields.lag = self.lag(now).unwrap_or(now.saturating_sub(self.born)).as_secs();
         fields.counts.records = self.index.len() as u64;
         for at in self.carrier.nat.mapped().iter().chain(&self.mirror.seen()).map(ToString::to_string) {
@@ -371,6 +430,13 @@ impl Actor {
 
     fn take(&mut self, event: Event) {
         let now = self.now();
+        let only_reads = matches!(
+            event,
+            Event::Command(Command::Picture(_) | Command::Online(_) | Command::Figures(_) | Command::Neighbours(_))
+        );
+        if !only_reads {
+            self.note_event(now);
+        }
         match event {
             Event::Arrived(Arrival::Peer(met)) => self.arrived(met, now),
             Event::Arrived(Arrival::Newcomer(link)) => self.welcome(link),

@@ -50,7 +50,7 @@ use protocol::overlay::Role;
 use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::site::{ReconcileFrame, ReconcileId};
 use protocol::{Digest, presence};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::beacon::{Beacon, BeaconIdentity, NearbySite};
 use crate::endpoint::{Arrival, Endpoint, PeerAddress};
@@ -73,6 +73,9 @@ pub use usage::RecordLimitState;
 
 /// The time [`MeshMember::stop`] waits for tasks to notice the shutdown.
 const FAREWELL: Duration = Duration::from_secs(3);
+
+/// The longest wait for activity, because statuses also age without any event.
+const MAX_IDLE_WAIT: Duration = Duration::from_secs(30);
 
 /// The capacity of the actor's event queue; senders wait when it is full.
 const EVENTS: usize = 1024;
@@ -343,6 +346,7 @@ pub struct MeshMember {
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
     usage: usage::AuthorUsage,
     misses_cuts: Arc<AtomicBool>,
+    is_idle: watch::Receiver<bool>,
     /// Weak, since it holds the node, which holds this handle.
     giver: Weak<BlobServer>,
 }
@@ -369,6 +373,7 @@ impl MeshMember {
         let actor = Actor::open(parts, guards, tasks.clone(), events.clone()).await?;
         let (usage, misses_cuts) = (actor.usage.clone(), Arc::clone(&actor.misses_cuts));
         let nat = Arc::clone(&actor.carrier.nat);
+        let is_idle = actor.is_idle.subscribe();
         tasks.spawn("member of the mesh", actor.run(queue));
         let (admission, arrivals) = (Arc::clone(&network), events.clone());
         tasks.spawn("arrivals of peers", async move {
@@ -389,6 +394,7 @@ impl MeshMember {
             dials: Mutex::default(),
             usage,
             misses_cuts,
+            is_idle,
             giver,
         }))
     }
@@ -405,6 +411,14 @@ impl MeshMember {
         let (reply, answer) = oneshot::channel();
         self.commands.send(Event::Command(command(reply))).await.ok()?;
         answer.await.ok()
+    }
+
+    /// Returns at once unless the member is idle: linked, with no site lost, and without a commit or a message for ten
+    /// seconds. A worker that polls the picture more often than that can wait here, and misses no change.
+    pub async fn wait_for_activity(&self) {
+        let mut is_idle = self.is_idle.clone();
+        let is_active = async { is_idle.wait_for(|is_idle| !is_idle).await.is_ok() };
+        self.clock.within(MAX_IDLE_WAIT, is_active).await;
     }
 
     /// The mesh as this site sees it; `None` once it has stopped.
