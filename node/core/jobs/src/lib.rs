@@ -95,6 +95,8 @@ pub struct Jobs {
     writing: tokio::sync::Mutex<()>,
     /// The kinds whose queues are paused, and perhaps [`SCHEDULER`].
     paused: tokio::sync::watch::Sender<BTreeSet<String>>,
+    /// Notified when a schedule has changed.
+    rescheduled: tokio::sync::Notify,
     started: Timestamp,
     /// Shared with every job.
     version: Arc<AtomicU64>,
@@ -141,6 +143,7 @@ impl Jobs {
             state,
             writing: tokio::sync::Mutex::default(),
             paused: tokio::sync::watch::Sender::default(),
+            rescheduled: tokio::sync::Notify::new(),
             started: clock.now(),
             version: Arc::default(),
             store,

@@ -19,6 +19,9 @@ use crate::{
 /// The interval at which conditions are checked and the logs of running jobs are stored.
 const CHECK_PERIOD: Duration = Duration::from_secs(15);
 
+/// The longest time between two ticks, within which a jump of the clock makes a schedule due.
+const MAX_TICK: Duration = Duration::from_secs(5);
+
 /// The schedule of one kind.
 #[derive(Debug, Default)]
 pub(super) struct Timer {
@@ -92,7 +95,7 @@ impl KindState {
 }
 
 impl Jobs {
-    /// Starts what is due or needed. To be called about once a second.
+    /// Starts what is due or needed. Between calls, wait with [`Jobs::wait_for_due`].
     pub async fn tick(self: &Arc<Self>) {
         if self.scope.is_stopping() {
             return;
@@ -119,6 +122,26 @@ impl Jobs {
             }
         }
         self.save_if_possible().await;
+    }
+
+    /// Waits until the next tick is needed within `lead`, or a schedule has changed.
+    pub async fn wait_for_due(&self, lead: Duration) {
+        let pause = self.time_to_next_tick().saturating_sub(lead);
+        if !pause.is_zero() {
+            self.clock.within(pause, self.rescheduled.notified()).await;
+        }
+    }
+
+    fn time_to_next_tick(&self) -> Duration {
+        let state = self.state();
+        let now = self.clock.now();
+        let check = (state.checked + CHECK_PERIOD).saturating_sub(self.clock.monotonic());
+        let schedules = state.kinds.values().filter_map(|kind| {
+            let due = kind.timer.due.time(&*self.clock)?;
+            // Ticks restart the timer while its job runs, so that an interval counts from the job's end.
+            Some(if kind.is_busy_with(JobTrigger::Schedule) { Duration::ZERO } else { due.since(now) })
+        });
+        schedules.fold(check.min(MAX_TICK), Duration::min)
     }
 
     /// Whether a job of a kind waits or runs.
@@ -254,6 +277,7 @@ impl Jobs {
         if std::mem::replace(&mut timer.default.every, every) != every && timer.set.is_none() {
             let last = latest.as_ref().map(|(ended, _)| *ended).or(timer.default.last_done);
             timer.due = timer.timing().first(last, &*self.clock);
+            self.rescheduled.notify_one();
         }
     }
 
@@ -281,6 +305,7 @@ impl Jobs {
             let timer = &mut state.of(kind).timer;
             timer.set = set;
             timer.restart(&*this.clock);
+            this.rescheduled.notify_one();
             Ok(())
         };
         self.scope.run("set a schedule", replace).await?

@@ -119,6 +119,13 @@ impl SiteRecords {
         Arc::clone(&self.roster.lock())
     }
 
+    /// Subscribes to a signal that follows each commit and each change of the roster, once the model and the roster
+    /// show it.
+    #[must_use]
+    pub fn updates(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
     /// The roster after all that has been committed; [`SiteRecords::present`] follows a moment later.
     pub fn refreshed(&self) -> Arc<SiteRoster> {
         self.renew(false);

@@ -52,6 +52,11 @@ impl TaskScope {
         self.stop.cancelled().await;
     }
 
+    /// Waits for `event`, or until the scope is asked to stop. A periodic worker waits so, because a stop awaits its round.
+    pub async fn wait_for(&self, event: impl Future) {
+        self.stop.run_until_cancelled(event).await;
+    }
+
     /// Whether the scope was asked to stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {

@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::workers::TaskScope;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::{Clock, FileSystem};
+use tokio::sync::watch;
 
 use super::copies::AuditCopies;
 use super::index::{AuditFilter, AuditIndex, AuditOrder, AuditPage, AuditWalk};
@@ -62,7 +63,7 @@ pub struct Audit {
     /// Whether the last attempt to write failed.
     failing: AtomicBool,
     /// The position of the last entry, for readers that must not wait for a purge.
-    last: AtomicU64,
+    last: watch::Sender<u64>,
     sink: AuditSink,
     /// The changes of other sites.
     pub copies: AuditCopies,
@@ -79,7 +80,7 @@ impl Audit {
     pub fn new(parts: AuditParts) -> Arc<Self> {
         let AuditParts { log, fs, dir, sync, store, clock, scope } = parts;
         let index = AuditIndex::new(Arc::clone(&fs), dir.clone(), sync);
-        let last = AtomicU64::new(log.head().seq);
+        let last = watch::Sender::new(log.head().seq);
         let (sink, log, index) = (log.sink().clone(), log.into(), index.into());
         Arc::new(Self {
             log,
@@ -113,6 +114,17 @@ impl Audit {
         is_empty && self.meta().outbox(1).is_ok_and(|waiting| waiting.is_empty())
     }
 
+    /// Waits for a commit or an entry. Returns at once while anything waits to be written, or is being counted.
+    pub async fn wait_for_events(&self) {
+        let mut commits = self.meta().commits();
+        if self.is_idle() && !self.sink.is_counting() {
+            tokio::select! {
+                _ = commits.changed() => {}
+                () = self.sink.wait_for_entry() => {}
+            }
+        }
+    }
+
     /// Flushes the pending counts of repeated entries. No more entries may follow.
     pub fn end_counting(&self) {
         self.sink.report_repeated(Timestamp(u64::MAX));
@@ -131,7 +143,7 @@ impl Audit {
             log.was_rewritten = false;
         }
         index.catch_up(log.head().seq)?;
-        self.last.store(log.head().seq, Ordering::Release);
+        self.set_last(log.head().seq);
         Ok(moved)
     }
 
@@ -254,7 +266,17 @@ impl Audit {
     /// The position of the last entry that was written.
     #[must_use]
     pub fn last(&self) -> u64 {
-        self.last.load(Ordering::Acquire)
+        *self.last.borrow()
+    }
+
+    /// Subscribes to changes of [`Audit::last`].
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.last.subscribe()
+    }
+
+    fn set_last(&self, position: u64) {
+        self.last.send_if_modified(|last| std::mem::replace(last, position) != position);
     }
 
     /// Verifies the whole log. A broken chain is reported in the result, not as an error.
@@ -289,7 +311,7 @@ impl Audit {
         let _turn = self.turn.lock().await;
         let mut log = self.log.lock().await;
         let report = log.purge_unless(rules, act, self.meta(), stop).await?;
-        self.last.store(log.head().seq, Ordering::Release);
+        self.set_last(log.head().seq);
         if let Err(error) = self.index.lock().await.catch_up(log.head().seq) {
             tracing::warn!(%error, "the index of the audit log could not be updated yet");
         }

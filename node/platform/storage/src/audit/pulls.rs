@@ -153,6 +153,11 @@ impl PullSummaries {
         first
     }
 
+    /// Whether a minute is running.
+    pub(super) fn is_counting(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     /// Whether the running minute is over.
     pub(super) fn is_over(&self, now: Timestamp) -> bool {
         !self.running.is_empty() && now.since(self.begun) >= MINUTE

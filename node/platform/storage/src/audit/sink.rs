@@ -15,6 +15,7 @@ use base::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use serde_json::json;
+use tokio::sync::Notify;
 
 use super::entry::{AuditDraft, AuditEvent};
 use super::event_types::{AuditResource, EventType};
@@ -50,6 +51,8 @@ impl Default for AuditSink {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<AuditDraft>,
+    /// Notified when `waiting` gets its first entry.
+    filled: Arc<Notify>,
     /// Entries dropped because the queue was full, and not yet reported.
     dropped: u64,
     off: BTreeSet<EventType>,
@@ -133,6 +136,9 @@ impl Queue {
             return;
         }
         self.latest = self.latest.max(draft.act.at);
+        if self.waiting.is_empty() {
+            self.filled.notify_one();
+        }
         if self.waiting.len() < WAITING {
             self.waiting.push_back(draft);
         } else {
@@ -208,6 +214,20 @@ impl AuditSink {
         queue.repeated.is_over(now)
             || queue.refused_pulls.is_over(now)
             || queue.pulls.iter().any(|pulls| pulls.is_over(now.max(queue.due)))
+    }
+
+    /// Whether repeats or pulls are being counted, which time alone turns into entries. A count begins with an entry.
+    pub(super) fn is_counting(&self) -> bool {
+        let queue = self.queue();
+        !queue.repeated.told.is_empty()
+            || !queue.refused_pulls.told.is_empty()
+            || queue.pulls.iter().any(PullSummaries::is_counting)
+    }
+
+    /// Waits until an entry has come into the empty queue. It is for one caller.
+    pub(super) async fn wait_for_entry(&self) {
+        let filled = Arc::clone(&self.queue().filled);
+        filled.notified().await;
     }
 
     /// Sets the disabled event types, for all sources. The log's entries about itself can't be disabled.
