@@ -70,6 +70,7 @@ impl Transfers {
     /// Announces the stored images, as long as it is polled.
     pub async fn announce_holdings(&self) {
         let (mut announced, mut is_current) = (Announced::default(), false);
+        let mut commits = self.0.parts.store.meta().commits();
         loop {
             let changes = self.0.parts.store.meta().take_image_changes();
             if let Some(member) = self.0.parts.site.member() {
@@ -84,6 +85,9 @@ impl Transfers {
                 }
             }
             self.0.parts.clock.sleep(GATHER).await;
+            if is_current {
+                let _ = commits.changed().await;
+            }
         }
     }
 

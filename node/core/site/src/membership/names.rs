@@ -203,9 +203,13 @@ impl Site {
     /// Stores the names of other sites and looks up those of missing ones, for as long as it is polled.
     pub async fn follow_names(&self, network: &dyn Network) {
         let (mut schedule, mut was_cut_off) = (LookupSchedule::default(), false);
+        let mut is_any_missing = true;
         loop {
             self.clock.sleep(LOOK).await;
             let Some(member) = self.member() else { continue };
+            if !is_any_missing {
+                member.wait_for_activity().await;
+            }
             let Some(picture) = member.online().await else { continue };
             let (mut names, roster) = (self.current_names(&picture), self.records.present());
             self.save_names().await;
@@ -220,6 +224,7 @@ impl Site {
                 }
             }
             let missing = if is_metered && !is_cut_off { Vec::new() } else { Vec::from_iter(names) };
+            is_any_missing = !missing.is_empty();
             self.look_up_due(network, member, &missing, &mut schedule, is_cut_off).await;
         }
     }

@@ -45,12 +45,18 @@ impl Placement {
     /// Keeps the count current, as long as it is polled.
     pub async fn follow_copies(&self) {
         let mut last: Option<(CountInputs, Duration)> = None;
+        self.clock.sleep(LOOK).await;
         loop {
-            self.clock.sleep(LOOK).await;
-            let Some(inputs) = self.count_inputs().await else { continue };
-            if last.as_ref().is_some_and(|(before, at)| *before == inputs && self.clock.monotonic() < *at + REFRESH) {
+            let is_counted = |inputs: &CountInputs| {
+                last.as_ref().is_some_and(|(before, at)| before == inputs && self.clock.monotonic() < *at + REFRESH)
+            };
+            let Some(inputs) = self.count_inputs().await.filter(|inputs| !is_counted(inputs)) else {
+                self.clock.sleep(LOOK).await;
+                if let Some(member) = self.site.member() {
+                    member.wait_for_activity().await;
+                }
                 continue;
-            }
+            };
             let counts = self.count_copies(&inputs.offline).await;
             let counts = report("the copies of images can't be counted", counts);
             let rest = counts.as_ref().map_or(REFRESH, |counts| {
@@ -58,7 +64,7 @@ impl Placement {
             });
             self.publish_counts(counts);
             last = Some((inputs, self.clock.monotonic()));
-            self.clock.sleep(rest).await;
+            self.clock.sleep(rest + LOOK).await;
         }
     }
 

@@ -77,6 +77,7 @@ impl Placement {
     /// Runs a delivery for each authority, so that a silent one delays no other.
     pub(super) async fn send_reports(&self) {
         let (mut running, mut served, mut known) = (FuturesUnordered::new(), BTreeSet::new(), None);
+        let mut updates = self.site.records().updates();
         loop {
             let roster = self.site.records().present();
             if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, &roster)) {
@@ -84,12 +85,16 @@ impl Placement {
                 running.extend(authorities.filter(|it| served.insert(**it)).map(|it| self.send_reports_to(*it)));
                 known = Some(roster);
             }
+            let next_update = async {
+                self.clock.sleep(DELAY).await;
+                let _ = updates.changed().await;
+            };
             tokio::select! {
                 Some(site) = running.next() => {
                     served.remove(&site);
                     known = None;
                 }
-                () = self.clock.sleep(DELAY) => {}
+                () = next_update => {}
             }
         }
     }

@@ -18,12 +18,15 @@ use super::compare::fingerprint;
 use super::job::ReplicateJob;
 use super::meter::PolicyMeter;
 use super::status::Published;
-use super::work_queue::PolicyWork;
+use super::work_queue::{PolicyWork, Share};
 use crate::Placement;
 
-/// The shortest and the longest time between two rounds.
+/// The shortest time between two rounds, and the longest while any work is open.
 const PAUSE: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
+
+/// The longest time between two rounds otherwise. Only figures, such as a month's bytes, then change without a signal.
+const IDLE_TICK: Duration = Duration::from_secs(30);
 
 /// The further pause for each site of the mesh after a round that started over, so that a wave of joins takes few.
 const PAUSE_PER_SITE: Duration = Duration::from_micros(200);
@@ -76,8 +79,13 @@ impl Placement {
     pub async fn follow_placement(&self) {
         let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
         let mut model = self.model.changes();
+        let mut roster = self.site.records().updates();
+        // One more round follows each signal, for the metrics, and for what follows a commit, such as the end of a scrub.
+        let mut was_signalled = true;
         loop {
             commits.mark_unchanged();
+            model.mark_unchanged();
+            roster.mark_unchanged();
             let ticket = self.sync.asked.load(Ordering::Acquire);
             let is_asked = ticket > *self.sync.answered.borrow();
             match report(
@@ -87,6 +95,7 @@ impl Placement {
                 Some(true) => drop(self.sync.answered.send_replace(ticket)),
                 Some(false) => {}
                 None => {
+                    was_signalled = true;
                     self.clock.sleep(MISSING_PASS).await;
                 }
             }
@@ -97,14 +106,29 @@ impl Placement {
             }
             self.publish_metrics(&mut follower.published);
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
-                tokio::select! {
-                    Ok(()) = commits.changed(), if has_policies => {}
-                    Ok(()) = model.changed(), if !has_policies => {}
-                    () = self.sync.wake.notified() => {}
-                    () = self.clock.sleep(TICK) => {}
-                }
+                let is_idle = !was_signalled && !self.has_open_work();
+                let until_pass = follower.next_full_pass.saturating_sub(self.clock.monotonic());
+                let idle_pause = if has_policies { until_pass.clamp(TICK, IDLE_TICK) } else { IDLE_TICK };
+                was_signalled = tokio::select! {
+                    Ok(()) = commits.changed(), if has_policies => true,
+                    Ok(()) = roster.changed(), if has_policies && is_idle => true,
+                    Ok(()) = model.changed(), if !has_policies || is_idle => true,
+                    () = self.sync.wake.notified() => true,
+                    () = self.clock.sleep(if is_idle { idle_pause } else { TICK }) => false,
+                };
+            } else {
+                was_signalled = true;
             }
         }
+    }
+
+    /// Whether time alone can give a policy work: a retry, a window, or the absence of a site that has a copy.
+    fn has_open_work(&self) -> bool {
+        let work_queue = self.work_queue();
+        let is_open = |work: &PolicyWork| {
+            work.jobs > 0 || work.policy().min_copies > 0 || work.shares.values().any(Share::is_open)
+        };
+        work_queue.is_stale && !work_queue.policies.is_empty() || work_queue.policies.values().any(is_open)
     }
 
     /// Returns whether the work queue reflects everything committed before the round.
@@ -219,8 +243,7 @@ impl Placement {
                 Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
         } else if now >= ended + took * REST && (is_asked || now >= ended + MISSING_PASS) {
             let shares = work_queue.policies.values().flat_map(|work| &work.shares);
-            let open =
-                shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some() || share.is_pending);
+            let open = shares.filter(|(_, share)| share.is_open());
             let queue = open.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().cloned().collect();
             follower.pass = Some(Pass { queue, began: now, ..Pass::default() });
         }

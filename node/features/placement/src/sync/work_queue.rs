@@ -126,6 +126,11 @@ impl Share {
         }
     }
 
+    /// Whether it has to be compared again, also if nothing is committed.
+    pub(super) fn is_open(&self) -> bool {
+        !self.missing.is_empty() || self.error.is_some() || self.is_pending
+    }
+
     fn queue_keys(&self, repository: &RepositoryName) -> impl Iterator<Item = QueueKey> {
         self.missing.iter().map(|(digest, image)| image.queue_key(repository, digest))
     }
