@@ -13,6 +13,8 @@ use super::*;
 const LAST_SNAPSHOT: Duration = Duration::from_secs(20);
 
 const STATE_PERIOD: Duration = Duration::from_secs(5);
+/// The interval for comparing the identity files with their spare while nothing is committed, since people edit them too.
+const SPARE_PERIOD: Duration = Duration::from_secs(60);
 /// The shortest time between two early snapshots.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
 
@@ -22,6 +24,17 @@ fn save_state(time: &TimeFile, files: &IdentityFiles, store: &Store, is_last: bo
     let trust = store.meta().trust();
     // Without the spare, damage needs an operator.
     drop(files.keep_spare(trust.nodes().any(|node| node != store.meta().author() && trust.lasting(&node).is_some())));
+}
+
+/// Advances the trusted time until the state files may be out of date.
+async fn wait_for_state(time: &TimeFile, mut commits: tokio::sync::watch::Receiver<u64>) {
+    let clock: &dyn Clock = &*time.clock;
+    let end = clock.monotonic() + SPARE_PERIOD;
+    while clock.within(STATE_PERIOD, commits.changed()).await.is_none() {
+        if time.advance() || clock.monotonic() >= end {
+            return;
+        }
+    }
 }
 
 /// The open storage of a running node.
@@ -108,7 +121,10 @@ impl NodeStorage {
         let parts = (scope.clone(), Arc::clone(&time_file), identity_files(config, &env), Arc::clone(&store));
         save_state(&parts.1, &parts.2, &store, false);
         local.periodic("trusted time and spare files", STATE_PERIOD, &parts, async |(scope, time, files, store)| {
-            let _ = scope.run_blocking("state files", move || save_state(&time, &files, &store, false)).await;
+            let commits = store.meta().commits();
+            let saved = Arc::clone(&time);
+            let _ = scope.run_blocking("state files", move || save_state(&saved, &files, &store, false)).await;
+            scope.wait_for(wait_for_state(&time, commits)).await;
         });
         if cluster.is_none() && !config.storage.snapshot_every.0.is_zero() {
             let parts = (Arc::clone(&store), snapshots.clone(), Arc::clone(&env.clock));

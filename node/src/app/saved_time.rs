@@ -8,6 +8,10 @@ use super::*;
 /// The most time that a power cut loses. A running node writes no more often, to spare its flash.
 const SAVE_EVERY: Duration = Duration::from_secs(2 * 3600);
 
+fn is_outdated(written: Option<Timestamp>, trusted: Timestamp) -> bool {
+    written.is_none_or(|at| !(at..at.plus(SAVE_EVERY)).contains(&trusted))
+}
+
 pub(super) struct TimeFile {
     pub(super) clock: Arc<CorrectedClock>,
     file: StateFile,
@@ -26,11 +30,16 @@ impl TimeFile {
         Arc::new(Self { clock, file, written: Mutex::new(saved.map(|saved| saved.trusted)) })
     }
 
+    /// Advances the trusted time, and returns whether it has to be written.
+    pub(super) fn advance(&self) -> bool {
+        self.clock.tick().is_some_and(|saved| is_outdated(*self.written.lock(), saved.trusted))
+    }
+
     /// Advances the trusted time, and writes it if that is due. Blocks on the disk.
     pub(super) fn save(&self, is_last: bool) {
         let Some(SavedTime { trusted, probation }) = self.clock.tick() else { return };
         let mut written = self.written.lock();
-        let is_due = is_last || written.is_none_or(|at| !(at..at.plus(SAVE_EVERY)).contains(&trusted));
+        let is_due = is_last || is_outdated(*written, trusted);
         if is_due && self.file.write(&canonical::encode(&(trusted, probation.as_secs()))).is_ok() {
             *written = Some(trusted);
         }

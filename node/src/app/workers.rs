@@ -20,10 +20,10 @@ use wiring::{Handles, Registrations};
 
 use super::Node;
 
-/// The interval for starting due jobs.
+/// The shortest interval for starting due jobs.
 const JOBS_PERIOD: Duration = Duration::from_secs(1);
 
-/// The interval for moving events to the audit log.
+/// The shortest interval for moving events to the audit log.
 const AUDIT_PERIOD: Duration = Duration::from_secs(1);
 
 /// The interval for storing which sites are offline.
@@ -159,25 +159,52 @@ impl Node {
         node.periodic(
             "jobs",
             JOBS_PERIOD,
-            &(Arc::clone(jobs), Arc::clone(model), Arc::clone(site), Arc::clone(store), cache.clone()),
-            async |(jobs, model, site, store, cache)| {
+            &(
+                self.workers.clone(),
+                Arc::clone(jobs),
+                Arc::clone(model),
+                Arc::clone(site),
+                Arc::clone(store),
+                cache.clone(),
+            ),
+            async |(scope, jobs, model, site, store, cache)| {
+                let mut updates = site.records().updates();
                 cache.renew_lapsed().await;
                 jobs.allow_deletions(site.knows_ages() && !store.is_recovering());
                 jobs.set_read_only(model.is_read_only());
                 jobs.tick().await;
+                tokio::select! {
+                    () = jobs.wait_for_due(JOBS_PERIOD) => {}
+                    _ = updates.changed() => {}
+                    () = scope.stopping() => {}
+                }
             },
         );
-        node.periodic("mesh", MESH_PERIOD, site, async |site| site.save_contacts().await);
+        node.periodic("mesh", MESH_PERIOD, &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
+            if let Some(member) = site.member() {
+                scope.wait_for(member.wait_for_activity()).await;
+            }
+            // The links of a node that stops say nothing about the other sites.
+            if !scope.is_stopping() {
+                site.save_contacts().await;
+            }
+        });
         node.periodic("uplink", MESH_PERIOD, &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
             site.refresh_lan_sites();
             site.save_uplink(&scope, false).await;
         });
-        let parts = (self.workers.clone(), Arc::clone(audit), Arc::clone(&self.services.admin));
-        node.periodic("audit", AUDIT_PERIOD, &parts, async |(scope, audit, admin)| {
+        let parts = (self.workers.clone(), Arc::clone(audit), Arc::clone(&self.services.admin), Arc::clone(site));
+        node.periodic("audit", AUDIT_PERIOD, &parts, async |(scope, audit, admin, site)| {
+            let mut updates = site.records().updates();
             // Other sites change settings, too.
             admin.apply_settings();
-            let entries = drain_audit(scope, Arc::clone(audit.log()), Drain::IfAnyWaits).await;
+            let entries = drain_audit(scope.clone(), Arc::clone(audit.log()), Drain::IfAnyWaits).await;
             audit.announce_audit(entries).await;
+            tokio::select! {
+                () = audit.log().wait_for_events() => {}
+                _ = updates.changed() => {}
+                () = scope.stopping() => {}
+            }
         });
         node.periodic("deferred commits", DEFERRED_PERIOD, store, sync_deferred);
         node.periodic("caches of other registries", CACHES_PERIOD, cache, async |cache| cache.maintain(false).await);

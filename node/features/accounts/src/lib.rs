@@ -83,13 +83,22 @@ impl Accounts {
         self.register_relay(&mut node.protocols);
         let refresh = (Arc::clone(self), node.scope.clone());
         node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
+            let mut changes = this.model.changes();
             this.refresh_provider_users(&scope).await;
+            if !this.may_have_provider_users().await {
+                scope.wait_for(changes.changed()).await;
+            }
         });
         let unknown_keys = Arc::new(self.authenticator.unknown_issuer_keys());
         node.worker("keys of issuers", &(Arc::clone(self), unknown_keys), async |(this, unknown_keys)| {
+            let mut changes = this.model.changes();
             loop {
                 this.clock.sleep(PROVIDERS_PERIOD).await;
+                changes.mark_unchanged();
                 this.fetch_issuer_keys(&unknown_keys).await;
+                if this.model.read(|snapshot| snapshot.workload_trusts().next().is_none()) {
+                    let _ = changes.changed().await;
+                }
             }
         });
     }

@@ -121,7 +121,16 @@ impl Admin {
 
     async fn deliver_audit(&self) {
         let (mut deliveries, mut known) = (BTreeMap::<NodeKey, Delivery>::new(), None);
+        let mut entries = self.audit.log().changes();
+        let mut updates = self.site.records().updates();
         loop {
+            let last = self.audit.log().last();
+            if known.is_some() && deliveries.values().all(|it| it.read_to >= last) {
+                tokio::select! {
+                    _ = entries.changed() => {}
+                    _ = updates.changed() => {}
+                }
+            }
             self.clock.sleep(PAUSE).await;
             let roster = self.site.records().present();
             if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, &roster)) {

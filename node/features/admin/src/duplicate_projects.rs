@@ -72,6 +72,7 @@ impl DuplicateProjects {
     /// Merges duplicates for as long as it is polled.
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut seen: Option<(_, Arc<MeshTrust>)> = None;
+        let mut updates = self.site.records().updates();
         loop {
             // Records about projects and their members change the model; this site's rights follow from trust.
             let (last, trust) = (self.model.read(ModelSnapshot::last), self.store.meta().trust());
@@ -82,6 +83,9 @@ impl DuplicateProjects {
                 seen = merged.map(|()| (last, trust));
             }
             self.clock.sleep(LOOK).await;
+            if is_same {
+                let _ = updates.changed().await;
+            }
         }
     }
 

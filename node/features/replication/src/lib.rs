@@ -81,7 +81,13 @@ impl Replication {
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
         node.job::<job::ReplicationJob>(self);
-        node.periodic("replication rules", TRIGGERS_PERIOD, self, async |this| this.start_due_replication().await);
+        let parts = (Arc::clone(self), node.scope.clone());
+        node.periodic("replication rules", TRIGGERS_PERIOD, &parts, async |(this, scope)| {
+            let mut changes = this.model.changes();
+            if !this.start_due_replication().await {
+                scope.wait_for(changes.changed()).await;
+            }
+        });
     }
 }
 

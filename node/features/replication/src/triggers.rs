@@ -68,12 +68,16 @@ struct FailedChange {
 }
 
 impl Replication {
-    /// Starts the executions that schedules and records require. On a site without such rules it only reads the
-    /// model.
-    pub(crate) async fn start_due_replication(&self) {
+    /// Starts the executions that schedules and records require. Returns whether another round is needed
+    /// although the model stays the same.
+    pub(crate) async fn start_due_replication(&self) -> bool {
         let mut rules = self.model.read(|snapshot| ReplicationRule::all(snapshot, None));
-        rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
-        report("replication rules could not be followed; this is tried again", self.follow_rules(&rules).await);
+        rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual);
+        // The rules of other sites count too, because a site's name is no part of the model.
+        let has_rules = !rules.is_empty();
+        rules.retain(|rule| rule.site == self.site.name());
+        let outcome = self.follow_rules(&rules).await;
+        report("replication rules could not be followed; this is tried again", outcome).is_none() || has_rules
     }
 
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {

@@ -24,7 +24,7 @@ use crate::{ALLOWED_NETWORKS, EACH_SITE, Webhooks};
 local_table!(pub(super) CURSOR: EventCursor = "webhook-cursor", JSON, Assume(UNREADABLE));
 const UNREADABLE: EventCursor = EventCursor { records: u64::MAX, audit: u64::MAX };
 
-/// The pause between two rounds with webhooks, without any, and after a failure.
+/// The shortest pause between two rounds with webhooks, without any, and after a failure.
 const BUSY: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(1);
 const FAILED: Duration = Duration::from_secs(5);
@@ -79,10 +79,22 @@ impl Webhooks {
         while report("the queues of webhooks can't be read; this is tried again", collector.load()).is_none() {
             self.clock.sleep(FAILED).await;
         }
+        let mut commits = self.store.meta().commits();
+        let mut model = self.model.changes();
+        let mut entries = self.audit.log().changes();
         loop {
             match report("events could not be queued for webhooks; this is tried again", collector.round().await) {
                 Some(true) => base::workers::yield_now().await,
-                Some(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
+                Some(false) => {
+                    let has_webhooks = collector.cursor.is_some();
+                    self.clock.sleep(if has_webhooks { BUSY } else { IDLE }).await;
+                    tokio::select! {
+                        _ = commits.changed() => {}
+                        _ = model.changed() => {}
+                        _ = entries.changed(), if has_webhooks => {}
+                        () = self.clock.sleep(SAVE_EVERY), if has_webhooks => {}
+                    }
+                }
                 None => {
                     self.clock.sleep(FAILED).await;
                 }

@@ -110,6 +110,8 @@ impl Webhooks {
         let mut stored = CURSOR.get(meta, "").unwrap_or(Some(0));
         let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), BACKOFF.first);
         let mut connection = None;
+        let mut entries = audit.changes();
+        let mut settings = self.model.changes();
         loop {
             // Read before the setting, so the entry about the setting is the first that is forwarded.
             let last = audit.last();
@@ -123,6 +125,13 @@ impl Webhooks {
                 (confirmed, connection, pause) = (last, None, BACKOFF.first);
                 report(FAILURE, Ok::<_, String>(()));
                 self.clock.sleep(BACKOFF.first).await;
+                if stored.is_none() {
+                    // `confirmed` has to follow the log, or a new server would get older entries.
+                    tokio::select! {
+                        _ = entries.changed() => {}
+                        _ = settings.changed() => {}
+                    }
+                }
                 continue;
             };
             let sent = self.forward_after(confirmed, endpoint, &mut connection).await;

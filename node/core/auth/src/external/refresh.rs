@@ -98,7 +98,14 @@ impl Authenticator {
     pub async fn follow_directories(&self) {
         let clock = &self.parts.clock;
         let mut due: BTreeMap<u32, (LdapDirectory, Duration)> = BTreeMap::new();
+        let mut changes = self.parts.model.changes();
         loop {
+            while self.parts.model.read(|snapshot| snapshot.ldap_directories().next().is_none()) {
+                due.clear();
+                if changes.changed().await.is_err() {
+                    return;
+                }
+            }
             clock.sleep(TICK).await;
             let now = clock.monotonic();
             let next = self.parts.model.read(|snapshot| {

@@ -173,6 +173,13 @@ impl Accounts {
         }
     }
 
+    /// Whether a provider exists, or tokens of a former one may be left.
+    pub(crate) async fn may_have_provider_users(&self) -> bool {
+        let renewals = self.oidc.renewals.lock().await;
+        let has_providers = self.model.read(|snapshot| snapshot.oidc_providers().next().is_some());
+        has_providers || !renewals.is_loaded || !renewals.holders.is_empty()
+    }
+
     /// Returns the holders to refresh, the longest waiting first. Deletes the tokens of deleted accounts and providers.
     async fn due_holders(&self) -> Result<Vec<Holder>, ModelError> {
         let (mut renewals, now) = (self.oidc.renewals.lock().await, self.clock.now());

@@ -107,7 +107,7 @@ impl Admin {
     /// Adds the counts since the last sample to the history.
     pub async fn sample_series(&self, metrics: &Metrics) {
         let step = self.clock.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
-        let Ok(status) = self.local_status().await else { return };
+        let Ok(counts) = self.store.meta().counts() else { return };
         let sites = self.site.watched_states().await.sites;
         let lags = sites.iter().filter_map(|site| site.lag);
         let (clients, caches) = (metrics.client_totals(), self.cache.totals());
@@ -127,8 +127,8 @@ impl Admin {
             caches.hits,
             caches.misses,
             clients.cache_saved_bytes,
-            status.counts.bytes,
-            status.disk.available,
+            counts.bytes,
+            self.disk.status().map_or(0, |disk| disk.available),
             lags.max().unwrap_or(0),
             sites.iter().filter(|site| site.is_offline()).count() as u64,
             sent.map(|it| it.bytes).sum(),

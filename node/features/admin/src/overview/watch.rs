@@ -8,7 +8,8 @@ use api_types::overview::{MeshProblem, ProblemKind};
 use api_types::sites::SiteState;
 use api_types::webhooks::RegistryEventType::{self, ProblemOpened, ProblemResolved};
 use base::workers::report;
-use model::{ModelError, ModelTransaction};
+use model::{ModelError, ModelSnapshot, ModelTransaction, StoredItem as _};
+use protocol::record::governed::Webhook;
 use storage::local_table;
 
 use super::FoundProblems;
@@ -104,14 +105,27 @@ impl Admin {
         let announced = ANNOUNCED.get(self.store.meta(), "").ok().flatten().unwrap_or_default();
         let mut watch = Watch::resumed(announced);
         let mut stored = watch.announced.clone();
+        let mut updates = self.site.records().updates();
         loop {
             self.clock.sleep(PERIOD).await;
+            updates.mark_unchanged();
             // Stored a round late, when the events are in the audit log: a crash repeats an event rather than lose it.
             if stored != watch.announced && ANNOUNCED.put(self.store.meta(), "", &watch.announced).await.is_ok() {
                 stored.clone_from(&watch.announced);
             }
             report("problems could not be followed; this is tried again", self.look_at_problems(&mut watch).await);
+            if stored.is_empty() && watch.announced.is_empty() && !self.may_have_to_watch() {
+                let _ = updates.changed().await;
+            }
         }
+    }
+
+    /// Whether any webhook or acknowledgement exists. Each begins with a commit.
+    fn may_have_to_watch(&self) -> bool {
+        let has_webhooks = |snapshot: &ModelSnapshot| {
+            snapshot.projects().any(|project| !Webhook::all(snapshot, Some(project.scope)).is_empty())
+        };
+        self.model.read(|snapshot| !Acknowledgements::read(snapshot).0.is_empty() || has_webhooks(snapshot))
     }
 
     async fn look_at_problems(&self, watch: &mut Watch) -> Result<(), AcknowledgeError> {
