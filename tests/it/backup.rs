@@ -9,11 +9,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, setup, tags, until_administered};
 use tests::node::{Setup, TestNode, binary};
 use tests::process::{self, Finished};
 use tests::{push, wait};
-
-use crate::mesh::{SOON, invite, said, setup, tags, until_administered};
 
 /// Backs one data directory up and restores it into another, through a pipe.
 pub(crate) fn move_by_pipe(from: &Path, to: &Path) -> Finished {
@@ -74,7 +73,7 @@ fn a_restored_site_keeps_what_it_wrote_after_the_back_up_and_what_it_writes_now(
     let mut first = TestNode::with(setup(None));
     let mut second = TestNode::with(setup(Some(invite(&first, "shop", &["--authority"]))));
     until_administered(&second);
-    wait::until("the project", SOON, || crate::mesh::has_project(&second, "library").then_some(()));
+    wait::until("the project", SOON, || tests::mesh::has_project(&second, "library").then_some(()));
     push::image(&second.admin(), "library/app", "1-before", "before");
     let folder = tempfile::tempdir().unwrap();
     second.kill9();

@@ -7,11 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tests::engines::{Cluster, ObjectStore};
+use tests::mesh::{invite, setup, until_administered};
 use tests::node::TestNode;
 use tests::push::{self, PushedImage};
 use tests::{process, wait};
-
-use crate::mesh::{invite, setup, until_administered};
 
 const APP: &str = "library/app";
 const TAGS: [&str; 2] = ["earlier", "later"];

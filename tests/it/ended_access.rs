@@ -3,11 +3,10 @@
 use std::fs;
 
 use serde_json::json;
+use tests::mesh::{invite, setup};
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::push;
 use tests::web::Web;
-
-use crate::mesh::{invite, setup};
 
 const FIRST: &str = "First-password-1";
 const SECOND: &str = "Second-password-2";

@@ -55,7 +55,7 @@ pub(crate) fn all_files(dir: &Path, into: &mut Vec<PathBuf>) {
 /// The names of all functions in the Rust sources, tests included.
 pub(crate) fn function_names(root: &Path) -> BTreeSet<String> {
     let mut files = Vec::new();
-    for dir in ["protocol/src", "mesh/src", "node", "simulations/src", "tests/it"] {
+    for dir in ["protocol/src", "mesh/src", "node", "simulations/src", "tests/it", "tests/virtual/mesh"] {
         all_files(&root.join(dir), &mut files);
     }
     let mut names = BTreeSet::new();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tests::image::digest_of;
 use tests::node::{Setup, TestNode};
 use tests::push;
-use tests::web::{Answer, Web};
+use tests::web::{Answer, Web, delete};
 
 const PILOT: &str = "Passw0rd-of-the-pilot";
 
@@ -31,10 +31,6 @@ fn member(admin: &Web, project: &str, name: &str, role: u64) -> String {
 
 fn put(web: &Web, target: &str, body: &Value) -> Answer {
     web.send("PUT", target, &[("Content-Type", "application/json")], body.to_string().as_bytes())
-}
-
-pub(crate) fn delete(web: &Web, target: &str) -> Answer {
-    web.send("DELETE", target, &[], &[])
 }
 
 fn token(web: &Web, scope: &str) -> String {

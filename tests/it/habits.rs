@@ -1,9 +1,8 @@
 //! Everyday use of a real node by scripts, engines and anonymous clients.
 
+use tests::mesh::{SOON, said};
 use tests::node::{Setup, TestNode};
 use tests::{process, push, wait};
-
-use crate::mesh::{SOON, said};
 
 #[test]
 fn curl_gets_heads_without_bodies_and_header_names_as_they_are_documented() {

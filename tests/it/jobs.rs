@@ -1,10 +1,9 @@
 //! Jobs of real nodes: killed, stopped, scheduled, and shared between sites.
 
 use serde_json::{Value, json};
+use tests::mesh::{SOON, invite, said, setup, site};
 use tests::node::{Setup, TestNode};
 use tests::{push, wait};
-
-use crate::mesh::{SOON, invite, said, setup, site};
 
 /// Waits until a job has this state, and returns the job.
 pub(crate) fn reaches(node: &TestNode, id: &str, state: &str) -> Value {

@@ -8,12 +8,11 @@ use base64::Engine as _;
 use serde_json::json;
 use tests::engines::{Cluster, Fault};
 use tests::image::digest_of;
+use tests::mesh::{invite, said, setup, until_administered};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::push::{self, PushedImage};
 use tests::web::Web;
 use tests::{net, wait};
-
-use crate::mesh::{invite, said, setup, until_administered};
 
 const SOON: Duration = Duration::from_secs(120);
 const CSRF: &str = "x-harbor-csrf-token";

@@ -4,11 +4,10 @@ use std::fs;
 
 use tests::engines::{self, Fault, ObjectStore};
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, tags};
 use tests::node::{Setup, TestNode};
 use tests::web::{Answer, Web};
 use tests::{port, push, wait};
-
-use crate::mesh::{SOON, invite, said, tags};
 
 const APP: &str = "library/app";
 

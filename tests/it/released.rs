@@ -9,11 +9,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use protocol::record::FormatLevel;
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{SOON, said, site, tags};
 use tests::net::Network;
 use tests::node::{Setup, TestNode};
 use tests::{process, push, wait};
-
-use crate::mesh::{SOON, said, site, tags};
 
 pub(crate) fn previous() -> PathBuf {
     std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()

@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, setup};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::scanning::{self, DATABASE, with_database, with_scanner, with_trivy};
 use tests::{process, push, tools, wait};
-
-use crate::mesh::{SOON, invite, said, setup};
 
 const SBOM: &str = "application/vnd.cyclonedx+json";
 const REPORT: &str = "application/vnd.portolan.scan-report.v1+json";

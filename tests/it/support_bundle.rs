@@ -8,10 +8,9 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use tests::mesh::{SOON, invite, said, setup, site};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode, binary};
 use tests::{port, process, push, wait};
-
-use crate::mesh::{SOON, invite, said, setup, site};
 
 /// Panics if the text has a secret: plain, in hexadecimal, percent-encoded, or at any offset inside Base64.
 pub(crate) fn assert_lacks(name: &str, text: &str, secrets: &[impl AsRef<[u8]>]) {

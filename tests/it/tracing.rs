@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::clients::crane::{self, Crane};
 use tests::dockerd::{Dockerd, PROGRAMS};
+use tests::mesh::{SOON, has_project, invite, said, setup, site, until_administered};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::process::{Daemon, Signal};
 use tests::web::Web;
 use tests::{port, push, tools, wait};
 
-use crate::mesh::{SOON, has_project, invite, said, setup, site, until_administered};
 use crate::support_bundle::assert_lacks;
 
 const RECEIVER: &str = "otlp-receiver";
@@ -203,7 +203,7 @@ fn pulls_from(other: Setup) {
     until_administered(&shop);
     let blob = |name: &str| {
         let digest = push_layer(&hub, name, name.repeat(30_000).as_bytes());
-        wait::until("the tag", SOON, || (crate::mesh::tags(&shop, name) == ["1"]).then_some(()));
+        wait::until("the tag", SOON, || (tests::mesh::tags(&shop, name) == ["1"]).then_some(()));
         let path = format!("/v2/{name}/blobs/{digest}");
         wait::until("the manifest", SOON, || (shop.web().send("HEAD", &path, &[], &[]).status == 200).then_some(()));
         path

@@ -144,3 +144,8 @@ impl Web {
         self.send("POST", target, &[("Content-Type", "application/json")], body.to_string().as_bytes())
     }
 }
+
+/// Sends a `DELETE`.
+pub fn delete(web: &Web, target: &str) -> Answer {
+    web.send("DELETE", target, &[], &[])
+}

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use tests::mesh::{cli, invite, said, setup};
 use tests::node::TestNode;
 use tests::process::{self, Finished};
 use tests::push;
-
-use crate::mesh::{invite, said, setup};
 
 const CHECK: &str = "--strict --dry-run --exit-code";
 const DRIFT: Option<i32> = Some(9);
@@ -17,10 +16,6 @@ fn write(node: &TestNode, name: &str, text: &str) -> String {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(&path, text).unwrap();
     path.display().to_string()
-}
-
-pub(crate) fn cli(node: &TestNode, line: &str) -> Finished {
-    node.cli(&line.split(' ').collect::<Vec<_>>())
 }
 
 fn apply(node: &TestNode, text: &str, flags: &str) -> Finished {

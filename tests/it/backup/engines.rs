@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use tests::engines::{self, Cluster, Database, Fault, ObjectStore};
+use tests::mesh::said;
 use tests::node::{Setup, TestNode};
 use tests::push;
 
 use super::incremental::{expect_blob, expect_image};
-use crate::mesh::said;
 
 /// Gives a stopped node other settings, and an empty directory.
 fn move_to(node: &mut TestNode, data: &Path, setup: Setup) {

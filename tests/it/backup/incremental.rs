@@ -3,11 +3,10 @@
 use std::fs;
 
 use tests::image::digest_of;
+use tests::mesh::{SOON, said};
 use tests::node::{Setup, TestNode};
 use tests::push::{self, PushedImage};
 use tests::wait;
-
-use crate::mesh::{SOON, said};
 
 #[track_caller]
 pub(super) fn expect_image(node: &TestNode, tag: &str, image: &PushedImage) {

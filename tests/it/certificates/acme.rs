@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::json;
+use tests::mesh::{has_project, invite, said, setup};
 use tests::node::Setup;
 use tests::pebble::{self, Pebble};
 use tests::{port, tools};
 
 use super::*;
-use crate::mesh::{has_project, invite, said, setup};
 
 const PAGE: &str = include_str!("../../../docs/how-to/acme.md");
 const NAME: &str = "registry.example.org";

@@ -1,7 +1,8 @@
 //! A certificate of the mesh's own CA is replaced under an open connection.
 
+use tests::mesh::{invite, setup};
+
 use super::*;
-use crate::mesh::{invite, setup};
 
 #[test]
 fn a_site_gets_a_new_certificate_under_an_open_connection() {

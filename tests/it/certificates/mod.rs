@@ -14,11 +14,10 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tests::image::digest_of;
+use tests::mesh::SOON;
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::wait;
 use tests::web::Web;
-
-use crate::mesh::SOON;
 
 /// The halves of a blob.
 const BLOB: [&str; 2] = ["before the renewal, ", "and after it"];

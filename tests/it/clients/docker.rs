@@ -1,6 +1,7 @@
 //! docker: one engine pushes, another pulls the same bytes and runs them; mounts across repositories; an index.
 
 use serde_json::json;
+use tests::mesh;
 use tests::{
     clients::crane::{self, Crane},
     dockerd::{Dockerd, PROGRAMS},
@@ -10,7 +11,6 @@ use tests::{
 };
 
 use super::{PRIVATE, plain_and_tls};
-use crate::mesh;
 
 plain_and_tls!([PROGRAMS[0], PROGRAMS[1], PROGRAMS[2], crane::PROGRAM], story);
 

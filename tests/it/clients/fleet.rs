@@ -3,11 +3,10 @@
 use tests::containerd::Containerd;
 use tests::dockerd::Dockerd;
 use tests::fleet::{Fleet, HQ, SHOP, STRAY, Site};
+use tests::mesh::SOON;
+use tests::mesh::prune::run;
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::{replay, wait};
-
-use crate::mesh::SOON;
-use crate::mesh::prune::run;
 
 /// A machine at a shop, with empty engines. It logs in only for the private project.
 struct Till<'a> {

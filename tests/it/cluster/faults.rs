@@ -220,7 +220,7 @@ fn each_node_gives_its_own_log_also_without_the_database() {
             let log = node.cli(&["logs"]).expect_success().stdout();
             assert!(node.log().contains(log.split(' ').next().unwrap()) && !log.is_empty(), "{log}");
             let folder = tempfile::tempdir().unwrap();
-            let report = crate::mesh::said(node, &["support-bundle", &folder.path().join("b").to_string_lossy()]);
+            let report = tests::mesh::said(node, &["support-bundle", &folder.path().join("b").to_string_lossy()]);
             for part in ["node/log.txt", "node/metrics.txt", "node/configuration.json"] {
                 assert!(report["parts"].to_string().contains(part), "{report}");
             }

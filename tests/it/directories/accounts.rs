@@ -1,10 +1,10 @@
 //! The mapping of users to accounts: equal names in several sources, renamed users, and moves between sources.
 
+use tests::mesh::accounts::{PILOT, appoint, enrol, robot};
 use tests::node::PASSWORD;
 use tests::slapd::{group, user};
 
 use super::*;
-use crate::mesh_accounts::{PILOT, appoint, enrol, robot};
 
 #[test]
 fn an_equal_name_never_gives_the_account_or_the_group_of_another() {

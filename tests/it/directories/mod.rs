@@ -7,12 +7,11 @@ mod outages;
 mod samba;
 
 use serde_json::Value;
+use tests::mesh::{SOON, said};
 use tests::node::{Setup, TestNode};
 use tests::slapd::{self, Slapd, group, user};
 use tests::wait;
 use tests::web::Web;
-
-use crate::mesh::{SOON, said};
 
 const ADA: &str = "ada-password";
 

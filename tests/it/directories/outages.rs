@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use tests::mesh::accounts::{knows_password, robot};
+use tests::mesh::{invite, setup};
 use tests::port;
 use tests::process::Signal;
 use tests::slapd::{group, user};
 
 use super::*;
-use crate::mesh::{invite, setup};
-use crate::mesh_accounts::{knows_password, robot};
 use crate::replication::line::Line;
 
 fn site(join: Option<String>) -> TestNode {

@@ -2,55 +2,14 @@
 
 mod syslog;
 
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
+use tests::mesh::{SOON, has_project, invite, said, setup, tags};
 use tests::node::{ADMIN, PASSWORD, TestNode};
-use tests::server::{Request, Server};
+use tests::webhooks::{Delivery, Receiver};
 use tests::{push, wait};
-
-use crate::mesh::{SOON, has_project, invite, said, setup, tags};
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
-
-/// A request, with the status that it got.
-#[derive(Clone, Debug)]
-pub(crate) struct Delivery {
-    status: u16,
-    request: Request,
-    pub(crate) body: Value,
-}
-
-/// A receiver on loopback.
-pub(crate) struct Receiver {
-    pub(crate) url: String,
-    _server: Server,
-    status: Arc<AtomicU16>,
-    received: Arc<Mutex<Vec<Delivery>>>,
-}
-
-impl Receiver {
-    /// Starts a receiver that this node may reach.
-    pub(crate) fn for_node(node: &TestNode) -> Self {
-        node.cli(&["settings", "set", "webhook_allowed_networks=127.0.0.1"]).expect_success();
-        let (status, received) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
-        let (next, log) = (Arc::clone(&status), Arc::clone(&received));
-        let server = Server::start(move |stream| {
-            let (request, status) = (Request::read(&stream)?, next.load(Ordering::SeqCst));
-            log.lock().unwrap().push(Delivery { status, body: request.json(), request: request.clone() });
-            request.respond(stream, status, "", &[])
-        });
-        Self { url: format!("{}/in", server.url()), _server: server, status, received }
-    }
-
-    /// Waits for `count` deliveries that got this status, and returns them.
-    pub(crate) fn until(&self, status: u16, count: usize) -> Vec<Delivery> {
-        wait::until(&format!("{count} deliveries with {status}"), SOON, || {
-            let all: Vec<_> = self.received.lock().unwrap().iter().filter(|it| it.status == status).cloned().collect();
-            (all.len() >= count).then_some(all)
-        })
-    }
-}
 
 fn pushed_tags(deliveries: &[Delivery]) -> Vec<&str> {
     deliveries.iter().map(|it| it.body["event_data"]["resources"][0]["tag"].as_str().unwrap_or("none")).collect()

@@ -6,12 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tests::mesh::SOON;
 use tests::node::{Setup, TestNode};
 use tests::process::{Daemon, Signal};
 use tests::tls::Authority;
 use tests::{port, push, tools, wait};
-
-use crate::mesh::SOON;
 
 /// An rsyslog that listens on loopback, and writes the fields that it parsed into `received` in this folder.
 fn rsyslog(folder: &Path, authority: &Authority, [tcp, tls, udp]: [u16; 3]) -> Daemon {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use base::os::RealClock;
 use protocol::io::Clock as _;
 use serde_json::{Value, json};
+use tests::mesh;
 use tests::node::{Setup, TestNode};
 use tests::web::Web;
 use tests::{push, wait};
 
 use super::adapter::{Adapter, REPORT, SECRET, refusal};
 use super::kit::{api, create, read, robot};
-use crate::mesh;
 
 const LIMIT: Duration = Duration::from_secs(120);
 const IMAGE: &str = "/projects/shop/repositories/till/artifacts/1";

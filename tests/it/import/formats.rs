@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, setup};
 use tests::node::TestNode;
 use tests::{push, wait};
 
 use super::{assert_whole, import};
-use crate::mesh::{SOON, invite, setup};
 
 const NAME: &str = "io.containerd.image.name";
 type Files = Vec<(String, Vec<u8>)>;
@@ -92,7 +92,7 @@ fn each_format_arrives_with_its_names_and_signatures() {
 fn a_partial_index_is_partial_at_every_site_until_the_rest_comes() {
     let first = TestNode::with(setup(None));
     let second = TestNode::with(setup(Some(invite(&first, "other", &["--authority"]))));
-    crate::mesh::until_administered(&second);
+    tests::mesh::until_administered(&second);
     let (one, other) = (image("{}"), image("{ }"));
     let index = push::index(&[&one, &other]).to_string().into_bytes();
     let bring = |more: &[&[u8]]| {

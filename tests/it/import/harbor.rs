@@ -313,7 +313,7 @@ fn the_people_and_groups_of_a_harbors_directory_come_over_linked() {
     node.cli(&["identity", "directory", "edit", "harbor", "--bind-password-file", &ldap.password_file()])
         .expect_success();
     for (name, password) in [("deck", "deck-password"), ("ada", "ada-password")] {
-        crate::mesh_accounts::until_let_in(&node, name, password);
+        tests::mesh::accounts::until_let_in(&node, name, password);
         node.web().signed_in(name, password).send("POST", "/v2/harbourside/new/blobs/uploads/", &[], &[]).expect(202);
     }
 }

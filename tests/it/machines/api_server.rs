@@ -4,11 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tests::mesh::SOON;
 use tests::process::{Daemon, Signal};
 use tests::tls::Authority;
 use tests::{port, tools};
-
-use crate::mesh::SOON;
 
 const PROGRAM: &str = r#"
 import http.server, json, os, ssl, sys, urllib.parse

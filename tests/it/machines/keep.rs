@@ -3,12 +3,12 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use tests::mesh::SOON;
 use tests::node::{self, TestNode};
 use tests::process::{self, Signal};
 use tests::{push, wait};
 
 use super::{ApiServer, cli, follower, words};
-use crate::mesh::SOON;
 
 #[test]
 fn a_list_is_read_as_editors_save_it_and_an_empty_one_replaces_nothing() {

@@ -4,12 +4,12 @@ use std::fs;
 
 use serde_json::json;
 use tests::containerd::{Containerd, PROGRAMS};
+use tests::mesh::SOON;
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::process::{self, Signal};
 use tests::{port, push, tools, wait};
 
 use super::{ApiServer, cli, follower};
-use crate::mesh::SOON;
 
 /// A node with the alias `own.example`, and the public cache `hub` of the registry at `url`.
 fn site(url: &str) -> TestNode {

@@ -5,11 +5,10 @@ use std::path::Path;
 use serde_json::Value;
 use tests::clients::cosign::{Attachment, Cosign};
 use tests::clients::crane::Crane;
+use tests::mesh::{SOON, invite, said, setup, tags, until_administered};
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::web::Answer;
 use tests::{scanning, tools, wait};
-
-use super::{SOON, invite, said, setup, tags, until_administered};
 
 fn without_scanner(hq: &TestNode, name: &str, more: &[&str]) -> TestNode {
     TestNode::with(scanning::with_scanner(setup(Some(invite(hq, name, more))), Path::new("off")))

@@ -3,11 +3,14 @@
 use std::path::Path;
 
 use serde_json::json;
+use tests::mesh::cli;
+use tests::mesh::overview::get;
+use tests::mesh::sync::run;
 use tests::process::{self, Daemon, Signal};
 use tests::web::Web;
 use tests::{port, tools};
 
-use super::offline_sites::{cli, get, run, start_shops};
+use super::offline_sites::start_shops;
 use super::*;
 
 const RULES: &str = include_str!("../../../deploy/chart/monitoring/rules.yaml");

@@ -1,9 +1,8 @@
 //! A metered site finds its hub by DNS names, although it gets no statuses.
 
+use tests::mesh::{SOON, invite, said, setup, site};
 use tests::node::{Setup, TestNode};
 use tests::{port, wait};
-
-use super::{SOON, invite, said, setup, site};
 
 #[test]
 fn names_come_by_invitation_and_hello_and_outlast_a_restart() {

@@ -1,8 +1,8 @@
 //! A lost site is rebuilt from its peers.
 
 use serde_json::json;
+use tests::mesh::prune::{in_step, pull, push_layers, run, stores};
 
-use super::prune::{in_step, pull, push_layers, run, stores};
 use super::*;
 
 #[test]
@@ -47,17 +47,4 @@ fn a_new_machine_takes_the_place_of_a_lost_site_and_names_what_is_lost() {
     let is_new = |site: &&Value| site["site"] == "shop" && site["standing"] == "in";
     let shown = sites.as_array().unwrap().iter().find(is_new).unwrap();
     assert_eq!((&shown["labels"], &shown["authority"]), (&json!({ "region": "north" }), &json!(true)));
-}
-
-#[test]
-fn a_replacement_gets_no_more_projects_than_the_lost_site_had() {
-    let hub = TestNode::with(setup(None));
-    for project in ["tills", "secret"] {
-        push::project(&hub.admin(), project, false);
-    }
-    TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "tills"])))).stop();
-    let token = run(&hub, "mesh replace shop")["token"].as_str().unwrap().to_owned();
-    let new = TestNode::with(setup(Some(token)));
-    assert_eq!(run(&new, "mesh rebuild")["lost"], 0);
-    assert!(has_project(&new, "tills") && !has_project(&new, "secret"));
 }

@@ -1,12 +1,12 @@
 //! "A box was stolen" on real nodes. The commands are read from the page and run by a shell. The page says `--since 2h`,
 //! so the nodes begin with clocks three hours behind.
 
+use tests::mesh::sites::own_name;
 use tests::push::PushedImage;
 use tests::web::Web;
 use tests::{process, tools};
 
 use super::*;
-use crate::mesh::sites::own_name;
 
 const PAGE: &str = include_str!("../../../docs/how-to/stolen-box.md");
 

@@ -4,11 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 use serde_json::json;
+use tests::mesh::SOON;
 use tests::net::Space;
 use tests::node::{Setup, TestNode, binary};
 use tests::{port, process, wait};
-
-use crate::mesh::SOON;
 
 /// `site:s3cret@1`, as a header has it.
 const LOGIN: &str = "c2l0ZTpzM2NyZXRAMQ==";

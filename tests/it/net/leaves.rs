@@ -1,13 +1,13 @@
 //! Leaves: sites on a mobile network, which dial out and can't be dialled. They have no mesh settings.
 
 use serde_json::Value;
+use tests::mesh::prune::{pull, push_layers, run};
+use tests::mesh::{SOON, invite, said, site, tags, until_administered};
 use tests::net::{Host, Lan, Network, Shape};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::{push, wait};
 
 use super::{PORT, Site};
-use crate::mesh::prune::{pull, push_layers, run};
-use crate::mesh::{SOON, invite, said, site, tags, until_administered};
 
 /// More leaves than the overlay has slots.
 const CROWD: usize = 14;

@@ -15,12 +15,11 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, tags};
 use tests::net::{Host, Network, Shape};
 use tests::node::{Setup, TestNode};
 use tests::web::Web;
 use tests::{push, wait};
-
-use crate::mesh::{SOON, invite, said, tags};
 
 /// The port of every site.
 const PORT: u16 = 7420;
@@ -89,7 +88,7 @@ impl Site {
 
     /// Returns this site's transport to another: `quic`, `tcp`, or null.
     fn path_to(&self, other: &Self) -> Value {
-        crate::mesh::site(&self.node, &other.name).map(|site| site["path"].clone()).unwrap_or_default()
+        tests::mesh::site(&self.node, &other.name).map(|site| site["path"].clone()).unwrap_or_default()
     }
 
     /// Waits until a repository has these tags here.
@@ -148,7 +147,7 @@ fn two_sites_are_one_mesh_over_a_bad_line() {
     second.has_tags("library/app", &["1"]);
     agree(&[&first, &second]);
     wait::until("what the ship says of itself", SOON, || {
-        let status = crate::mesh::site(&first.node, "ship")?["status"].clone();
+        let status = tests::mesh::site(&first.node, "ship")?["status"].clone();
         let has_room = status["disk_total"].as_u64()? > status["disk_used"].as_u64()?;
         (status["tags"] == 1 && status["version"] == env!("CARGO_PKG_VERSION") && has_room).then_some(())
     });

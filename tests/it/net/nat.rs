@@ -3,14 +3,14 @@
 use std::net::Ipv4Addr;
 
 use serde_json::Value;
+use tests::mesh::accounts::until_let_in;
+use tests::mesh::prune::{pull, push_layers};
+use tests::mesh::{SOON, has_project, invite, said};
 use tests::net::{Gateway, Network, Shape, Way};
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, traces, wait};
 
 use super::{PORT, Site};
-use crate::mesh::prune::{pull, push_layers};
-use crate::mesh::{SOON, has_project, invite, said};
-use crate::mesh_accounts::until_let_in;
 
 /// The address that a gateway claims. libp2p refuses those for tests and documentation; this block is retired (RFC 7526),
 /// and the network has no route to it.

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::prune::{in_step, prune, pull, push_layers, run, stores};
+use tests::mesh::{SOON, tags, until_administered};
 use tests::net::{Network, Shape, Way};
 use tests::web::Answer;
 use tests::{push, wait};
 
 use super::Site;
-use crate::mesh::prune::{in_step, prune, pull, push_layers, run, stores};
-use crate::mesh::{SOON, tags, until_administered};
 
 const APP: &str = "library/eu-app";
 const API: &str = "/api/v2.0/projects/library/repositories";

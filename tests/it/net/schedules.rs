@@ -9,12 +9,12 @@ use std::env;
 use std::time::Duration;
 
 use protocol::rng::SeededRandom;
+use tests::mesh::{SOON, tags};
 use tests::net::{Host, Network, Shape};
 use tests::web::Web;
 use tests::{push, wait};
 
 use super::{Site, agree};
-use crate::mesh::{SOON, tags};
 
 const SITES: usize = 8;
 

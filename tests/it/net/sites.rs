@@ -4,13 +4,13 @@ use serde_json::json;
 use tests::clients::crane::{self, Crane};
 use tests::dockerd::{self, Dockerd};
 use tests::image::images;
+use tests::mesh::accounts::{PILOT, appoint, enrol, lets_in, made, robot, until_let_in};
+use tests::mesh::{SOON, said, site};
 use tests::net::{Network, Shape};
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, tools, wait};
 
 use super::{Site, agree};
-use crate::mesh::{SOON, said, site};
-use crate::mesh_accounts::{PILOT, appoint, enrol, lets_in, made, robot, until_let_in};
 
 /// A harbour all reach, a shop behind a NAT, and a plant whose firewall drops UDP.
 struct Three {
@@ -154,11 +154,11 @@ fn a_revoked_site_is_out() {
     push::image(&harbour.node.admin(), "library/app", "1", "app");
     shop.has_tags("library/app", &["1"]);
     agree(&[harbour, shop]);
-    assert_eq!(crate::mesh::tags(&harbour.node, "library/app"), ["1"]);
-    assert_eq!(crate::mesh::tags(&plant.node, "library/app"), ["evil"]);
+    assert_eq!(tests::mesh::tags(&harbour.node, "library/app"), ["1"]);
+    assert_eq!(tests::mesh::tags(&plant.node, "library/app"), ["evil"]);
     // Its earlier pushes stay valid, because the revoking authority endorses them.
     for site in [harbour, shop] {
-        assert_eq!(crate::mesh::tags(&site.node, "library/work"), ["1"]);
+        assert_eq!(tests::mesh::tags(&site.node, "library/work"), ["1"]);
         site.serves("library/work", "1");
     }
 }

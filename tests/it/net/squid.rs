@@ -7,6 +7,8 @@ use std::path::Path;
 
 use serde_json::json;
 use tempfile::TempDir;
+use tests::mesh::accounts::until_let_in;
+use tests::mesh::{SOON, invite, said};
 use tests::net::{Host, Network, Shape};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::process::{self, Daemon, Signal};
@@ -14,8 +16,6 @@ use tests::tls::Authority;
 use tests::{push, tools, wait};
 
 use super::{PORT, Site};
-use crate::mesh::{SOON, invite, said};
-use crate::mesh_accounts::until_let_in;
 
 const LOGIN: &str = "shop:s3cret%40";
 

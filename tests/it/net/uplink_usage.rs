@@ -1,12 +1,12 @@
 //! A site's count of its bytes, held against the wire, and its monthly allowance.
 
 use serde_json::{Value, json};
+use tests::mesh::SOON;
+use tests::mesh::prune::run;
 use tests::net::{Network, Shape, Way};
 use tests::{push, wait};
 
 use super::Site;
-use crate::mesh::SOON;
-use crate::mesh::prune::run;
 
 const LAYER: u64 = 300_000;
 

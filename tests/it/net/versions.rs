@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use protocol::record::FormatLevel;
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
+use tests::mesh::{SOON, invite, said, setup};
 use tests::net::{Network, Shape};
 use tests::node::{Setup, TestNode};
 use tests::push::PushedImage;
@@ -11,8 +13,6 @@ use tests::web::Web;
 use tests::{push, wait};
 
 use super::{Site, agree};
-use crate::mesh::{SOON, invite, said, setup};
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 use crate::released::previous;
 
 /// Each site makes a public project and a label; the other site pushes to the project and makes it private.
@@ -21,7 +21,7 @@ fn both_govern(sites: [(&Site, &Web); 2]) {
         maker.node.cli(&["project", "create", name, "--public"]).expect_success();
         maker.node.cli(&["label", "create", name]).expect_success();
         agree(&[maker, editor]);
-        wait::until("the project", SOON, || crate::mesh::has_project(&editor.node, name).then_some(()));
+        wait::until("the project", SOON, || tests::mesh::has_project(&editor.node, name).then_some(()));
         push::image(pusher, &format!("{name}/app"), "1", name);
         maker.serves(&format!("{name}/app"), "1");
         editor.node.cli(&["project", "edit", name, "--public", "false"]).expect_success();
@@ -70,7 +70,7 @@ fn a_node_and_the_version_before_it_are_one_mesh() {
         let first = Site::start(host(), None, program(older_first));
         let token = invite(&first.node, "second", &["--authority"]);
         let second = Site::start(host(), Some(token), program(!older_first));
-        wait::until("the project", SOON, || crate::mesh::has_project(&second.node, "library").then_some(()));
+        wait::until("the project", SOON, || tests::mesh::has_project(&second.node, "library").then_some(()));
         let (one, other) = (first.node.admin(), second.captain());
         push::image(&one, "library/app", "1", "of the first");
         push::image(&other, "library/app", "2", "of the second");

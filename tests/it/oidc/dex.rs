@@ -3,6 +3,8 @@
 use std::fs;
 
 use serde_json::json;
+use tests::mesh::accounts::made;
+use tests::mesh::{SOON, said};
 use tests::node::TestNode;
 use tests::oidc::Browser;
 use tests::process::{Daemon, Signal};
@@ -12,8 +14,6 @@ use tests::{port, tools, wait};
 
 use super::users::log_in_by_device;
 use super::{address, current, map_developers, new_key, open_team, pulls, put, token};
-use crate::mesh::{SOON, said};
-use crate::mesh_accounts::made;
 
 /// The bcrypt hash of `password`, from Dex's example configuration.
 const HASH: &str = "$2a$10$2b2cU8CPhOTaGrs1HRQuAueS7JTT5ZHsHSzYiFPm1leZck7Mc8T4W";

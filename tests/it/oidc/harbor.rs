@@ -1,11 +1,11 @@
 //! A client of Harbor sets up the provider with `oidc_*`, and a user logs in with a CLI secret.
 
 use serde_json::json;
+use tests::mesh::accounts::made;
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 
 use super::{address, current, open_team, pulls, put};
-use crate::mesh_accounts::made;
 
 #[test]
 fn harbors_settings_groups_and_cli_secret_work_with_a_provider() {

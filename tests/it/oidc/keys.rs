@@ -1,12 +1,12 @@
 //! An access key grants only its stated rights, and ends when it expires, when it is deleted, or with its user.
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, appoint, enrol, made};
+use tests::mesh::{SOON, said};
 use tests::node::TestNode;
 use tests::{push, wait};
 
 use super::{MANIFEST, open_team, pulls, pulls_with, put, token};
-use crate::mesh::{SOON, said};
-use crate::mesh_accounts::{PILOT, appoint, enrol, made};
 
 #[test]
 fn a_key_is_named_narrowed_expiring_and_ends_with_its_person() {

@@ -12,13 +12,12 @@ mod workloads;
 use std::fs;
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::made;
+use tests::mesh::said;
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 use tests::push;
 use tests::web::{Answer, Web};
-
-use crate::mesh::said;
-use crate::mesh_accounts::made;
 
 const MANIFEST: &str = "/v2/team/app/manifests/1";
 const AUDIENCE: &str = "registry.example";
@@ -101,7 +100,7 @@ fn pod_claims(account: &str) -> Value {
 
 /// Lets the service account `till` log in as a new robot of `team` that pulls, by the provider's present keys.
 fn trust_cluster(node: &TestNode, provider: &TestProvider) {
-    crate::mesh_accounts::robot(&node.admin(), "team");
+    tests::mesh::accounts::robot(&node.admin(), "team");
     let keys = tempfile::NamedTempFile::new().unwrap();
     fs::write(keys.path(), provider.web().get("/jwks").body).unwrap();
     let flags = format!(

@@ -3,11 +3,11 @@
 use std::fs;
 
 use serde_json::json;
+use tests::mesh::accounts::made;
 use tests::node::TestNode;
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 
 use super::{address, connect, logged_in, open_team, put};
-use crate::mesh_accounts::made;
 
 #[test]
 fn a_further_provider_has_its_own_redirect_uri_and_an_answer_counts_only_there() {

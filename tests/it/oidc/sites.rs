@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
+use tests::mesh::{SOON, invite, said, setup};
 use tests::node::TestNode;
 use tests::oidc::{Browser, TestProvider};
 use tests::wait;
 
 use super::{address, connect, current, logged_in, new_key, open_team, pod_claims, pulls, token, trust_cluster};
-use crate::mesh::{SOON, invite, said, setup};
 
 /// The most time from a refusal at the authority to its effect at every connected site.
 const PROMISED: Duration = Duration::from_secs(5);

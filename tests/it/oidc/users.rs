@@ -3,14 +3,14 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::enrol;
+use tests::mesh::{SOON, said};
 use tests::node::{self, TestNode};
 use tests::oidc::{Browser, CLIENT_SECRET, TestProvider};
 use tests::process::{self, Daemon, Signal};
 use tests::wait;
 
 use super::{address, connect, current, logged_in, new_key, open_team, pulls, pulls_with, put, token};
-use crate::mesh::{SOON, said};
-use crate::mesh_accounts::enrol;
 
 /// A node with the provider `corp`, at which `u1` is ada of the group `devs`; and the provider's path.
 fn start() -> (TestNode, TestProvider, String) {

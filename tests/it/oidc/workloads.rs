@@ -3,12 +3,12 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use tests::mesh::{SOON, said};
 use tests::node::{self, TestNode};
 use tests::oidc::TestProvider;
 use tests::{process, tools, wait};
 
 use super::{AUDIENCE, address, open_team, pod_claims, pulls, pulls_with, token, trust_cluster};
-use crate::mesh::{SOON, said};
 
 #[test]
 fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_exact_claims() {
@@ -107,7 +107,7 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     let enable = || node.cli(&["identity", "workload", "enable", "cluster"]);
     said(&node, &["robot", "delete", "team+till", "--yes"]);
     assert!(enable().expect_failure().contains("there is no robot"));
-    crate::mesh_accounts::robot(&node.admin(), "team");
+    tests::mesh::accounts::robot(&node.admin(), "team");
     assert!(!pulls(&node, "any", &pod));
     enable().expect_success();
     assert!(pulls(&node, "any", &pod));
@@ -115,6 +115,6 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     // A later project of the same name inherits no trust.
     said(&node, &["project", "delete", "team", "--full", "--yes"]);
     open_team(&node);
-    crate::mesh_accounts::robot(&node.admin(), "team");
+    tests::mesh::accounts::robot(&node.admin(), "team");
     assert!(!pulls(&node, "any", &pod));
 }

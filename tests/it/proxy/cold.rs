@@ -5,11 +5,11 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tests::mesh::{SOON, invite, setup};
 use tests::node::{Setup, TestNode};
 use tests::{push, wait};
 
 use super::Edge;
-use crate::mesh::{SOON, invite, setup};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -10,6 +10,8 @@ use tests::clients::{Client, podman};
 use tests::containerd::{self, Containerd};
 use tests::dockerd::{self, Dockerd};
 use tests::image::{digest_of, images};
+use tests::mesh::prune::run;
+use tests::mesh::{SOON, invite, setup};
 use tests::net::{Host, Network, Shape};
 use tests::node::Registry;
 use tests::server::{Request, Server};
@@ -17,8 +19,6 @@ use tests::uplink::{Line, Uplink};
 use tests::{push, tools, wait};
 
 use super::*;
-use crate::mesh::prune::run;
-use crate::mesh::{SOON, invite, setup};
 
 const APP: &str = "hub/library/app";
 

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, setup, tags, until_administered};
 use tests::node::TestNode;
 use tests::{push, wait};
 
 use super::{Edge, noise};
-use crate::mesh::{SOON, invite, said, setup, tags, until_administered};
 
 const API: &str = "/api/v2.0/mesh";
 

@@ -56,7 +56,7 @@ fn a_cached_layer_is_not_told_of_as_garbage() {
     let (_far, edge, _) = cached();
     edge.node.await_kept();
     let nothing_waits = || !edge.cli(&["gc", "--dry-run"]).contains("wait until");
-    tests::wait::until("the cache keeps what it fetched", crate::mesh::SOON, || nothing_waits().then_some(()));
+    tests::wait::until("the cache keeps what it fetched", tests::mesh::SOON, || nothing_waits().then_some(()));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_cache_size_that_is_set_for_sites_evicts_without_a_restart() {
     let (_far, edge, _) = cached();
     edge.cli(&["config", "set", "proxy.cache=1B", "--at", "*"]);
     let is_evicted = |line: &str| line.starts_with("portolan_proxy_evicted_bytes_total") && !line.ends_with(" 0");
-    tests::wait::until("an eviction", crate::mesh::SOON, || {
+    tests::wait::until("an eviction", tests::mesh::SOON, || {
         edge.node.admin().get("/metrics").text().lines().any(is_evicted).then_some(())
     });
 }

@@ -4,14 +4,14 @@ use serde_json::json;
 use tests::dockerd::Dockerd;
 use tests::fleet::{Fleet, HQ, PORT, SHOP};
 use tests::image::digest_of;
+use tests::mesh::accounts::{PILOT, enrol};
+use tests::mesh::prune::{in_step, run};
+use tests::mesh::{SOON, invite, setup};
 use tests::net::Shape;
 use tests::node::{ADMIN, PASSWORD, Registry, Setup, TestNode};
 use tests::{push, wait};
 
 use super::{add_upstream, login_flags, pulls};
-use crate::mesh::prune::{in_step, run};
-use crate::mesh::{SOON, invite, setup};
-use crate::mesh_accounts::{PILOT, enrol};
 
 const PUBLIC: &str = "hub/library/nginx";
 const PRIVATE: &str = "hub/alice/payroll";

@@ -1,11 +1,11 @@
 //! Caches that the previous version has filled, which has stored nothing about their readers.
 
+use tests::mesh::SOON;
+use tests::mesh::prune::run;
 use tests::node::{Setup, TestNode};
 use tests::{push, wait};
 
 use super::{add_upstream, login_flags, pulls};
-use crate::mesh::SOON;
-use crate::mesh::prune::run;
 use crate::released::previous;
 
 #[test]

@@ -1,9 +1,8 @@
 //! A repeated import, and pushes to names without a project.
 
+use tests::mesh::prune::run;
 use tests::node::TestNode;
 use tests::push;
-
-use crate::mesh::prune::run;
 
 fn digest(node: &TestNode, tag: &str) -> String {
     node.admin().get(&format!("/v2/team/app/manifests/{tag}")).header("Docker-Content-Digest").to_owned()

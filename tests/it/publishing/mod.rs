@@ -8,10 +8,9 @@ mod writers;
 
 use std::fs;
 
+use tests::mesh::prune::run;
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::web::Web;
-
-use crate::mesh::prune::run;
 
 /// The flags that give an import or an upstream the administrator's login at another node.
 fn login_flags(node: &TestNode) -> String {

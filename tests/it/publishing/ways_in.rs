@@ -7,12 +7,12 @@ use std::fs;
 use model::publishing::{Audience, WayIn};
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::prune::run;
+use tests::mesh::{SOON, invite, setup, until_administered};
 use tests::node::TestNode;
 use tests::{push, wait};
 
 use super::{add_upstream, login_flags, pulls};
-use crate::mesh::prune::run;
-use crate::mesh::{SOON, invite, setup, until_administered};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Case {
@@ -144,7 +144,7 @@ fn by_restore() -> Results {
     for case in cases() {
         push::project(&office.admin(), &case.project(), case.source == Audience::Public);
     }
-    crate::mesh::prune::in_step(&office, &plant);
+    tests::mesh::prune::in_step(&office, &plant);
     plant.stop();
     for case in cases() {
         run(&office, &format!("project delete {}", case.project()));
@@ -156,7 +156,7 @@ fn by_restore() -> Results {
         push::image(&plant.admin(), &case.repository(), "v1", &case.project());
     }
     office.restart();
-    crate::mesh::prune::in_step(&office, &plant);
+    tests::mesh::prune::in_step(&office, &plant);
     for case in cases() {
         let deleted = run(&plant, &format!("recycle-bin list --project {}", case.project()));
         let id = deleted["projects"][0]["id"].as_str().unwrap();

@@ -1,8 +1,9 @@
 //! Rules that follow pushes and deletes: from any site, across outages and restarts, and in both directions at once.
 
+use tests::mesh::{has_project, invite, setup, until_administered};
+
 use super::line::Line;
 use super::*;
-use crate::mesh::{has_project, invite, setup, until_administered};
 
 #[track_caller]
 fn until_named(web: &Web, tag: &str, digest: Option<&str>) {

@@ -13,13 +13,13 @@ mod vendors;
 
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{SOON, said};
 use tests::node::{ADMIN, PASSWORD, TestNode};
 use tests::web::Web;
 use tests::{push, wait};
 
 use crate::harbor::kit::{attach, attaching, create, named, read};
 use crate::import::{about, assert_whole};
-use crate::mesh::{SOON, said};
 
 /// Runs `portolan replication rule` with words that have no spaces.
 #[track_caller]

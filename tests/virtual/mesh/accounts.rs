@@ -3,88 +3,19 @@
 
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use tests::mesh::accounts::{PILOT, appoint, enrol, knows_password, lets_in, made, put, robot, until_let_in};
+use tests::mesh::{SOON, has_project, invite, said, setup, site};
 use tests::node::TestNode;
-use tests::web::{Answer, Web};
+use tests::web::Web;
 use tests::{push, wait};
-
-use crate::mesh::{SOON, has_project, invite, said, setup, site};
-
-pub(crate) const PILOT: &str = "Passw0rd-of-the-pilot";
-
-/// Creates a resource, and returns the id at the end of its location.
-#[track_caller]
-pub(crate) fn made(web: &Web, target: &str, body: &Value) -> u64 {
-    let answer = web.post_json(&format!("/api/v2.0{target}"), body).expect(201);
-    answer.header("location").rsplit('/').next().unwrap().parse().unwrap()
-}
-
-fn put(web: &Web, target: &str, body: &Value) -> Answer {
-    let headers = [("Content-Type", "application/json")];
-    web.send("PUT", &format!("/api/v2.0{target}"), &headers, body.to_string().as_bytes())
-}
-
-pub(crate) fn enrol(web: &Web, name: &str) -> u64 {
-    let email = format!("{name}@shop.example");
-    made(web, "/users", &json!({ "username": name, "email": email, "realname": name, "password": PILOT }))
-}
-
-pub(crate) fn appoint(web: &Web, project: &str, name: &str, role: u64) {
-    made(
-        web,
-        &format!("/projects/{project}/members"),
-        &json!({ "role_id": role, "member_user": { "username": name } }),
-    );
-}
-
-/// Creates a robot that may pull in a project, and returns its name and secret.
-pub(crate) fn robot(web: &Web, project: &str) -> (String, String) {
-    let access = json!([{ "resource": "repository", "action": "pull" }]);
-    let permissions = json!([{ "kind": "project", "namespace": project, "access": access }]);
-    let body = json!({ "name": "till", "level": "project", "duration": -1, "permissions": permissions });
-    let made = web.post_json("/api/v2.0/robots", &body).expect(201).json();
-    (made["name"].as_str().unwrap().to_owned(), made["secret"].as_str().unwrap().to_owned())
-}
-
-/// Whether a registry client can log in, both with the password and with a token for it.
-pub(crate) fn lets_in(node: &TestNode, name: &str, password: &str) -> bool {
-    let web = node.web().signed_in(name, password);
-    if web.get("/v2/").status != 200 {
-        return false;
-    }
-    let answer = web.get("/service/token?service=portolan&scope=repository:team/app:pull").expect(200);
-    let bearer = format!("Bearer {}", answer.json()["token"].as_str().unwrap());
-    node.web().send("GET", "/v2/", &[("Authorization", &bearer)], &[]).status == 200
-}
-
-pub(crate) fn until_let_in(node: &TestNode, name: &str, password: &str) {
-    wait::until(&format!("{name} to be let in"), SOON, || lets_in(node, name, password).then_some(()));
-}
 
 fn until_shut_out(node: &TestNode, name: &str, password: &str) {
     let refused = || (node.web().signed_in(name, password).get("/v2/").status == 401).then_some(());
     wait::until(&format!("{name} to be shut out"), SOON, refused);
 }
 
-/// Whether any file below `data` holds this user's password verifier.
-pub(crate) fn knows_password(data: &Path, name: &str) -> bool {
-    let ends = format!(".{name}");
-    let is_key = |rest: &[u8]| {
-        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        digits > 0 && rest[digits..].starts_with(ends.as_bytes())
-    };
-    let holds = |bytes: &[u8]| {
-        let word = b"verifier.";
-        bytes.windows(word.len()).enumerate().any(|(at, some)| some == word && is_key(&bytes[at + word.len()..]))
-    };
-    let entries = std::fs::read_dir(data).unwrap().map(|entry| entry.unwrap().path());
-    entries.into_iter().any(|path| match path.is_dir() {
-        true => knows_password(&path, name),
-        false => std::fs::read(&path).is_ok_and(|bytes| holds(&bytes)),
-    })
-}
-
-#[test]
+#[virtual_fleet::test]
 fn who_belongs_to_a_site_logs_in_there_also_when_it_is_alone() {
     let mut first = TestNode::with(setup(None));
     let admin = first.admin();
@@ -130,7 +61,7 @@ fn who_belongs_to_a_site_logs_in_there_also_when_it_is_alone() {
     assert!(!knows_password(&third.data(), "ann") && !knows_password(&third.data(), "ben"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_password_is_known_where_it_is_said_that_its_person_logs_in() {
     let first = TestNode::with(setup(None));
     let admin = first.admin();
@@ -188,7 +119,7 @@ fn is_written_in(data: &Path, word: &[u8]) -> bool {
     })
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_does_not_hear_the_name_of_a_private_project_it_is_not_for() {
     let first = TestNode::with(setup(None));
     for project in ["team", "zeppelin"] {
@@ -207,7 +138,7 @@ fn a_site_does_not_hear_the_name_of_a_private_project_it_is_not_for() {
     assert!(!is_written_in(&shop.data(), b"zeppelin"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_fleet_viewer_reads_all_sites_and_changes_and_pulls_nothing() {
     let first = TestNode::with(setup(None));
     made(&first.admin(), "/projects", &json!({ "project_name": "zeppelin" }));
@@ -249,7 +180,7 @@ fn a_fleet_viewer_reads_all_sites_and_changes_and_pulls_nothing() {
     assert!(!is_written_in(&shop.data(), b"zeppelin"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     let mut first = TestNode::with(setup(None));
     let admin = first.admin();
@@ -317,7 +248,7 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     assert!(answer.text().contains("administers the mesh") && !answer.header("retry-after").is_empty());
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_limited_site_forwards_hidden_and_absent_names_alike() {
     let hub = TestNode::with(setup(None));
     let id = made(&hub.admin(), "/projects", &json!({ "project_name": "vault" }));
@@ -343,49 +274,7 @@ fn a_limited_site_forwards_hidden_and_absent_names_alike() {
     }
 }
 
-#[test]
-fn a_limited_site_changes_the_labels_and_gates_of_its_own_projects_alone() {
-    let hub = TestNode::with(setup(None));
-    let [shop, vault] = ["shop", "vault"].map(|name| made(&hub.admin(), "/projects", &json!({ "project_name": name })));
-    let ann = enrol(&hub.admin(), "ann");
-    put(&hub.admin(), &format!("/users/{ann}/sysadmin"), &json!({ "sysadmin_flag": true })).expect(200);
-    appoint(&hub.admin(), "shop", "ann", 1);
-    let edge = TestNode::with(setup(Some(invite(&hub, "edge", &["--project", "shop"]))));
-    said(&hub, &["user", "login-at", "ann", "edge"]);
-    let _full = TestNode::with(setup(Some(invite(&hub, "full", &[]))));
-    until_let_in(&edge, "ann", PILOT);
-    let ann = edge.web().signed_in("ann", PILOT);
-    let sites = said(&hub, &["mesh", "sites"]);
-    let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].as_str().unwrap();
-    let headers = [("Portolan-Site", main), ("Content-Type", "application/json")];
-    let at_hub = |method, path: &str, body: &Value| {
-        ann.send(method, &format!("/api/v2.0{path}"), &headers, body.to_string().as_bytes()).status
-    };
-    for (kind, field, value) in [("/labels", "color", "#FF0000"), ("/mesh/gates", "severity", "high")] {
-        let item = |scope: &str, project| json!({ "name": "one", "scope": scope, "project_id": project, field: value });
-        let own = format!("{kind}/{}", made(&ann, kind, &item("p", shop)));
-        assert_eq!(at_hub("PUT", &own, &json!({ "name": "two" })), 200, "{own}");
-        assert_eq!(at_hub("DELETE", &own, &json!({})), 200, "{own}");
-        assert_eq!([item("p", vault), item("g", shop)].map(|item| at_hub("POST", kind, &item)), [403; 2], "{kind}");
-        assert_eq!(at_hub("GET", &format!("{kind}?scope=g&project_id={shop}"), &json!({})), 403, "{kind}");
-        let of_system = made(&hub.admin(), kind, &json!({ "name": "all", "scope": "g", field: value }));
-        let (own, foreign) = (made(&ann, kind, &item("p", shop)), made(&hub.admin(), kind, &item("p", vault)));
-        // The authority relays these to a site that holds all projects.
-        let at_full =
-            |web: &Web, id| web.send("GET", &format!("/api/v2.0{kind}/{id}"), &[("Portolan-Site", "full")], &[]);
-        for (web, id) in [(&hub.admin(), foreign), (&ann, own)] {
-            wait::until("the item at the third site", SOON, || (at_full(web, id).status == 200).then_some(()));
-        }
-        at_full(&ann, foreign).expect(404);
-        for id in [foreign, of_system, 999] {
-            for method in ["GET", "PUT", "DELETE"] {
-                assert_eq!(at_hub(method, &format!("{kind}/{id}"), &json!({})), 404, "{method} {kind}/{id}");
-            }
-        }
-    }
-}
-
-#[test]
+#[virtual_fleet::test]
 fn an_upstream_login_stays_at_the_site_where_it_is_entered() {
     const SECRET: &str = "s3cret-of-the-upstream";
     let first = TestNode::with(setup(None));
@@ -429,7 +318,7 @@ fn an_upstream_login_stays_at_the_site_where_it_is_entered() {
     assert_eq!(users(), json!(["office", null]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn any_site_is_administered_from_any_other() {
     let first = TestNode::with(setup(None));
     let second = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
@@ -484,7 +373,7 @@ fn any_site_is_administered_from_any_other() {
     drop(third);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn tags_of_a_project_with_a_home_are_committed_there() {
     let mut first = TestNode::with(setup(None));
     let admin = first.admin();
@@ -524,7 +413,7 @@ fn tags_of_a_project_with_a_home_are_committed_there() {
     ann.get("/v2/team/app/manifests/3").expect(404);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn one_waits_until_enough_sites_hold_an_image() {
     let first = TestNode::with(setup(None));
     push::image(&first.admin(), "library/app", "1", "app");

@@ -1,13 +1,15 @@
 //! One audit log for all sites.
 
 use serde_json::json;
+use tests::mesh::accounts::{PILOT, appoint, enrol};
+use tests::mesh::cli;
+use tests::mesh::overview::get;
+use tests::mesh::problems::join;
+use tests::mesh::sync::run;
 
-use super::offline_sites::{cli, get, run};
-use super::problems::join;
 use super::*;
-use crate::mesh_accounts::{PILOT, appoint, enrol};
 
-#[test]
+#[virtual_fleet::test]
 fn changes_reach_the_authorities_and_outlive_their_site() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "project create team");
@@ -80,25 +82,7 @@ fn changes_reach_the_authorities_and_outlive_their_site() {
     ann(&hub).get("/api/v2.0/mesh/audit?sites=tier%3Db").expect(403);
 }
 
-#[test]
-fn a_purge_keeps_the_changes_that_an_authority_lacks() {
-    let mut hub = TestNode::with(setup(None));
-    let shop = join(&hub, "shop", &[]);
-    hub.stop();
-    run(&shop, "job schedule scrub off");
-    let purged = || {
-        run(&shop, "job run audit-purge --set audit_retention_hour=0 --set include_operations=update --yes --wait");
-        !cli(&shop, "audit export").expect_success().stdout().contains("job_schedule/scrub")
-    };
-    assert!(!purged());
-    hub.restart();
-    wait::until("the delivery", SOON, || {
-        get(&hub, "audit?ask=false&sites=shop").to_string().contains("job_schedule/scrub").then_some(())
-    });
-    wait::until("the purge", SOON, || purged().then_some(()));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn changes_of_the_mesh_name_their_caller_and_their_values_and_no_secret() {
     let hub = TestNode::with(setup(None));
     let shop = join(&hub, "shop", &["--label", "tier=store"]);

@@ -2,9 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use super::*;
+use tests::mesh::clocks::{DAY, restart_with_skew};
 
-const DAY: i64 = 24 * 60 * 60;
+use super::*;
 
 /// Pushes an image at one site, and waits until the other has its tag.
 fn pushed(at: &TestNode, by: &tests::web::Web, tag: &str, seen_at: &TestNode) {
@@ -18,7 +18,7 @@ fn behind(node: &TestNode) -> i64 {
     said(node, &["mesh", "status"])["clock_behind"].as_i64().unwrap()
 }
 
-#[test]
+#[virtual_fleet::test]
 #[expect(clippy::disallowed_methods, reason = "a real node goes by the real time")]
 fn a_machine_without_a_battery_clock_keeps_contact() {
     // A mesh that is forty days old.
@@ -47,12 +47,6 @@ fn a_machine_without_a_battery_clock_keeps_contact() {
     wait::until("the first site to believe its own clock", SOON, || (behind(&first) == 0).then_some(()));
 }
 
-fn restart_with_skew(node: &mut TestNode, skew: i64) {
-    node.stop();
-    node.setup_mut().skew = skew;
-    node.restart();
-}
-
 /// Waits, for less than the two minutes of the smallest skew, until `latest` names an image.
 fn until_latest(node: &TestNode, image: &push::PushedImage) {
     wait::until("the image under latest", Duration::from_secs(90), || {
@@ -61,7 +55,7 @@ fn until_latest(node: &TestNode, image: &push::PushedImage) {
     });
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_push_after_one_from_a_clock_two_minutes_ahead_stays() {
     let first = TestNode::with(setup(None));
     let shop = TestNode::with(Setup { skew: 120, ..setup(Some(invite(&first, "shop", &[]))) });
@@ -80,7 +74,7 @@ fn a_push_after_one_from_a_clock_two_minutes_ahead_stays() {
     assert_eq!(behind(&van), 0);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
     let first = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
@@ -94,9 +88,9 @@ fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
     until_latest(&first, &last);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_without_a_time_keeps_what_a_fast_box_had_sent() {
-    use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+    use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
     let first = TestNode::with(setup(None));
     enrol(&first.admin(), "ann");
     appoint(&first.admin(), "library", "ann", 1);
@@ -111,7 +105,7 @@ fn a_revocation_without_a_time_keeps_what_a_fast_box_had_sent() {
     assert_eq!(tags(&first, "library/app"), ["latest"]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn large_jump_signs_nothing_and_a_confirmed_mistake_has_a_way_back() {
     let mut hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
@@ -136,21 +130,4 @@ fn large_jump_signs_nothing_and_a_confirmed_mistake_has_a_way_back() {
     assert_eq!(behind(&hub), 0);
     pushed(&hub, &hub.admin(), "afterwards", &shop);
     wait::until("the push from before", SOON, || (tags(&shop, "library/app").len() == 2).then_some(()));
-}
-
-#[test]
-fn box_that_boots_in_1970_keeps_its_certificate_valid_and_its_robots_expired() {
-    let (folder, mut node) =
-        (tempfile::tempdir().unwrap(), TestNode::with(Setup { skew: -100 * DAY, ..Setup::default() }));
-    let robot = said(&node, &["robot", "create", "old", "--project", "library", "--expires-in", "30d"]);
-    let ca = folder.path().join("ca.crt");
-    std::fs::write(&ca, node.cli(&["mesh", "ca"]).stdout()).unwrap();
-    restart_with_skew(&mut node, 0);
-    let now = said(&node, &["job", "run", "confirm-clock", "--wait"])["result"].as_i64().unwrap() / 1000;
-    node.setup_mut().trust = Some(ca);
-    node.setup_mut().set("PORTOLAN__HTTP__NAMES", "localhost");
-    restart_with_skew(&mut node, DAY - now);
-    node.admin().get("/v2/").expect(200);
-    node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap()).get("/v2/").expect(401);
-    node.cli(&["job", "run", "confirm-clock", "--wait"]).expect_failure();
 }

@@ -2,12 +2,11 @@
 //! metrics that survive a restart.
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
+use tests::mesh::{SOON, invite, said, setup, tags};
 use tests::node::{PASSWORD, TestNode};
 use tests::web::{Answer, Web};
 use tests::{push, wait};
-
-use super::{SOON, invite, said, setup, tags};
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 
 /// A browser that has logged in.
 struct Browser {
@@ -62,7 +61,7 @@ fn hub_and_shop() -> (TestNode, TestNode) {
     (hub, shop)
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_session_at_a_shop_changes_things_through_an_authority() {
     let (mut hub, shop) = hub_and_shop();
     wait::until("level 2", SOON, || (said(&shop, &["mesh", "status"])["level"] != 1).then_some(()));
@@ -104,7 +103,7 @@ fn a_session_at_a_shop_changes_things_through_an_authority() {
     admin.send("POST", "/projects", &[], &project).expect(503);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_limited_site_does_not_learn_that_another_project_shares_a_layer() {
     let hub = TestNode::with(setup(None));
     for repository in ["library/app", "secret/app"] {
@@ -123,7 +122,7 @@ fn a_limited_site_does_not_learn_that_another_project_shares_a_layer() {
     assert_eq!(forwarded.expect(200).json()["layers"][0]["shared"], false);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
     let (mut hub, mut shop) = hub_and_shop();
     let (ann, admin) = (Browser::at(&shop, "ann", PILOT), Browser::at(&shop, "admin", PASSWORD));
@@ -156,7 +155,7 @@ fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
     assert_eq!(totals(&shop)["pulls"], 0);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_promotion_does_not_make_a_session_at_a_shop_an_administrators() {
     let (hub, shop) = hub_and_shop();
     let (at_hub, at_shop) = (Browser::at(&hub, "ann", PILOT), Browser::at(&shop, "ann", PILOT));
@@ -173,7 +172,7 @@ fn a_promotion_does_not_make_a_session_at_a_shop_an_administrators() {
     assert_eq!(at_hub.get("/users/current")["sysadmin_flag"], true);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_shop_does_not_offer_the_registration_that_it_would_refuse() {
     let (hub, shop) = hub_and_shop();
     let settings = json!({ "self_registration": true, "banner_message": "open" });

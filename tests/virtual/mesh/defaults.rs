@@ -1,9 +1,10 @@
 //! Retention rules for all projects, and the settings of new ones.
 
-use super::prune::run;
+use tests::mesh::prune::run;
+
 use super::*;
 
-#[test]
+#[virtual_fleet::test]
 fn default_retention_runs_in_projects_without_a_policy_of_their_own() {
     let node = TestNode::plain();
     for project in ["own", "empty", "plain"] {
@@ -35,7 +36,7 @@ fn default_retention_runs_in_projects_without_a_policy_of_their_own() {
     assert_eq!(["own/app", "empty/app"].map(|name| tags(&node, name).len()), [3, 4]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn new_projects_get_the_defaults_and_an_export_keeps_older_ones_without() {
     let (node, copy) = (TestNode::plain(), TestNode::plain());
     for wrong in ["project_defaults=public=true", "project_defaults=severity=grave", "retention_schedule=often"] {
@@ -57,7 +58,7 @@ fn new_projects_get_the_defaults_and_an_export_keeps_older_ones_without() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_strict_file_of_one_project_neither_loses_its_protection_nor_exposes_it_to_default_retention() {
     let node = TestNode::plain();
     run(&node, "settings set project_defaults=prevent_vul=true retention_schedule=weekly");

@@ -1,30 +1,11 @@
 //! The deletes that an invited site performs itself, and those that it forwards to an authority.
 
-use tests::node::TestNode;
-use tests::web::Web;
+use tests::mesh::deletes::{hub_and_shop, until_status};
+use tests::mesh::{SOON, tags};
+use tests::web::{Web, delete};
 use tests::{push, wait};
 
-use super::{SOON, invite, said, setup, tags};
-use crate::governance::delete;
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
-
 const REPOSITORIES: &str = "/api/v2.0/projects/library/repositories";
-
-/// An authority, a shop that it invited with these flags, and Ann at the shop, who administers `library`.
-fn hub_and_shop(flags: &[&str]) -> (TestNode, TestNode, Web) {
-    let hub = TestNode::with(setup(None));
-    enrol(&hub.admin(), "ann");
-    appoint(&hub.admin(), "library", "ann", 1);
-    let shop = TestNode::with(setup(Some(invite(&hub, "shop", flags))));
-    until_let_in(&shop, "ann", PILOT);
-    wait::until("level 2", SOON, || (said(&shop, &["mesh", "status"])["level"] != 1).then_some(()));
-    let ann = shop.web().signed_in("ann", PILOT);
-    (hub, shop, ann)
-}
-
-fn until_status(node: &TestNode, path: &str, status: u16) {
-    wait::until(&format!("{status} for {path}"), SOON, || (node.web().get(path).status == status).then_some(()));
-}
 
 /// Pushes an image for each way to delete. Returns the path that deletes, its status, and the path that is gone then.
 fn ways(web: &Web, prefix: &str) -> Vec<(String, u16, String)> {
@@ -44,7 +25,7 @@ fn ways(web: &Web, prefix: &str) -> Vec<(String, u16, String)> {
     ways.into_iter().enumerate().map(prepare).collect()
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_invited_site_deletes_its_own_content_and_asks_an_authority_for_the_rest() {
     let (mut hub, mut shop, ann) = hub_and_shop(&["--project", "library"]);
     let (others, own) = (ways(&hub.admin(), "hub"), ways(&ann, "shop"));
@@ -96,27 +77,7 @@ fn an_invited_site_deletes_its_own_content_and_asks_an_authority_for_the_rest() 
     hub.web().get(release).expect(200);
 }
 
-#[test]
-fn a_registry_client_deletes_through_an_authority_with_its_token() {
-    let (hub, shop, ann) = hub_and_shop(&[]);
-    let path = "/v2/library/app/manifests/1";
-    push::image(&hub.admin(), "library/app", "1", "app");
-    until_status(&shop, path, 200);
-    let token = |actions: &str| {
-        let answer = ann.get(&format!("/service/token?service=portolan&scope=repository:library/app:{actions}"));
-        answer.expect(200).json()["token"].as_str().unwrap().to_owned()
-    };
-    let delete_with =
-        |token: &str| shop.web().send("DELETE", path, &[("Authorization", &format!("Bearer {token}"))], &[]);
-    assert!(!token("pull,push").contains('~'), "only a token for deletes carries the password");
-    let token = token("*");
-    // The site's own key makes this part, so it must not be enough.
-    delete_with(token.split_once('~').unwrap().0).expect(403);
-    delete_with(&token).expect(202);
-    hub.web().get(path).expect(404);
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_site_invited_with_the_right_deletes_without_an_authority() {
     let (hub, shop, _) = hub_and_shop(&["--may-delete"]);
     push::image(&hub.admin(), "library/app", "1", "app");

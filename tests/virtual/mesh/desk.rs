@@ -1,8 +1,9 @@
 //! A site is examined and configured from another one, and problems are named before they bite.
 
 use serde_json::json;
+use tests::mesh::cli;
+use tests::mesh::sync::run;
 
-use super::offline_sites::{cli, run};
 use super::*;
 
 #[track_caller]
@@ -18,7 +19,7 @@ fn until_origin(hq: &TestNode, key: &str, origin: &str) {
     });
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_is_examined_and_configured_from_an_authority() {
     let hq = TestNode::with(setup(None));
     let mut joins = setup(Some(invite(&hq, "shop", &["--label", "tier=store", "--project", "library"])));
@@ -73,7 +74,7 @@ fn a_site_is_examined_and_configured_from_an_authority() {
     assert!(invalid.contains("gc.every") && !invalid.contains("s3cret"), "{invalid}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn robots_keys_and_the_root_key_are_named_before_their_day() {
     let skew = -125 * 86_400;
     let mut hq = TestNode::with(Setup { skew, ..setup(None) });

@@ -1,22 +1,18 @@
-//! History ends on real nodes, with a window of a second: nothing alive is lost, and nothing deleted comes back.
+//! History ends on whole nodes, with a window of a second: nothing alive is lost, and nothing deleted comes back.
 
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
-use tests::node::{Setup, TestNode};
+use tests::mesh::history::{churn, count, delete, history, set_window, until_erased};
+use tests::mesh::outcomes::{agree, pulls, put};
+use tests::mesh::{APP, SOON, invite, said, setup, site, tags, until_administered};
+use tests::node::TestNode;
 use tests::{push, wait};
 
-use super::outcomes::kit::{agree, conflicts, pulls, put};
-use super::{SOON, invite, said, setup, site, tags, until_administered};
-
-const APP: &str = "library/app";
+use super::outcomes::kit::conflicts;
 
 /// Long enough for several windows and cuts.
 const WINDOWS: Duration = Duration::from_secs(3);
-
-fn set_window(setup: &mut Setup, window: &str) {
-    setup.environment.push(("PORTOLAN__GC__HISTORY".into(), window.into()));
-}
 
 fn start(window: &str, invitation: Option<String>) -> TestNode {
     let mut setup = setup(invitation);
@@ -34,44 +30,13 @@ fn join(hub: &TestNode, name: &str, window: &str, more: &[&str]) -> TestNode {
 
 /// A site that is no authority, and an account that may push there.
 fn ship_of(hub: &TestNode) -> (TestNode, tests::web::Web) {
-    use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+    use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
     enrol(&hub.admin(), "ann");
     appoint(&hub.admin(), "library", "ann", 1);
     let ship = join(hub, "ship", "1s", &[]);
     until_let_in(&ship, "ann", PILOT);
     let ann = ship.web().signed_in("ann", PILOT);
     (ship, ann)
-}
-
-fn history(node: &TestNode) -> Value {
-    serde_json::from_str::<Value>(&node.cli(&["status", "--output", "json"]).stdout()).unwrap()["node"]["history"]
-        .take()
-}
-
-fn count(node: &TestNode, field: &str) -> u64 {
-    history(node)[field].as_u64().unwrap()
-}
-
-fn delete(node: &TestNode, digest: &str) {
-    node.admin().send("DELETE", &format!("/v2/{APP}/manifests/{digest}"), &[], &[]).expect(202);
-}
-
-/// Gives an image 90 tags so many times, and deletes it with all of them at once.
-fn churn(node: &TestNode, times: usize) {
-    let image = put(node, "library/app:churn", "churn");
-    for time in 0..times {
-        let tags: Vec<_> = (0..90).map(|number| format!("tag=t{time}-{number}")).collect();
-        push::manifest(&node.admin(), APP, &format!("{}?{}", image.digest, tags.join("&")), &image.manifest)
-            .expect(201);
-    }
-    delete(node, &image.digest);
-}
-
-fn until_erased(node: &TestNode, records: u64) {
-    wait::until("erased records", SOON, || {
-        let history = history(node);
-        (history["erased"].as_u64()? >= records && history["set_aside"] == 0).then_some(())
-    });
 }
 
 /// Writes enough history for a cut, and waits until all that is settled has been erased.
@@ -81,7 +46,7 @@ pub(super) fn forget(node: &TestNode) {
     until_erased(node, erased + 360);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_returns_after_many_windows_with_its_pushes_is_restored_and_leaves() {
     let mut hub = start("1s", None);
     let (mut ship, ann) = ship_of(&hub);
@@ -124,7 +89,7 @@ fn a_site_returns_after_many_windows_with_its_pushes_is_restored_and_leaves() {
     assert_eq!(tags(&hub, APP), ["latest", "own"]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn policy_follows_a_delete_that_arrives_only_as_a_cut() {
     let mut hub = start("1s", None);
     let mut ship = join(&hub, "ship", "1s", &[]);
@@ -151,7 +116,7 @@ fn policy_follows_a_delete_that_arrives_only_as_a_cut() {
     until_complete(&hub, 1);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn bundles_carry_cuts_only_in_order_and_an_old_one_brings_nothing_back() {
     let mut hub = start("1s", None);
     let (mut ship, ann) = ship_of(&hub);
@@ -187,7 +152,7 @@ fn bundles_carry_cuts_only_in_order_and_an_old_one_brings_nothing_back() {
     assert!(ship.web().get("/v2/library/app/manifests/latest").expect(200).body == whole.manifest);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_undoes_the_hasty_cut_of_a_stolen_authority() {
     let mut hub = start("35d", None);
     let thief = join(&hub, "branch", "1s", &["--authority"]);
@@ -215,7 +180,7 @@ fn a_revocation_undoes_the_hasty_cut_of_a_stolen_authority() {
     assert_eq!(listed.expect(200).json()["tags"], json!(["latest"]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_spares_a_cut_that_has_counted_for_a_window() {
     let mut hub = start("35d", None);
     let mut branch = join(&hub, "branch", "1s", &["--authority"]);
@@ -236,28 +201,4 @@ fn a_revocation_spares_a_cut_that_has_counted_for_a_window() {
     agree(&hub, &ship);
     wait::until("the cut at the ship", SOON, || tags(&ship, APP).is_empty().then_some(()));
     assert_eq!(tags(&hub, APP), [""; 0]);
-}
-
-#[test]
-fn a_lone_node_that_is_killed_during_a_cut_finishes_it() {
-    let mut node = TestNode::plain();
-    let kept = put(&node, "library/app:kept", "kept");
-    churn(&node, 12);
-    node.stop();
-    set_window(node.setup_mut(), "1s");
-    node.restart();
-    for _ in 0..3 {
-        let removed = |node: &TestNode| {
-            let history = node.admin().get("/api/v2.0/mesh/node/status").json()["history"].take();
-            history["set_aside"].as_u64().unwrap() + history["erased"].as_u64().unwrap()
-        };
-        let before = removed(&node).min(2160);
-        wait::until("a step of the cut", SOON, || (removed(&node) > before).then_some(()));
-        node.kill9();
-        node.restart();
-        assert_eq!(tags(&node, APP), ["kept"]);
-    }
-    until_erased(&node, 2160);
-    assert!(count(&node, "held") < 30);
-    pulls(&node, "library/app:kept", &kept);
 }

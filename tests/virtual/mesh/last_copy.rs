@@ -1,24 +1,10 @@
 //! No planned step removes the last copy of an image, and images with too few copies are counted.
 
 use serde_json::json;
-use tests::push::PushedImage;
+use tests::mesh::last_copy::{LAYER, join, push_own};
+use tests::mesh::prune::{in_step, pull, run, stores};
 
-use super::prune::{in_step, pull, push_layers, run, stores};
 use super::*;
-
-/// Above the size of the blobs that travel with their manifests.
-const LAYER: usize = 100_000;
-
-fn push_own(node: &TestNode, name: &str) -> PushedImage {
-    push_layers(node, name, &[name], LAYER)
-}
-
-fn join(hub: &TestNode, name: &str, more: &[&str]) -> TestNode {
-    let node = TestNode::with(setup(Some(invite(hub, name, more))));
-    run(hub, "user login-at admin tier=shop");
-    until_administered(&node);
-    node
-}
 
 fn until_listed(node: &TestNode, repository: &str) {
     wait::until(repository, SOON, || {
@@ -43,7 +29,7 @@ fn until_counted(hub: &TestNode, expected: [u64; 4]) {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn late_records_a_referrer_without_subject_and_a_push_to_a_later_cache_are_last_copies() {
     let mut hub = TestNode::with(setup(None));
     push::project(&hub.admin(), "cached", true);
@@ -72,7 +58,7 @@ fn late_records_a_referrer_without_subject_and_a_push_to_a_later_cache_are_last_
     });
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_running_site_hands_its_last_copies_over_and_an_offline_one_goes_only_by_force() {
     let hub = TestNode::with(setup(None));
     let shared = push_own(&hub, "library/shared:1");
@@ -133,7 +119,7 @@ fn a_running_site_hands_its_last_copies_over_and_an_offline_one_goes_only_by_for
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_last_copy_goes_only_to_a_site_that_may_hold_it() {
     let hub = TestNode::with(setup(None));
     push::project(&hub.admin(), "other", false);
@@ -170,20 +156,4 @@ fn a_last_copy_goes_only_to_a_site_that_may_hold_it() {
     assert!(refusal.contains("may have pushes that no other site has received"), "{refusal}");
     let forced = lyon.cli(&["mesh", "leave", "--yes", "--force"]).expect_success().everything();
     assert!(forced.contains("lyon has the last copy of 1 image: library/till:1"), "{forced}");
-}
-
-#[test]
-fn of_two_sites_that_leave_together_one_keeps_the_image_that_only_they_have() {
-    let hub = TestNode::with(setup(None));
-    let shops = ["one", "two"].map(|name| join(&hub, name, &["--label", "tier=shop"]));
-    let image = push_own(&shops[0], "library/till:1");
-    pull(&shops[1], "library/till", &image);
-    let leave = |shop: &TestNode| {
-        let web = shop.admin();
-        move || web.post_json("/api/v2.0/mesh/departure", &json!({})).status
-    };
-    let statuses = std::thread::scope(|threads| {
-        [threads.spawn(leave(&shops[0])), threads.spawn(leave(&shops[1]))].map(|thread| thread.join().unwrap())
-    });
-    assert!(statuses.contains(&409), "{statuses:?}");
 }

@@ -19,7 +19,7 @@ pub(super) fn developer(first: &TestNode, at: &TestNode) -> Web {
     web
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_at_its_record_limit_is_named_and_loses_nothing() {
     let first = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&first, "shop", &["--label", "record-limit=10"]))));

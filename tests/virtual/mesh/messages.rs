@@ -1,10 +1,12 @@
 //! Messages lead with the answer, and a hint fits the cause.
 
-use super::offline_sites::{cli, run};
-use super::problems::join;
+use tests::mesh::cli;
+use tests::mesh::problems::join;
+use tests::mesh::sync::run;
+
 use super::*;
 
-#[test]
+#[virtual_fleet::test]
 fn messages_lead_with_the_answer() {
     let hub = TestNode::with(setup(None));
     push::image(&hub.admin(), "library/app", "v1", "first");

@@ -1,12 +1,11 @@
 //! A node that ran on its own joins a mesh with its data.
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, appoint, enrol, lets_in, made, robot, until_let_in};
+use tests::mesh::{SOON, has_project, invite, said, setup, tags, until_administered};
 use tests::node::TestNode;
 use tests::web::Web;
 use tests::{port, push, wait};
-
-use super::{SOON, has_project, invite, said, setup, tags, until_administered};
-use crate::mesh_accounts::{PILOT, appoint, enrol, lets_in, made, robot, until_let_in};
 
 /// Joins, and starts again.
 fn join(node: &mut TestNode, token: &str) {
@@ -30,26 +29,7 @@ fn pulls(web: &Web, reference: &str) -> bool {
     manifest.status == 200 && manifest.json()["layers"].as_array().unwrap().iter().all(has)
 }
 
-#[test]
-fn a_node_that_was_only_started_joins_without_a_migration() {
-    let hub = TestNode::with(setup(None));
-    let mut typed = TestNode::with(setup(None));
-    typed.stop();
-    typed.cli(&["mesh", "join", &invite(&hub, "typed", &[])]).expect_success();
-    typed.restart();
-
-    let mut configured = TestNode::with(setup(None));
-    configured.stop();
-    configured.setup_mut().environment.push(("PORTOLAN__MESH__JOIN".into(), invite(&hub, "configured", &[])));
-    configured.restart();
-
-    for (node, site) in [(&typed, "typed"), (&configured, "configured")] {
-        assert_eq!(said(node, &["mesh", "status"])["site"], site);
-        assert!(!node.data().join("earlier/meta.redb").exists(), "{site} has nothing to migrate");
-    }
-}
-
-#[test]
+#[virtual_fleet::test]
 fn an_authority_brings_along_all_it_has() {
     let first = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(None));
@@ -121,7 +101,7 @@ fn an_authority_brings_along_all_it_has() {
     assert_eq!(migration(&shop)["pending"], false);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn what_a_site_may_not_make_waits_for_somebody_who_may() {
     let mut first = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(None));
@@ -164,7 +144,7 @@ fn what_a_site_may_not_make_waits_for_somebody_who_may() {
     assert!(pulls(&shop.web(), "/v2/library/same 1"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_project_made_at_two_sites_that_were_apart_is_one() {
     let mut first = TestNode::with(setup(None));
     let mut second = TestNode::with(setup(Some(invite(&first, "shop", &["--authority"]))));
@@ -205,7 +185,7 @@ fn a_project_made_at_two_sites_that_were_apart_is_one() {
     wait::until("the image of the crew", SOON, || pulls(&second.web(), "/v2/crew/app 3").then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_newcomer_finds_the_others_when_who_let_it_in_is_gone() {
     let mut first = TestNode::with(setup(None));
     let second = TestNode::with(setup(Some(invite(&first, "second", &[]))));
@@ -222,7 +202,7 @@ fn a_newcomer_finds_the_others_when_who_let_it_in_is_gone() {
     wait::until("the image of the shop", SOON, || pulls_freely(&second, "library/app"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn who_is_in_a_mesh_with_others_leaves_it_first() {
     let (first, other) = (TestNode::with(setup(None)), TestNode::with(setup(None)));
     let mut shop = TestNode::with(setup(Some(invite(&other, "shop", &[]))));
@@ -244,7 +224,7 @@ fn who_is_in_a_mesh_with_others_leaves_it_first() {
     wait::until("what it had", SOON, || pulls_freely(&first, "library/app"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn who_left_comes_back_under_its_name_with_what_it_has() {
     let hub = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--authority"]))));

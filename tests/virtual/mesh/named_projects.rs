@@ -1,11 +1,11 @@
 //! A site is given a project that does not exist yet: no other site learns its name, and no stranger gets it.
 
 use serde_json::json;
+use tests::mesh::accounts::{PILOT, enrol};
+use tests::mesh::outcomes::{pulls, put};
+use tests::mesh::prune::run;
 
-use super::outcomes::kit::{pulls, put};
-use super::prune::run;
 use super::*;
-use crate::mesh_accounts::{PILOT, enrol};
 
 /// The status with which the ordinary user Ann creates a project.
 fn ann_creates(node: &TestNode, name: &str) -> u16 {
@@ -19,7 +19,7 @@ fn office() -> TestNode {
     hq
 }
 
-#[test]
+#[virtual_fleet::test]
 fn every_way_to_name_a_project_reserves_it_for_an_administrator() {
     let hq = office();
     let token = invite(&hq, "shop", &["--project", "library", "--project", "by-invitation"]);
@@ -65,7 +65,7 @@ fn every_way_to_name_a_project_reserves_it_for_an_administrator() {
     hq.web().get("/v2/by-invitation/app/manifests/1").expect(401);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_name_of_a_deleted_project_gives_no_stranger_the_site() {
     let hq = office();
     run(&hq, "project create open --public");

@@ -1,33 +1,9 @@
 //! The console's overview of a mesh: problems, links, and each site's missing images.
 
 use serde_json::json;
+use tests::mesh::overview::{get, problems, text, until_links, until_problem};
 
 use super::*;
-
-pub(crate) fn get(node: &TestNode, route: &str) -> Value {
-    node.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
-}
-
-fn problems(node: &TestNode, kind: &str) -> Vec<Value> {
-    let all = get(node, "problems")["problems"].as_array().unwrap().clone();
-    all.into_iter().filter(|problem| problem["kind"] == kind).collect()
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().unwrap_or_default()
-}
-
-fn until_problem(node: &TestNode, kind: &str, cause: &str) -> Value {
-    let look = || problems(node, kind).into_iter().find(|problem| text(problem, "cause").contains(cause));
-    wait::within(SOON, look).unwrap_or_else(|| panic!("no {kind} with {cause:?} in {}", get(node, "problems")))
-}
-
-fn until_links(node: &TestNode, count: usize, silent: &[&str]) -> Vec<Value> {
-    wait::until(&format!("{count} links"), SOON, || {
-        let answer = get(node, "links");
-        answer["links"].as_array().filter(|links| links.len() == count && answer["silent"] == json!(silent)).cloned()
-    })
-}
 
 /// Returns a site's missing images as `repository:tag state`, sorted.
 fn lacks(node: &TestNode, site: &str) -> Vec<String> {
@@ -56,7 +32,7 @@ fn pull_blob(node: &TestNode, digest: &str) {
     node.web().get(&format!("/v2/library/app/blobs/{digest}")).expect(200);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     let first = TestNode::with(setup(None));
     let mut second = TestNode::with(setup(Some(invite(&first, "shop-2", &["--authority"]))));
@@ -126,56 +102,11 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
 }
 
-#[test]
-fn a_conflict_is_a_problem_until_it_is_resolved() {
-    let mut first = TestNode::with(setup(None));
-    let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &["--authority"]))));
-    until_administered(&shop);
-    wait::until("the project", SOON, || has_project(&shop, "library").then_some(()));
-    shop.stop();
-    let kept = push::image(&first.admin(), "library/app", "1", "here");
-    assert_eq!(problems(&first, "conflicts"), [Value::Null; 0]);
-    first.stop();
-    shop.setup_mut().environment.clear();
-    shop.restart();
-    push::image(&shop.admin(), "library/app", "1", "there");
-    first.restart();
-    assert!(until_problem(&first, "conflicts", "library/app:1")["since"].is_u64());
-    let choice = json!({ "repository": "library/app", "tag": "1", "digest": kept.digest });
-    first.admin().post_json("/api/v2.0/mesh/node/conflicts", &choice).expect(200);
-    wait::until("no conflict", SOON, || problems(&first, "conflicts").is_empty().then_some(()));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_clock_that_is_ahead_is_seen_from_another_site() {
     let first = TestNode::with(setup(None));
     let _shop = TestNode::with(Setup { skew: 330, ..setup(Some(invite(&first, "shop", &[]))) });
     let clock = wait::until("the clock", SOON, || problems(&first, "clock").pop());
     assert_eq!((text(&clock, "site"), text(&clock, "severity")), ("shop", "warning"));
     assert!(text(&clock, "summary").ends_with("min ahead."), "{clock}");
-}
-
-#[test]
-fn a_link_over_tcp_has_a_round_trip_and_a_rate_but_no_loss() {
-    let mut first = TestNode::with(walled_in(true, None));
-    let https = first.registry().host;
-    first.stop();
-    first.setup_mut().environment.push(("PORTOLAN__MESH__HTTPS".to_owned(), https));
-    first.restart();
-    let shop = TestNode::with(walled_in(false, Some(invite(&first, "shop", &["--label", "metered=true"]))));
-    // A metered site is not asked, and its link is known all the same.
-    wait::until("a round trip", SOON, || until_links(&first, 1, &["shop"])[0]["round_trip_micros"].as_u64());
-    // A metered site would get a compressible layer as a few kilobytes.
-    let layer = prune::push_layers(&first, "library/app:1", &["rate"], 4_000_000).layers.remove(0);
-    let digest = tests::image::digest_of(&layer);
-    wait::until("the manifest", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 200).then_some(()));
-    let link = std::thread::scope(|scope| {
-        let web = shop.web();
-        scope.spawn(move || assert!(web.get(&format!("/v2/library/app/blobs/{digest}")).expect(200).body == layer));
-        wait::until("the rate of the transfer", SOON, || {
-            until_links(&first, 1, &["shop"]).pop().filter(|link| link["sent_per_second"].as_u64() > Some(20_000))
-        })
-    });
-    assert_eq!((text(&link, "to"), text(&link, "path"), &link["loss"]), ("shop", "tcp", &Value::Null));
-    assert!(link["received_per_second"].as_u64() < link["sent_per_second"].as_u64(), "{link}");
 }

@@ -4,17 +4,11 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::{fs, thread};
 
+use tests::mesh::peer_group::group;
+use tests::mesh::prune::{pull, push_layers, run};
 use tests::process::{Daemon, Signal};
 
-use super::prune::{pull, push_layers, run};
 use super::*;
-
-/// The setups of a peer group. `entry` is the line by which it enters a mesh.
-fn group<const N: usize>(entry: &str) -> [Setup; N] {
-    let all = [(); N].map(|()| format!("127.0.0.1:{}", port::free()));
-    let config = |own: &String| format!("[mesh]\nlisten = {own:?}\npeers = {all:?}\n{entry}\n");
-    all.each_ref().map(|own| Setup { config: config(own), ..Setup::default() })
-}
 
 /// Starts a node on another thread. That thread stays, because its end would kill the node.
 #[expect(clippy::disallowed_methods, reason = "a scoped thread would have to end")]
@@ -46,7 +40,7 @@ fn follow(node: &TestNode, file: &Path, line: &str) -> Daemon {
     daemon
 }
 
-#[test]
+#[virtual_fleet::test]
 fn three_peers_found_one_mesh_and_the_first_returns_without_its_data() {
     let folder = tempfile::tempdir().unwrap();
     let (secret, file) = (folder.path().join("secret"), folder.path().join("all.yaml"));
@@ -97,32 +91,7 @@ fn three_peers_found_one_mesh_and_the_first_returns_without_its_data() {
     assert!(second.cli(&["status"]).everything().contains("not founded with the secret"));
 }
 
-#[test]
-fn one_invitation_admits_a_group_and_a_node_with_data_only_if_asked() {
-    let hub = TestNode::with(setup(None));
-    let join = ("PORTOLAN__MESH__JOIN".to_owned(), invite(&hub, "store", &["--count", "2"]));
-    let [used, empty] = group::<2>("");
-    let mut empty = TestNode::with(Setup { environment: vec![join.clone()], ..empty });
-    assert_eq!(run(&empty, "mesh status")["site"], "store-1");
-    assert_eq!(site(&hub, "store-1").unwrap()["labels"]["uplink"], "store");
-
-    let mut used = TestNode::with(used);
-    push::image(&used.admin(), "library/app", "1", "app");
-    for (setting, is_in) in [(join, false), (("PORTOLAN__MESH__JOIN_WITH_DATA".to_owned(), "true".to_owned()), true)] {
-        used.kill9();
-        used.setup_mut().environment.push(setting);
-        used.restart();
-        assert_eq!(used.cli(&["status"]).everything().contains("set mesh.join_with_data"), !is_in);
-        assert_eq!(site(&hub, "store-0").is_some(), is_in);
-    }
-    wait::until("the migrated tag", SOON, || (tags(&hub, "library/app") == ["1"]).then_some(()));
-
-    empty.kill9();
-    fs::remove_dir_all(empty.data()).unwrap();
-    assert!(!empty.try_launch() && empty.log().contains("portolan mesh replace"), "{}", empty.log());
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_follower_does_not_reopen_what_was_made_private() {
     let node = TestNode::plain();
     let file = node.data().with_extension("yaml");

@@ -51,7 +51,7 @@ fn push_image(web: &Web, tag: Option<&str>, seed: &str, change: impl Fn(&mut Val
 
 const BASE: u64 = 100_000;
 
-#[test]
+#[virtual_fleet::test]
 fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
     let node = TestNode::plain();
     ask(&node, "project|create|vault");
@@ -131,7 +131,7 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
     refused(&node, "replication|policy|history|keep|--project|vault", "policy");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_dry_run_counts_whole_images_and_shared_layers_once() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -183,7 +183,7 @@ fn a_dry_run_counts_whole_images_and_shared_layers_once() {
     assert_eq!((&child["tags"], &child["sites"][0]["wanted"]), (&json!(["v2.0.0"]), &json!(true)));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     let hq = TestNode::with(setup(None));
     let join = |name: &str, region: &str| {
@@ -261,7 +261,7 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     });
 }
 
-#[test]
+#[virtual_fleet::test]
 fn holders_and_the_matrix_do_not_ask_a_site_that_has_reported_the_image() {
     let hub = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
@@ -281,7 +281,7 @@ fn holders_and_the_matrix_do_not_ask_a_site_that_has_reported_the_image() {
     shop.resume();
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_first_site_gets_a_region_by_the_root_key() {
     let mut hq = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hq, "shop", &["--authority"]))));
@@ -314,7 +314,7 @@ fn the_first_site_gets_a_region_by_the_root_key() {
     wait::until("the tag", SOON, || (tags(&shop, APP) == ["1"]).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_large_repository_is_compared_by_its_changes_with_the_same_result() {
     let mut hub = setup(None);
     hub.set("PORTOLAN__LOG__FILTER", "info,node_placement=debug");

@@ -4,19 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::privacy::two_authorities;
+use tests::mesh::{SOON, has_project, invite, setup, tags};
 use tests::node::{PASSWORD, TestNode};
 use tests::push::{self, PushedImage};
 use tests::wait;
 use tests::web::Web;
-
-use super::{SOON, has_project, invite, setup, tags, until_administered};
-
-fn two_authorities() -> (TestNode, TestNode) {
-    let first = TestNode::with(setup(None));
-    let second = TestNode::with(setup(Some(invite(&first, "other", &["--authority"]))));
-    until_administered(&second);
-    (first, second)
-}
 
 /// Every read of the node's own description of its API, and of the OCI API, about the image `secretplan:secrettag`.
 fn reads(description: &Value, project: &str, image: &PushedImage) -> BTreeSet<String> {
@@ -53,7 +46,7 @@ fn showing(web: &Web, description: &Value, project: &str, image: &PushedImage) -
     reads(description, project, image).into_iter().filter(shows).collect()
 }
 
-#[test]
+#[virtual_fleet::test]
 fn no_route_shows_what_another_project_of_the_same_name_holds() {
     let (mut first, mut second) = two_authorities();
     let description = first.admin().get("/api/v2.0/mesh/openapi.json").expect(200).json();
@@ -91,7 +84,7 @@ fn no_route_shows_what_another_project_of_the_same_name_holds() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn no_tag_goes_to_a_home_that_does_not_hold_the_project() {
     let first = TestNode::with(setup(None));
     for project in ["shop", "vault"] {
@@ -109,7 +102,7 @@ fn no_tag_goes_to_a_home_that_does_not_hold_the_project() {
     assert!(answer.text().contains("not invited for this project"), "{}", answer.text());
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_wrong_size_in_a_manifest_cuts_off_no_site() {
     let (first, second) = two_authorities();
     first.cli(&["project", "create", "odd", "--sparse"]).expect_success();
@@ -126,7 +119,7 @@ fn a_wrong_size_in_a_manifest_cuts_off_no_site() {
     arrives("/v2/library/honest/manifests/1");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_layer_arrives_however_many_other_repositories_have_it() {
     let (first, second) = two_authorities();
     first.cli(&["project", "create", "vault", "--sparse"]).expect_success();
@@ -140,36 +133,4 @@ fn a_layer_arrives_however_many_other_repositories_have_it() {
     }
     let blob = format!("/v2/vault/app/blobs/{digest}");
     wait::until("the layer", SOON, || (second.admin().get(&blob).status == 200).then_some(()));
-}
-
-#[test]
-fn a_digest_in_a_manifest_brings_nothing_from_another_repository() {
-    const FOREIGN: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar";
-    let (first, second) = two_authorities();
-    first.cli(&["project", "create", "vault", "--sparse"]).expect_success();
-    let secret = push::image(&first.admin(), "vault/plan", "1", "plan");
-    let layer = &secret.layers[0];
-    for (n, media_type) in [FOREIGN, push::LAYER].into_iter().enumerate() {
-        for (repository, has_layer) in [(format!("vault/borrowed{n}"), false), (format!("vault/honest{n}"), true)] {
-            let mut manifest = push::image_manifest(b"{}", &[layer]);
-            manifest["layers"][0]["mediaType"] = media_type.into();
-            push::blob(&first.admin(), &repository, b"{}");
-            push::manifest(&first.admin(), &repository, "1", manifest.to_string().as_bytes()).expect(201);
-            if has_layer {
-                push::blob(&first.admin(), &repository, layer);
-            }
-            let status = |end: &str| second.admin().get(&format!("/v2/{repository}/{end}")).status;
-            wait::until("the manifest", SOON, || (status("manifests/1") == 200).then_some(()));
-            let blob = format!("blobs/{}", digest_of(layer));
-            let expected = if has_layer { 200 } else { 404 };
-            wait::until(&format!("{expected} at {repository}"), SOON, || (status(&blob) == expected).then_some(()));
-        }
-    }
-    let (web, index) = (second.admin(), push::index(&[&secret.manifest]).to_string());
-    push::manifest(&web, "vault/index", "1", index.as_bytes()).expect(201);
-    let child = format!("/v2/vault/index/manifests/{}", secret.digest);
-    web.get(&child).expect(404);
-    // A delete would be a record of it in this repository.
-    web.send("DELETE", &child, &[], &[]);
-    web.get(&child).expect(404);
 }

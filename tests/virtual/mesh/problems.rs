@@ -1,11 +1,14 @@
 //! Acknowledged problems, closed sites, and the events of problems.
 
 use serde_json::json;
+use tests::mesh::accounts::{PILOT, appoint, enrol};
+use tests::mesh::cli;
+use tests::mesh::overview::get;
+use tests::mesh::problems::join;
+use tests::mesh::sync::run;
+use tests::webhooks::Receiver;
 
-use super::offline_sites::{cli, get, run};
 use super::*;
-use crate::events::Receiver;
-use crate::mesh_accounts::{PILOT, appoint, enrol};
 
 #[track_caller]
 fn until_problem(node: &TestNode, id: &str, is_acknowledged: bool) -> Value {
@@ -15,13 +18,7 @@ fn until_problem(node: &TestNode, id: &str, is_acknowledged: bool) -> Value {
     })
 }
 
-pub(super) fn join(hub: &TestNode, name: &str, options: &[&str]) -> TestNode {
-    let node = TestNode::with(setup(Some(invite(hub, name, options))));
-    wait::until("a link", SOON, || site(hub, name).filter(|site| site["path"].is_string()));
-    node
-}
-
-#[test]
+#[virtual_fleet::test]
 fn acknowledgements_and_closures_are_shared_durable_and_audited() {
     let mut hub = TestNode::with(setup(None));
     let depot = join(&hub, "depot", &["--authority"]);
@@ -91,7 +88,7 @@ fn acknowledgements_and_closures_are_shared_durable_and_audited() {
     until_problem(&hub, "site_away@kiosk", false);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_outage_is_one_event_however_many_sites_send() {
     let mut hub = TestNode::with(setup(None));
     let _depot = join(&hub, "depot", &["--authority"]);

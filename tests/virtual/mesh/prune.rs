@@ -1,116 +1,12 @@
-//! Pruning on real nodes: bytes are deleted only if another site has promised to keep them.
+//! Pruning on whole nodes: bytes are deleted only if another site has promised to keep them.
 
 use serde_json::json;
-use tests::image::digest_of;
-use tests::push::PushedImage;
+use tests::mesh::APP;
+use tests::mesh::prune::{in_step, lean, prune, pull, push_layers, run, stores, two_sites};
 
 use super::*;
 
-const APP: &str = "library/app";
-
-/// Whether the node has a file with these bytes.
-pub(crate) fn stores(node: &TestNode, bytes: &[u8]) -> bool {
-    let digest = digest_of(bytes);
-    let hex = digest.trim_start_matches("sha256:");
-    node.data().join("blobs/sha256").join(&hex[..2]).join(hex).exists()
-}
-
-/// Pushes an image with a layer of this size for each seed.
-pub(crate) fn push_layers(node: &TestNode, name: &str, seeds: &[&str], size: usize) -> PushedImage {
-    let (web, (repository, tag)) = (node.admin(), name.split_once(':').unwrap());
-    let config = json!({ "os": "linux", "history": [{ "created_by": name }] }).to_string().into_bytes();
-    let layers: Vec<Vec<u8>> = seeds.iter().map(|seed| incompressible(seed, size)).collect();
-    for blob in layers.iter().chain([&config]) {
-        push::blob(&web, repository, blob);
-    }
-    let manifest = push::image_manifest(&config, &Vec::from_iter(layers.iter().map(Vec::as_slice)));
-    let manifest = manifest.to_string().into_bytes();
-    push::manifest(&web, repository, tag, &manifest).expect(201);
-    PushedImage { digest: digest_of(&manifest), manifest, config, layers }
-}
-
-/// Pulls an image, as soon as the node can, and waits until it is stored.
-pub(crate) fn pull(node: &TestNode, repository: &str, image: &PushedImage) {
-    let blobs = image.layers.iter().chain([&image.config]).map(|blob| ("blobs", blob));
-    for (kind, bytes) in [("manifests", &image.manifest)].into_iter().chain(blobs) {
-        let path = format!("/v2/{repository}/{kind}/{}", digest_of(bytes));
-        wait::until(&path, SOON, || (node.admin().get(&path).body == *bytes).then_some(()));
-    }
-    node.await_kept();
-}
-
-/// Runs a command that is given as one line.
-pub(crate) fn run(node: &TestNode, command: &str) -> Value {
-    said(node, &Vec::from_iter(command.split(' ').chain(["--yes"])))
-}
-
-/// Waits until both have the same records.
-pub(crate) fn in_step(one: &TestNode, other: &TestNode) {
-    let records = |node| run(node, "mesh status")["fingerprint"].clone();
-    wait::until("the same records", SOON, || (records(one) == records(other)).then_some(()));
-}
-
-/// Prunes whatever was pulled, and returns the job's result.
-pub(crate) fn prune(node: &TestNode) -> Value {
-    run(node, "job run prune --set unused_for=0s --wait")["result"].clone()
-}
-
-fn two_sites() -> (TestNode, TestNode) {
-    let brief = |mut setup: Setup| {
-        setup.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
-        setup
-    };
-    let hub = TestNode::with(brief(setup(None)));
-    let mut shop = TestNode::with(brief(setup(Some(invite(&hub, "shop", &["--authority"])))));
-    shop.setup_mut().environment.clear();
-    until_administered(&shop);
-    in_step(&hub, &shop);
-    (hub, shop)
-}
-
-/// Creates a policy that wants only the tags `keep*` at a site, and prunes the rest there.
-fn lean(node: &TestNode, name: &str) {
-    let site = run(node, "mesh status")["site"].as_str().unwrap().to_owned();
-    let arguments = ["replication", "policy", "create", name, "--to", &site, "--tag", "keep*", "--prune-copies"];
-    wait::until("a mesh that takes policies", SOON, || node.cli(&arguments).succeeded().then_some(()));
-}
-
-#[test]
-fn a_site_prunes_what_another_keeps_and_that_one_keeps_its_promise_through_a_crash() {
-    let (mut hub, shop) = two_sites();
-    let kept = push_layers(&hub, "library/app:keep", &["base", "kept"], 100_000);
-    let old = push_layers(&hub, "library/app:old", &["base", "old"], 100_000);
-    let only = push_layers(&shop, "library/app:only", &["only here"], 100_000);
-    pull(&shop, APP, &kept);
-    pull(&shop, APP, &old);
-    lean(&shop, "lean-shop");
-    in_step(&hub, &shop);
-    let used = |node: &TestNode| node.admin().get("/api/v2.0/projects/library/summary").json()["quota"]["used"].clone();
-    let before = used(&shop);
-    assert!(before["storage"].as_u64() > Some(400_000), "{before}");
-
-    assert_eq!(run(&shop, "job run prune --wait")["result"]["pruned"], 0, "what was pulled today stays");
-    assert_eq!(prune(&shop), json!({ "pruned": 1, "bytes": 100_000, "too_few_copies": 1, "promised": 0 }));
-    assert!(!stores(&shop, &old.layers[1]));
-    assert!(kept.layers.iter().chain(&only.layers).all(|layer| stores(&shop, layer)));
-    assert_eq!((used(&shop), used(&hub)), (before.clone(), before));
-    assert_eq!(tags(&shop, APP), ["keep", "old", "only"]);
-    assert_eq!(run(&shop, "mesh image library/app:old")["incomplete"], json!(["shop"]));
-    wait::until("the audit event", SOON, || {
-        let log = shop.cli(&["audit", "export"]).stdout();
-        log.contains("pruned_bytes").then_some(())
-    });
-    pull(&shop, APP, &old);
-
-    // The shop has the image again and would promise to keep it, but the hub's own promise comes first.
-    hub.kill9();
-    hub.restart();
-    lean(&hub, "lean-hub");
-    assert_eq!(prune(&hub), json!({ "pruned": 0, "bytes": 0, "too_few_copies": 0, "promised": 1 }));
-    assert!(stores(&hub, &old.layers[1]));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn an_old_release_stays_until_the_new_one_has_arrived() {
     [0, 130].into_iter().for_each(release_after);
 }
@@ -149,7 +45,7 @@ fn release_after(builds: usize) {
     assert!(!stores(&shop, &old.layers[0]) && stores(&shop, &new.layers[0]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_image_that_becomes_wanted_while_it_is_pruned_is_fetched_again() {
     let (mut hub, shop) = two_sites();
     let [old, new] = ["1", "2"].map(|tag| push_layers(&hub, &format!("{APP}:{tag}"), &[tag], 100_000));
@@ -174,7 +70,7 @@ fn an_image_that_becomes_wanted_while_it_is_pruned_is_fetched_again() {
     wait::until("the wanted image", SOON, || stores(&shop, &old.layers[0]).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn two_sites_with_opposite_policies_never_both_drop_an_image() {
     let (mut hub, mut shop) = two_sites();
     let image = push_layers(&hub, "library/app:1", &["the image"], 100_000);
@@ -205,7 +101,7 @@ fn two_sites_with_opposite_policies_never_both_drop_an_image() {
     pull(&shop, APP, &image);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn untagged_images_that_a_policy_selects_are_not_deleted() {
     let node = TestNode::with(Setup { config: "[gc]\nblob_lease = \"1s\"\n".into(), ..Setup::default() });
     let untagged = ["library/app", "library/other"].map(|repository| {
@@ -221,7 +117,7 @@ fn untagged_images_that_a_policy_selects_are_not_deleted() {
     node.admin().get(&untagged[0]).expect(200);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn new_layers_wait_for_pruning_unless_the_desk_says_otherwise() {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));

@@ -2,34 +2,11 @@
 
 use serde_json::json;
 use tests::image::digest_of;
-use tests::web::Answer;
+use tests::mesh::APP;
+use tests::mesh::prune::{in_step, prune, run, stores};
+use tests::mesh::push_copies::{acknowledged, join, put, upload};
 
-use super::prune::{in_step, prune, run, stores};
 use super::*;
-
-const APP: &str = "library/app";
-
-/// Uploads the blobs of an image. Returns its manifest, and its layer, which is too large to travel with the manifest.
-fn upload(node: &TestNode, seed: u8) -> (Value, Vec<u8>) {
-    let layer = vec![seed; 100_000];
-    push::blob(&node.admin(), APP, b"{}");
-    push::blob(&node.admin(), APP, &layer);
-    (push::image_manifest(b"{}", &[&layer]), layer)
-}
-
-fn put(node: &TestNode, reference: &str, manifest: &Value) -> Answer {
-    push::manifest(&node.admin(), APP, reference, manifest.to_string().as_bytes())
-}
-
-fn acknowledged(node: &TestNode, reference: &str, manifest: &Value) {
-    // After 503 the copy goes on, and a client repeats its request.
-    wait::until("the acknowledgement", SOON, || Some(put(node, reference, manifest)).filter(|it| it.status != 503))
-        .expect(201);
-}
-
-fn join(hub: &TestNode, name: &str, terms: &str) -> TestNode {
-    TestNode::with(setup(Some(invite(hub, name, &Vec::from_iter(terms.split(' '))))))
-}
 
 /// The status of a `HEAD` of the tag `1`, with a token for these actions.
 fn head(node: &TestNode, actions: &str) -> u16 {
@@ -38,7 +15,7 @@ fn head(node: &TestNode, actions: &str) -> u16 {
     node.web().send("HEAD", &format!("/v2/{APP}/manifests/1"), &[("Authorization", &bearer)], &[]).status
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_acknowledged_index_and_its_referrer_outlive_their_site() {
     let mut brief = setup(None);
     brief.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
@@ -80,7 +57,7 @@ fn an_acknowledged_index_and_its_referrer_outlive_their_site() {
     assert_eq!(referrers["manifests"][0]["digest"], json!(digest_of(referrer.to_string().as_bytes())));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_push_without_its_copies_is_refused_and_finished_later() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "mesh rename hub");
@@ -108,19 +85,4 @@ fn a_push_without_its_copies_is_refused_and_finished_later() {
     wait::until("the copy, without a client", SOON, || (anonymous() == 200).then_some(()));
     assert!(stores(&shop, &layer));
     wait::until("a push that may be skipped", SOON, || (head(&hub, "pull,push") == 200).then_some(()));
-}
-
-#[test]
-fn a_retry_finishes_a_push_whose_copy_came_too_late() {
-    let hub = TestNode::with(setup(None));
-    let mut shop = join(&hub, "shop", "--label tier=shop");
-    run(&hub, "project edit library --set push_copies=2");
-    shop.kill9();
-    let (image, layer) = upload(&hub, 1);
-    let text = put(&hub, "1", &image).expect(503).text();
-    assert!(text.contains("(shop: ") && text.contains("push again"), "{text}");
-    shop.restart();
-    acknowledged(&hub, "1", &image);
-    assert!(stores(&shop, &layer));
-    assert_eq!(tags(&shop, APP), ["1"]);
 }

@@ -1,58 +1,14 @@
 //! Each damage to the metadata, at a lone node and at a site of a mesh. Neither runs on with less than it had.
 
 use std::fs;
-use std::path::Path;
 
-use super::prune::{in_step, pull, push_layers, run, stores};
+use tests::mesh::prune::{in_step, pull, push_layers, run, stores};
+use tests::mesh::recovery::DAMAGES;
+use tests::mesh::{APP, sync};
+
 use super::*;
 
-const APP: &str = "library/app";
-
-type Damage = fn(&Path);
-
-fn rewrite(file: &Path, change: fn(&mut Vec<u8>)) {
-    let mut bytes = fs::read(file).unwrap();
-    change(&mut bytes);
-    fs::write(file, bytes).unwrap();
-}
-
-pub(super) const DAMAGES: [(&str, Damage); 5] = [
-    ("missing", |file| fs::remove_file(file).unwrap()),
-    ("empty", |file| rewrite(file, Vec::clear)),
-    ("cut-short", |file| rewrite(file, |bytes| bytes.truncate(10_000))),
-    ("no-header", |file| rewrite(file, |bytes| bytes[..4096].fill(0))),
-    ("zeroed-pages", |file| {
-        rewrite(file, |bytes| {
-            let pages = bytes.chunks_mut(4096).filter(|page| page.windows(APP.len()).any(|it| it == APP.as_bytes()));
-            pages.for_each(|page| page.fill(0));
-        })
-    }),
-];
-
-#[test]
-fn a_lone_node_names_the_command_which_keeps_sound_metadata() {
-    let mut node = TestNode::plain();
-    let image = push_layers(&node, "library/app:1", &["1"], 100_000);
-    node.kill9();
-    let file = node.data().join("meta.redb");
-    let sound = fs::read(&file).unwrap();
-    for (name, damage) in DAMAGES {
-        damage(&file);
-        let before = node.log().len();
-        assert!(
-            !node.try_launch() && node.log()[before..].contains("portolan rebuild-index"),
-            "{name}: {}",
-            node.log()
-        );
-        fs::write(&file, &sound).unwrap();
-    }
-    assert!(node.cli(&["rebuild-index", "--yes"]).expect_success().stdout().contains("was kept"));
-    node.restart();
-    assert_eq!(tags(&node, APP), ["1"]);
-    pull(&node, APP, &image);
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_site_heals_itself_and_adopts_the_only_copies() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "user login-at admin tier=shop");
@@ -122,7 +78,7 @@ fn a_site_heals_itself_and_adopts_the_only_copies() {
     assert_eq!(lost(), [false, true, false, false]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "project create charts --public");
@@ -158,7 +114,7 @@ fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
     pull(&hub, "charts/app", &chart);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_rebuild_before_the_catch_up_lists_pushes_and_does_not_put_them_back() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "project create charts --public");
@@ -177,7 +133,7 @@ fn a_rebuild_before_the_catch_up_lists_pushes_and_does_not_put_them_back() {
     hub.web().get("/v2/charts/app/manifests/1").expect(404);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
@@ -200,7 +156,7 @@ fn running_founder_reopens_its_store_and_heals_with_all_small_files_gone() {
     push_layers(&hub, "library/app:2", &["2"], 100_000);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn set_of_images_in_use_gets_a_snapshot_at_once() {
     let mut node = TestNode::plain();
     push_layers(&node, "library/app:1", &["1"], 100);

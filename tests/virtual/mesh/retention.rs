@@ -1,31 +1,20 @@
-//! Retention on real nodes: deleted and protected images, Harbor's form of the rules, and several sites.
+//! Retention on whole nodes: deleted and protected images, Harbor's form of the rules, and several sites.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::outcomes::{agree, apart, pulls, put};
+use tests::mesh::retention::{ask, hold_tags, run};
 use tests::web::Web;
 
-use super::outcomes::kit::{agree, apart, pulls, put, two_sites};
+use super::outcomes::kit::two_sites;
 use super::*;
 
 const APP: &str = "library/app";
 
-/// Runs a command whose words are separated by spaces.
-pub(super) fn ask(node: &TestNode, line: &str) -> Value {
-    said(node, &line.split(' ').collect::<Vec<_>>())
-}
-
 pub(super) fn retention(node: &TestNode, line: &str) -> Value {
     ask(node, &format!("retention {line} --project library"))
-}
-
-/// Runs retention, and returns the totals. A run with warnings exits with 7.
-pub(super) fn run(node: &TestNode) -> Value {
-    let outcome = node.cli(&["retention", "run", "--project", "library", "--yes", "--output", "json"]);
-    let run: Value = serde_json::from_str(&outcome.stdout()).unwrap_or_else(|_| panic!("{outcome:?}"));
-    assert_eq!(outcome.succeeded(), run["totals"]["warnings"] == json!([]), "{outcome:?}");
-    run["totals"].clone()
 }
 
 /// Returns the reason for which the dry run keeps or deletes a tag or digest.
@@ -53,17 +42,7 @@ fn publish(web: &Web, tag: Option<&str>, manifest: &Value) -> Vec<u8> {
     bytes
 }
 
-/// Holds the tags that are pushed to a repository from now on.
-pub(super) fn hold_tags(node: &TestNode, repository: &str) {
-    let project = ask(node, "project show library")["project_id"].clone();
-    let gate = json!({
-        "name": "scanned", "scope": "p", "project_id": project, "repositories": [repository], "mode": "enforce",
-        "severity": "high", "unknown": "allow", "wait": "0", "hold": true,
-    });
-    node.admin().post_json("/api/v2.0/mesh/gates", &gate).expect(201);
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
     let mut node = TestNode::plain();
     let web = node.admin();
@@ -113,7 +92,7 @@ fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
     assert_eq!(retention(&node, "runs")[0]["totals"]["deleted_tags"], 2);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn parts_and_signatures_go_with_their_image_and_never_without_it() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -137,7 +116,7 @@ fn parts_and_signatures_go_with_their_image_and_never_without_it() {
     assert!(staying.iter().flatten().all(|digest| has(&node, digest)), "{staying:?}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_part_that_was_pushed_again_outlives_its_old_index() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -153,7 +132,7 @@ fn a_part_that_was_pushed_again_outlives_its_old_index() {
     publish(&web, None, &push::index(&[&again]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn nothing_is_deleted_while_a_rule_names_a_label_that_does_not_exist() {
     let node = TestNode::plain();
     put(&node, "library/app:approved", "approved");
@@ -162,59 +141,7 @@ fn nothing_is_deleted_while_a_rule_names_a_label_that_does_not_exist() {
     assert!(totals["deleted_images"] == 0 && totals["warnings"].to_string().contains("the label good"), "{totals}");
 }
 
-#[test]
-fn harbors_policy_and_the_rules_of_a_file_are_the_same_rules() {
-    let node = TestNode::plain();
-    let file = node.data().join("../retention.yaml").display().to_string();
-    let text = "projects:\n  - name: team\n    retention_schedule: Weekly\n    retention:\n      - { name: recent, tags: [a, b], \
-                pushed_within: 36h, versions: '1.x', labels: [good] }\n    immutable:\n      - { name: final, tags: ['v*'] }\n";
-    std::fs::write(&file, text).unwrap();
-    said(&node, &["apply", "-f", &file, "--yes"]);
-    let is_applied = || {
-        let again = said(&node, &["apply", "-f", &file, "--dry-run"]);
-        again["plan"].as_array().unwrap().iter().all(|step| step["act"] == "leave")
-    };
-    assert!(is_applied());
-
-    // A client of Harbor adds a rule to those that it was shown.
-    let (web, project) = (node.admin(), ask(&node, "project show team"));
-    let path = format!("/api/v2.0/retentions/{}", project["metadata"]["retention_id"].as_str().unwrap());
-    let send = |path: &str, body: &Value| {
-        web.send("PUT", path, &[("Content-Type", "application/json")], body.to_string().as_bytes())
-    };
-    send("/api/v2.0/projects/team", &project).expect(200);
-    let mut policy = web.get(&path).expect(200).json();
-    assert_eq!(policy["trigger"]["settings"]["cron"], "0 0 0 * * 0");
-    let added = json!({
-        "action": "retain", "template": "latestPulledN", "params": { "latestPulledN": 3 },
-        "scope_selectors": { "repository": [{ "kind": "doublestar", "decoration": "repoExcludes", "pattern": "tmp/**" }] },
-        "tag_selectors": [{ "kind": "doublestar", "decoration": "excludes", "pattern": "rc*", "extras": "{\"untagged\":true}" }],
-    });
-    policy["rules"].as_array_mut().unwrap().insert(0, added.clone());
-    send(&path, &policy).expect(200);
-    assert!(is_applied(), "what Harbor's form can't say has stayed");
-    let shown = &web.get(&path).json()["rules"][0];
-    assert!(added.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value), "{shown}");
-    assert_eq!(ask(&node, "retention show rule-1 --project team")["untagged"], false);
-
-    web.post_json("/api/v2.0/retentions", &policy).expect(400);
-    for (place, wrong) in [
-        ("/scope/ref", ask(&node, "project show library")["project_id"].clone()),
-        ("/trigger/settings/cron", json!("soon")),
-        ("/rules/0/template", json!("latest")),
-        ("/rules/0/params/latestPulledN", json!(-1)),
-        ("/rules/0/tag_selectors/0/pattern", json!("{a")),
-    ] {
-        let mut bad = policy.clone();
-        *bad.pointer_mut(place).unwrap() = wrong;
-        send(&path, &bad).expect(400);
-    }
-    web.send("DELETE", &path, &[], b"").expect(200);
-    web.get(&path).expect(404);
-    assert_eq!(ask(&node, "retention list --project team"), json!([]));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
     let (mut first, mut shop) = two_sites();
     let [used, old, again, _] = ["used", "old", "again", "new"].map(|tag| put(&first, &format!("{APP}:{tag}"), tag));
@@ -251,7 +178,7 @@ fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
     pulls(&shop, "library/app:old", &old);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_schedule_runs_at_one_site() {
     let (first, shop) = two_sites();
     for tag in ["old", "new"] {
@@ -266,7 +193,7 @@ fn a_schedule_runs_at_one_site() {
     assert!(runs.contains(&json!("SCHEDULE")) && runs.contains(&Value::Null), "{runs:?}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn pushes_during_a_run_survive() {
     let node = TestNode::plain();
     push::blob(&node.admin(), APP, b"{}");

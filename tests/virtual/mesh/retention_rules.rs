@@ -2,11 +2,13 @@
 
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::outcomes::agree;
+use tests::mesh::retention::{ask, hold_tags, run};
 use tests::node::{ADMIN, PASSWORD};
 use tests::web::{Answer, Web};
 
-use super::outcomes::kit::{agree, two_sites};
-use super::retention::{ask, hold_tags, reason, retention, run};
+use super::outcomes::kit::two_sites;
+use super::retention::{reason, retention};
 use super::*;
 
 const DAY: i64 = 86_400;
@@ -65,7 +67,7 @@ fn copy_by_rule(node: &TestNode, name: &str, flags: &str) {
     ask(node, &format!("replication rule run {name} --wait"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_age_of_an_image_travels_with_it() {
     let (source, mut node) = (TestNode::plain(), TestNode::plain());
     let (there, web) = (source.admin(), node.admin());
@@ -125,7 +127,7 @@ fn the_age_of_an_image_travels_with_it() {
     assert_eq!(tags(&node, "library/undated"), ["1.10.0", "1.11.0"]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_stated_time_reaches_all_sites_and_ages_no_other_push() {
     const OLD: (&str, &str) = ("pushed=1735689600000", "2025-01-01T00:00:00.000Z");
     let (first, shop) = two_sites();
@@ -157,7 +159,7 @@ fn a_stated_time_reaches_all_sites_and_ages_no_other_push() {
     assert_eq!(ages(&shop), ages(&first));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_held_tag_keeps_the_age_of_its_copy() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -173,7 +175,7 @@ fn a_held_tag_keeps_the_age_of_its_copy() {
     assert_eq!(age(&node, "app", "1"), "2025-01-01T00:00:00.000Z");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn each_rule_keeps_what_was_meant_and_a_second_run_deletes_nothing() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -223,7 +225,7 @@ fn each_rule_keeps_what_was_meant_and_a_second_run_deletes_nothing() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_pulls_of_a_marked_account_are_no_use_and_a_run_names_its_guards() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -270,7 +272,7 @@ fn the_pulls_of_a_marked_account_are_no_use_and_a_run_names_its_guards() {
     );
 }
 
-#[test]
+#[virtual_fleet::test]
 fn only_a_working_preheat_policy_protects_images() {
     let node = TestNode::plain();
     let web = node.admin();
@@ -292,7 +294,7 @@ fn only_a_working_preheat_policy_protects_images() {
     assert!(warnings.contains("wanted by the replication policy working: 1"), "{warnings}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_ambiguous_period_is_refused_and_a_stored_one_can_be_sent_back() {
     let node = TestNode::plain();
     let file = node.data().join("../rules.yaml").display().to_string();

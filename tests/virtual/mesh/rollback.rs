@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use tests::{push, wait};
+
+use crate::copy;
+use tests::mesh::{SOON, invite, said, setup, tags, until_administered};
 use tests::node::TestNode;
-use tests::{process, push, wait};
 
-use super::{SOON, invite, said, setup, tags, until_administered};
-
-#[test]
+#[virtual_fleet::test]
 fn a_push_after_a_rollback_conflicts_with_the_forgotten_push() {
     let mut first = TestNode::with(setup(None));
     let mut machine = TestNode::with(setup(Some(invite(&first, "machine", &["--authority"]))));
@@ -18,8 +19,8 @@ fn a_push_after_a_rollback_conflicts_with_the_forgotten_push() {
     push_to(&machine, "a", "first");
     machine.stop();
     let folder = tempfile::tempdir().unwrap();
-    let (data, snapshot) = (machine.data().display().to_string(), folder.path().join("data").display().to_string());
-    process::output("cp", &["-a", &data, &snapshot]);
+    let (data, snapshot) = (machine.data(), folder.path().join("data"));
+    copy(&data, &snapshot);
 
     machine.restart();
     let forgotten = ["a", "b", "c"].map(|tag| push_to(&machine, tag, "forgotten"));
@@ -32,7 +33,7 @@ fn a_push_after_a_rollback_conflicts_with_the_forgotten_push() {
     machine.stop();
     first.stop();
     fs::remove_dir_all(&data).unwrap();
-    process::output("cp", &["-a", &snapshot, &data]);
+    copy(&snapshot, &data);
 
     // In this order the new pushes get an earlier, the same and a later position than the lost ones.
     machine.restart();

@@ -2,32 +2,10 @@
 
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::prune::{pull, push_layers, run, stores};
+use tests::mesh::site_projects::{sites, start, until_handed_over};
 
-use super::prune::{pull, push_layers, run, stores};
 use super::*;
-
-fn start(invitation: Option<String>) -> TestNode {
-    let mut setup = setup(invitation);
-    setup.config.push_str("[gc]\nexists_lease = \"1ms\"\nhistory = \"1s\"\n");
-    let mut node = TestNode::with(setup);
-    node.setup_mut().environment.clear();
-    until_administered(&node);
-    node
-}
-
-/// A hub, and a shop for `library` and `shop*`.
-fn sites() -> (TestNode, TestNode) {
-    let hub = start(None);
-    run(&hub, "user login-at admin tier=store");
-    let terms = ["--label", "tier=store", "--project", "library", "--project", "shop*"];
-    let shop = start(Some(invite(&hub, "shop", &terms)));
-    (hub, shop)
-}
-
-pub(super) fn until_handed_over(hub: &TestNode, name: &str, shop: &TestNode) {
-    wait::within(SOON, || site(hub, name).filter(|site| site["leaving_projects"] == json!([])))
-        .unwrap_or_else(|| panic!("no hand-over: {}", shop.log()));
-}
 
 #[track_caller]
 fn refuses(node: &TestNode, command: &str, words: &str) {
@@ -35,7 +13,7 @@ fn refuses(node: &TestNode, command: &str, words: &str) {
     assert!(!outcome.succeeded() && outcome.everything().contains(words), "{command}: {outcome:?}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_offline_site_loses_a_project_hands_over_its_pushes_and_gets_it_back_after_a_cut() {
     let (mut hub, mut shop) = sites();
     let old = push_layers(&hub, "library/app:old", &["old"], 100_000);
@@ -74,25 +52,7 @@ fn an_offline_site_loses_a_project_hands_over_its_pushes_and_gets_it_back_after_
     assert_eq!(tags(&hub, "library/app"), ["index", "own"]);
 }
 
-#[test]
-fn a_last_copy_stays_while_no_other_site_may_take_it() {
-    let (hub, shop) = sites();
-    run(&hub, "mesh label shop region=north");
-    run(&hub, "replication policy create north --project library --allowed-region north");
-    run(&hub, "project create shop-marker");
-    wait::until("the policy", SOON, || has_project(&shop, "shop-marker").then_some(()));
-    let own = push_layers(&shop, "library/app:own", &["own"], 100_000);
-    run(&hub, "mesh edit shop --set-projects shop*");
-    wait::until("an attempt", SOON, || shop.log().contains("is not handed over yet").then_some(()));
-    shop.web().get("/v2/library/app/manifests/own").expect(403);
-    assert!(stores(&shop, &own.layers[0]));
-    assert_eq!(site(&hub, "shop").unwrap()["leaving_projects"], json!(["library"]));
-    run(&hub, "replication policy delete north --project library");
-    until_handed_over(&hub, "shop", &shop);
-    assert!(stores(&hub, &own.layers[0]) && !stores(&shop, &own.layers[0]));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_copy_stays_until_min_copies_is_met_also_while_a_site_is_offline() {
     let (hub, shop) = sites();
     let mut depot = start(Some(invite(&hub, "depot", &["--authority"])));
@@ -109,7 +69,7 @@ fn a_copy_stays_until_min_copies_is_met_also_while_a_site_is_offline() {
     assert!(stores(&hub, &own.layers[0]) && stores(&depot, &own.layers[0]) && !stores(&shop, &own.layers[0]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_cached_image_from_a_file_stays_until_it_is_deleted() {
     let (hub, shop) = sites();
     let (host, layout) = (hub.registry().host, tempfile::tempdir().unwrap());
@@ -137,7 +97,7 @@ fn a_cached_image_from_a_file_stays_until_it_is_deleted() {
     until_handed_over(&hub, "shop", &shop);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_private_project_comes_by_file_keeps_its_name_hidden_and_can_be_replaced() {
     let (hub, shop) = sites();
     let van = start(Some(invite(&hub, "van", &["--label", "tier=store", "--project", "library"])));
@@ -166,7 +126,7 @@ fn a_private_project_comes_by_file_keeps_its_name_hidden_and_can_be_replaced() {
     pull(&shop, "payroll/app", &push_layers(&hub, "payroll/app:2", &["second"], 100_000));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn wrong_changes_are_refused_and_others_are_logged_under_their_caller() {
     let (hub, mut shop) = sites();
     run(&hub, "mesh rename hq");

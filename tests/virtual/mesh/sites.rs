@@ -1,8 +1,9 @@
-//! Adding and removing sites by the command line, on real nodes.
+//! Adding and removing sites by the command line, on whole nodes.
 
 use std::path::Path;
 
 use serde_json::json;
+use tests::mesh::sites::own_name;
 use tests::process::Finished;
 
 use super::*;
@@ -32,11 +33,7 @@ fn is_in(node: &TestNode, name: &str) -> bool {
     site(node, name).is_some_and(|site| site["standing"] == "in" && site["fresh"] == true)
 }
 
-pub(crate) fn own_name(node: &TestNode) -> String {
-    said(node, &["mesh", "status"])["site"].as_str().unwrap().to_owned()
-}
-
-#[test]
+#[virtual_fleet::test]
 fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     let first = TestNode::with(setup(None));
     let folder = tempfile::tempdir().unwrap();
@@ -82,7 +79,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     does(&kiosk, &["mesh", "leave", "--yes"]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_machine_that_asks_by_a_key_waits_for_its_approval() {
     let first = TestNode::with(setup(None));
     let key = said(&first, &["mesh", "enrol", "vans", "--label", "tier=van"])["token"].as_str().unwrap().to_owned();
@@ -121,7 +118,7 @@ fn a_machine_that_asks_by_a_key_waits_for_its_approval() {
     assert!(ended.starts_with("van-1 is removed"), "{ended}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_root_key_is_kept_elsewhere_and_speaks_from_there() {
     let first = TestNode::with(setup(None));
     let hub = TestNode::with(setup(Some(invite(&first, "hub", &["--authority"]))));
@@ -166,21 +163,7 @@ fn the_root_key_is_kept_elsewhere_and_speaks_from_there() {
     wait::until("the verdict", SOON, || (site(&first, "hub")?["standing"] == "ended").then_some(()));
 }
 
-/// Copies a folder with all in it.
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let to = to.join(entry.file_name());
-        let kind = entry.file_type().unwrap();
-        if kind.is_dir() {
-            copy(&entry.path(), &to);
-        } else if kind.is_file() {
-            std::fs::copy(entry.path(), to).unwrap();
-        }
-    }
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_copy_of_a_machine_loses_nothing() {
     let hub = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--authority"]))));

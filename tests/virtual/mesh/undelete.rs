@@ -1,92 +1,14 @@
-//! Undoing deletes and verdicts on real nodes, with the commands of `docs/how-to/undo-a-delete.md`.
+//! Undoing deletes and verdicts on whole nodes, with the commands of `docs/how-to/undo-a-delete.md`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
+use tests::mesh::undelete::{delete, deleted, held_after_gc, serves, two_sites, until};
+use tests::mesh::{has_project, invite, said, setup};
 use tests::node::TestNode;
-use tests::push::{self, PushedImage};
-use tests::wait;
+use tests::push;
 
-use super::{SOON, has_project, invite, said, setup, until_administered};
-use crate::backup::move_by_pipe;
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
-
-fn two_sites() -> (TestNode, TestNode) {
-    let first = TestNode::with(setup(None));
-    let plant = TestNode::with(setup(Some(invite(&first, "plant", &["--authority"]))));
-    until_administered(&plant);
-    (first, plant)
-}
-
-/// Whether a node serves the whole image under this name.
-fn serves(node: &TestNode, name: &str, image: &PushedImage) -> bool {
-    let (repository, reference) = name.split_once([':', '@']).unwrap();
-    let get = |path: String| node.admin().get(&format!("/v2/{repository}/{path}")).body;
-    get(format!("manifests/{reference}")) == image.manifest
-        && [&image.config, &image.layers[0]].iter().all(|blob| get(format!("blobs/{}", digest_of(blob))) == **blob)
-}
-
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    wait::until(what, SOON, || is_so().then_some(()));
-}
-
-fn delete(node: &TestNode, repository: &str, image: &PushedImage) {
-    node.admin().send("DELETE", &format!("/v2/{repository}/manifests/{}", image.digest), &[], &[]).expect(202);
-}
-
-fn deleted(node: &TestNode, project: &str) -> Value {
-    said(node, &["recycle-bin", "list", "--project", project])
-}
-
-fn held_after_gc(node: &TestNode) -> Value {
-    said(node, &["gc", "--now"])["held"]["manifests"].clone()
-}
-
-#[test]
-fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
-    let (mut first, mut plant) = two_sites();
-    let ours = push::image(&first.admin(), "library/app", "ours", "ours");
-    let theirs = push::image(&plant.admin(), "library/app", "theirs", "theirs");
-    until("both images", || serves(&plant, "library/app:ours", &ours) && serves(&first, "library/app:theirs", &theirs));
-    delete(&plant, "library/app", &ours);
-    until("the delete", || held_after_gc(&first) == 1);
-    let listed = &deleted(&first, "library")["images"][0];
-    assert_eq!((&listed["tags"], &listed["deleted"]["site"]), (&json!(["ours"]), &json!("plant")));
-    assert_eq!(listed["stored"], ours.manifest.len() + ours.config.len() + ours.layers[0].len());
-    assert!(first.cli(&["status"]).stdout().contains("1 deleted manifest ("));
-    let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
-    assert!(plant.cli(&["--site", &name, "recycle-bin", "empty", "--yes"]).expect_failure().contains("'s machine"));
-    plant.stop();
-
-    first.stop();
-    let folder = tempfile::tempdir().unwrap();
-    move_by_pipe(&first.data(), &folder.path().join("data")).expect_success();
-    first.setup_mut().data = Some(folder.path().join("data"));
-    first.restart();
-    assert_eq!(held_after_gc(&first), 1);
-    first.admin().get(&format!("/v2/library/app/blobs/{}", digest_of(&ours.layers[0]))).expect(404);
-
-    // Much too early, which voids the plant's push with its delete; then too late, which lets both count.
-    for (since, served) in [("1", [true, false]), ("0s", [false, true])] {
-        said(&first, &["mesh", "revoke", "plant", "--since", since, "--yes"]);
-        assert_eq!(held_after_gc(&first), 1);
-        assert_eq!([serves(&first, "library/app:ours", &ours), serves(&first, "library/app:theirs", &theirs)], served);
-        let is_void = !served[1];
-        let pushed = &said(&first, &["tag", "history", "library/app:theirs"])[0];
-        assert_eq!((&pushed["site"], &pushed["void"]), (&json!("plant"), &json!(is_void)));
-        assert_eq!(first.cli(&["tag", "history", "library/app:theirs"]).stdout().contains("void"), is_void);
-        assert_eq!(deleted(&first, "library")["images"][0]["tags"][0], if is_void { "theirs" } else { "ours" });
-        let again = first.cli(&["mesh", "revoke", "plant", "--dry-run"]).stdout();
-        assert!(again.contains("already revoked; the time of the theft remains"), "{again}");
-        assert_eq!(again.contains("stays gone  tag library/app:ours"), !is_void, "{again}");
-    }
-    said(&first, &["recycle-bin", "restore", "library/app:ours"]);
-    assert!(serves(&first, "library/app:ours", &ours));
-    assert_eq!(held_after_gc(&first), 0);
-    delete(&first, "library/app", &ours);
-    until("the space of what was deleted here", || held_after_gc(&first) == 0);
-}
-
-#[test]
+#[virtual_fleet::test]
 fn an_invited_site_recovers_images_that_are_newer_than_its_snapshot() {
     let mut hub = TestNode::with(setup(None));
     enrol(&hub.admin(), "ann");
@@ -121,7 +43,7 @@ fn an_invited_site_recovers_images_that_are_newer_than_its_snapshot() {
     until("the recovered image", || serves(&hub, &format!("lost-found/recovered@{}", unsent.digest), &unsent));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn deletes_that_crossed_other_changes_can_be_taken_back() {
     let (mut first, mut plant) = two_sites();
     let names = ["library/app:gone", "library/app:again", "twice/app:1", "remade/app:1"];
@@ -187,7 +109,7 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
     until("the copy", || serves(&first, &format!("remade/app@{}", unseen.digest), &unseen));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site() {
     let hub = TestNode::with(setup(None));
     enrol(&hub.admin(), "ann");
@@ -223,7 +145,7 @@ fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site()
     assert!(serves(&hub, "library/app:good", &good) && !serves(&hub, "library/app:dead", &dead));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_undoes_the_deletes_that_a_stolen_authority_ordered_at_another_site() {
     let (first, plant) = two_sites();
     let image = push::image(&first.admin(), "library/app", "1", "app");
@@ -235,44 +157,7 @@ fn a_revocation_undoes_the_deletes_that_a_stolen_authority_ordered_at_another_si
     assert!(serves(&first, "library/app:1", &image));
 }
 
-#[test]
-fn another_authority_can_not_end_the_holds_of_a_site() {
-    let (first, plant) = two_sites();
-    let image = push::image(&first.admin(), "library/app", "1", "app");
-    delete(&first, "library/app", &image);
-    // Its parameters are those of the site's own operator.
-    said(&first, &["job", "schedule", "gc", "30d", "--set", "now=true", "--yes"]);
-    let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
-    let remote = |command: &str| plant.cli(&[vec!["--site", &name], command.split(' ').collect()].concat());
-    for command in [
-        "recycle-bin empty --yes",
-        "job schedule gc 1m --yes",
-        "job schedule gc off --set now=true --yes",
-        "job schedule gc 1m --set untagged_after=1s --yes",
-        "job schedule delete-untagged 1m --set older_than=1s --yes",
-    ] {
-        let refusal = remote(command).expect_failure();
-        assert!(refusal.contains("run it on the site's machine"), "{command}: {refusal}");
-    }
-    for command in [
-        "gc",
-        "gc --now --yes",
-        "job run gc --set now=true --yes --wait",
-        "gc --dry-run",
-        "gc --untagged --yes",
-        "job schedule gc off",
-        "job schedule gc default",
-    ] {
-        remote(command).expect_success();
-    }
-    let purge = "job run audit-purge --set audit_retention_hour=0 --set include_operations=create,delete --yes --wait";
-    remote(purge).expect_success();
-    assert!(first.cli(&["job", "log", "audit-purge-1"]).stdout().contains(" 0 purged"));
-    said(&first, &["recycle-bin", "restore", "library/app:1"]);
-    assert!(serves(&first, "library/app:1", &image));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn nothing_is_copied_while_the_home_of_the_tags_is_away() {
     let (first, mut plant) = two_sites();
     let image = push::image(&first.admin(), "vault/app", "1", "private");

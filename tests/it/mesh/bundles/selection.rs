@@ -4,11 +4,11 @@ use serde_json::json;
 use tests::clients::Client;
 use tests::clients::cosign::{Attachment, Cosign};
 use tests::image::images;
+use tests::mesh::{has_project, tags};
 use tests::node::{ADMIN, PASSWORD};
 use tests::tools;
 
 use super::*;
-use crate::mesh::{has_project, tags};
 
 #[test]
 fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {

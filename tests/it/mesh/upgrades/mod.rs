@@ -9,11 +9,10 @@ use serde_json::{Value, json};
 use signatures::testing::TestKey;
 use tests::disk::SmallDisk;
 use tests::image::digest_of;
+use tests::mesh::{SOON, invite, said, setup, site};
 use tests::node::{Setup, TestNode};
 use tests::web::Web;
 use tests::{process, push, wait};
-
-use super::{SOON, invite, said, setup, site};
 
 const REPOSITORY: &str = "system/portolan";
 const STABLE: &str = "system/portolan:stable";

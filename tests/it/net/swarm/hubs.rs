@@ -1,13 +1,13 @@
 //! Two regional hubs, each with a shop that reaches no other site.
 
 use tests::dockerd::{Dockerd, PROGRAMS};
+use tests::mesh::accounts::until_let_in;
+use tests::mesh::has_project;
 use tests::net::Network;
 use tests::node::{ADMIN, PASSWORD};
 use tests::{push, tools, traces, wait};
 
 use super::kit::*;
-use crate::mesh::has_project;
-use crate::mesh_accounts::until_let_in;
 use crate::net::{Site, agree};
 
 #[derive(Clone, Copy, Debug, Default)]

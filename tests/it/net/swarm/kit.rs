@@ -10,14 +10,14 @@ use protocol::identity::NodeKey;
 use protocol::transfer::uplink_rank;
 use serde_json::{Value, json};
 use tests::image::digest_of;
+use tests::mesh::{site, until_administered};
 use tests::net::{Host, Link, Shape, Way};
 use tests::web::Web;
 use tests::{push, wait};
 
-pub(super) use crate::mesh::SOON;
-pub(super) use crate::mesh::prune::run;
-use crate::mesh::{site, until_administered};
 use crate::net::{Site, agree};
+pub(super) use tests::mesh::SOON;
+pub(super) use tests::mesh::prune::run;
 
 pub(super) const MIB: usize = 1 << 20;
 

@@ -1,11 +1,11 @@
 //! A shop of another platform beside a hub of this one.
 
+use tests::mesh::invite;
 use tests::net::{Network, Shape};
 use tests::upgrade;
 
 use super::deltas::{pull, release, version};
 use super::kit::*;
-use crate::mesh::invite;
 use crate::net::Site;
 
 #[test]

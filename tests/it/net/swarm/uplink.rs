@@ -5,13 +5,13 @@ use std::{fs, thread};
 
 use tempfile::TempDir;
 use tests::dockerd::{Dockerd, PROGRAMS};
+use tests::mesh::invite;
 use tests::net::{Host, Lan, Network, Way};
 use tests::process::{Daemon, Signal};
 use tests::web::Web;
 use tests::{push, tools, traces, wait};
 
 use super::kit::*;
-use crate::mesh::invite;
 use crate::net::{Site, agree};
 
 pub(super) const UPSTREAM: &str = "docker-registry";

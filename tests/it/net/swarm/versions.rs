@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use tests::mesh::{invite, until_administered};
 use tests::net::Network;
 
 use super::deltas::{pull, release, version};
 use super::kit::*;
-use crate::mesh::{invite, until_administered};
 use crate::net::Site;
 
 #[test]

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 
 use protocol::identity::{NodeKey, NodeSecret};
 use serde_json::json;
+use tests::mesh::tags;
 
 use super::*;
-use crate::mesh::tags;
 
 fn secret_of(node: &TestNode) -> NodeSecret {
     let text = std::fs::read_to_string(node.data().join("identity/node.key")).unwrap();
@@ -54,7 +54,7 @@ fn files_in(folder: &Path) -> usize {
     std::fs::read_dir(folder).unwrap().map(|entry| count(entry.unwrap())).sum()
 }
 
-#[test]
+#[virtual_fleet::test]
 fn corrupted_truncated_forged_and_replayed_bundles_are_refused_and_change_nothing() {
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let (mut shop, mut kiosk) = (joined(&hq, "shop", &[]), joined(&hq, "kiosk", &[]));

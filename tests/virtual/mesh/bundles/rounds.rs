@@ -1,9 +1,9 @@
 //! Exchanges over many rounds, in any order, and over long times.
 
 use serde_json::json;
+use tests::mesh::{tags, until_administered};
 
 use super::*;
-use crate::mesh::{tags, until_administered};
 
 const APP: &str = "library/app";
 const BASE: usize = 300_000;
@@ -13,7 +13,7 @@ fn fingerprint(node: &TestNode) -> Value {
     said(node, &["mesh", "status"])["fingerprint"].clone()
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_partitioned_site_follows_by_bundles_for_ten_rounds_with_conflicts() {
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let mut ship = joined(&hq, "ship", &["--authority"]);
@@ -84,7 +84,7 @@ fn a_partitioned_site_follows_by_bundles_for_ten_rounds_with_conflicts() {
     assert!(site(&hq, "boat").is_some());
 }
 
-#[test]
+#[virtual_fleet::test]
 fn bundles_keep_a_grant_alive_and_bring_back_one_that_has_lapsed() {
     let (mut hq, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let mut ship = joined(&hq, "ship", &[]);

@@ -62,7 +62,7 @@ fn keep(sites: &Sites, name: &str, registry: &TestNode) {
     run(&sites.shop, &format!("keep {name} --image {}", registry.registry().reference(&format!("library/{name}:1"))));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn every_way_completes_every_awkward_image() {
     let (sites, mut cases) = (Sites::start(), Vec::new());
     run(&sites.hub, "project edit library --set sparse=true");

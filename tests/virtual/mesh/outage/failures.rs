@@ -11,7 +11,7 @@ pub(super) fn flip_a_byte(node: &TestNode, bytes: &[u8], at: usize) {
     file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_bad_piece_counts_against_one_copy_and_its_source_checks_it() {
     let hub = TestNode::with(setup(None));
     let [shop, other] = ["shop", "other"].map(|name| TestNode::with(setup(Some(invite(&hub, name, &[])))));
@@ -48,7 +48,7 @@ fn a_bad_piece_counts_against_one_copy_and_its_source_checks_it() {
     assert_eq!(pull(&shop, "library/only"), Ok(only.digest));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_that_has_joined_is_not_ready_before_it_has_the_records() {
     let (mut hub, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
     let pushed = image(&hub, "library/app", "latest", &["app"]);
@@ -85,7 +85,7 @@ fn a_site_that_has_joined_is_not_ready_before_it_has_the_records() {
     wait::until("the start without an uplink", SOON, || (web.get("/readyz").status == 200).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_shop_learns_of_a_project_from_a_shop_that_was_invited_for_its_name() {
     let mut hub = TestNode::with(setup(None));
     let [first, mut second] =

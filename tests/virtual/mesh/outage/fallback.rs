@@ -24,7 +24,7 @@ const EXCEPTIONS: [Exception; 6] = [
     ("strict/app", "latest", |it, _| drop(run(&it.hub, "project edit strict --set tag_fallback=false"))),
 ];
 
-#[test]
+#[virtual_fleet::test]
 fn no_tag_goes_back_past_a_delete_a_denial_a_gate_or_a_void_record() {
     let mut sites = Sites::start();
     for project in ["gated", "strict"] {
@@ -67,7 +67,7 @@ fn no_tag_goes_back_past_a_delete_a_denial_a_gate_or_a_void_record() {
     assert_eq!(metric(&sites.shop, "tag_fallbacks_total"), 0);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_stale_tag_is_reported_and_heals_when_the_uplink_returns() {
     let mut sites = Sites::start();
     run(&sites.hub, "project edit cache --set proxy_cache_freshness=ttl=1ms");
@@ -114,7 +114,7 @@ fn a_stale_tag_is_reported_and_heals_when_the_uplink_returns() {
     names.iter().for_each(|name| assert_eq!(pull(&sites.shop, name), Ok(new.digest.clone())));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_version_is_whole_for_the_platforms_that_pull_at_the_site() {
     let mut sites = Sites::start();
     let (web, platforms) = (sites.shop.web(), ["amd64", "arm64", "s390x"]);
@@ -154,7 +154,7 @@ fn a_version_is_whole_for_the_platforms_that_pull_at_the_site() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_uplink_that_drops_packets_delays_a_pull_by_seconds() {
     let mut sites = Sites::start();
     let (names, old) = (["library/app", "cache/library/app"], image(&sites.hub, "library/app", "latest", &["old"]));
@@ -171,27 +171,4 @@ fn an_uplink_that_drops_packets_delays_a_pull_by_seconds() {
             scope.spawn(move || assert_eq!(pull(shop, name), Ok(old.digest.clone()), "{name}"));
         }
     });
-}
-
-#[test]
-fn a_client_that_pushes_the_earlier_version_is_not_told_that_the_tag_has_it() {
-    let mut sites = Sites::start();
-    let old = image(&sites.hub, "library/app", "latest", &["old"]);
-    sites.sync();
-    pull(&sites.shop, "library/app").unwrap();
-    sites.shop.await_kept();
-    image(&sites.hub, "library/app", "latest", &["new"]);
-    sites.cut();
-    let is_old = |actions: &str| {
-        let token = sites.shop.admin().get(&format!("/service/token?scope=repository:library/app:{actions}")).json();
-        let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
-        let head =
-            sites.shop.web().send("HEAD", "/v2/library/app/manifests/latest", &[("Authorization", &bearer)], &[]);
-        let oras = [("Authorization", &*bearer), ("User-Agent", "oras/1.3.0"), ("Accept", "a/a, a/b, a/c")];
-        let subject = sites.shop.web().send("HEAD", "/v2/library/app/manifests/latest", &oras, &[]);
-        let attaches_to_old = subject.status == 200 && subject.header("Docker-Content-Digest") == old.digest;
-        assert_eq!(attaches_to_old, actions == "pull");
-        head.status != 404 && head.expect(200).header("Docker-Content-Digest") == old.digest
-    };
-    assert!(is_old("pull") && !is_old("pull,push"));
 }

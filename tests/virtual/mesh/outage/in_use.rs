@@ -1,24 +1,10 @@
 //! A site fetches and keeps the images that are reported as in use, and says truly which of them need the uplink.
 
-use super::super::prune::prune;
+use tests::mesh::outage::in_use::{OWN, SETS, put, report_of};
+use tests::mesh::prune::prune;
+
 use super::super::retention::{reason, retention};
 use super::*;
-
-const SETS: &str = "/api/v2.0/mesh/node/image-sets";
-
-/// The name of the mesh's own images in the reports.
-const OWN: &str = "images.test";
-
-fn put(web: &Web, set: &str, body: &Value) -> Answer {
-    web.send("PUT", &format!("{SETS}/{set}"), &[("Content-Type", "application/json")], body.to_string().as_bytes())
-}
-
-/// A report of images, each as `NAME` or `NAME DIGEST`.
-fn report_of(images: &[String]) -> Value {
-    let entry = |text: &String| json!({ "image": text.split(' ').next(), "digest": text.split(' ').nth(1) });
-    let images: Vec<_> = images.iter().map(entry).collect();
-    json!({ "images": images, "platforms": ["linux/amd64", "linux/arm64"], "hosts": [OWN] })
-}
 
 /// Waits until no image of a set is being fetched, and so many can be pulled.
 #[track_caller]
@@ -36,7 +22,7 @@ fn until_problem(node: &TestNode, id: &str) {
     wait::until(id, SOON, || node.admin().get("/api/v2.0/mesh/problems").text().contains(id).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_image_counts_exactly_if_every_machine_can_pull_it_without_the_uplink() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -97,7 +83,7 @@ fn an_image_counts_exactly_if_every_machine_can_pull_it_without_the_uplink() {
     assert_eq!(["images_in_use", "images_in_use_pullable"].map(|name| metric(shop, name)), [14, 4]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn no_site_removes_an_image_in_use_and_an_offline_site_is_unknown() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -172,7 +158,7 @@ fn pull_until_evicted(node: &TestNode, image: &PushedImage) {
     wait::until("the eviction", SOON, || (!stores(node, &image.layers[0])).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_full_cache_keeps_an_image_until_a_week_after_its_use() {
     let (upstream, mut node) = (TestNode::plain(), TestNode::plain());
     let [first, second, other] = ["1", "2", "3"].map(|tag| image(&upstream, "library/app", tag, &[tag]));
@@ -202,7 +188,7 @@ fn a_full_cache_keeps_an_image_until_a_week_after_its_use() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_blob_that_arrives_during_an_eviction_is_evicted_later() {
     let (upstream, node) = (TestNode::plain(), TestNode::plain());
     add_tiny_cache(&node, &upstream);
@@ -211,23 +197,7 @@ fn a_blob_that_arrives_during_an_eviction_is_evicted_later() {
     pull_until_evicted(&node, &image(&upstream, "library/app", "1", &["slow"]));
 }
 
-#[test]
-fn a_tag_without_a_digest_means_the_version_last_pulled() {
-    let node = TestNode::plain();
-    let in_use = || {
-        node.admin().get(&format!("{SETS}/host")).expect(200);
-        let usage = node.admin().get("/api/v2.0/mesh/image-usage").json();
-        Vec::from_iter(usage["sites"].as_object().unwrap().keys().cloned())
-    };
-    let old = image(&node, "library/app", "1", &["old"]);
-    put(&node.admin(), "host", &report_of(&[format!("{OWN}/library/app:1")])).expect(200);
-    let new = image(&node, "library/app", "1", &["new"]);
-    assert_eq!(in_use(), [old.digest]);
-    pull_as(&node.web(), "library/app", "1", "amd64").unwrap();
-    wait::until("the pulled version", SOON, || (in_use() == [new.digest.as_str()]).then_some(()));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_robot_learns_and_keeps_only_what_it_may_pull_and_bad_reports_change_nothing() {
     let node = TestNode::plain();
     let [own, _] = ["shop", "vault"].map(|project| {

@@ -12,7 +12,7 @@ fn lookups(node: &TestNode) -> u64 {
     metric(node, "manifest_lookups_total")
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_pull_right_after_a_push_elsewhere_succeeds() {
     let sites = Sites::with(&[]);
     let Sites { hub, shop } = &sites;
@@ -23,7 +23,7 @@ fn a_pull_right_after_a_push_elsewhere_succeeds() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn lookups_are_limited_and_only_for_permitted_misses_at_a_connected_site() {
     let mut sites = Sites::with(&["--label", "metered=true"]);
     push::project(&sites.hub.admin(), "private", false);

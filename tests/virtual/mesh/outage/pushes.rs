@@ -148,7 +148,7 @@ fn cut(sites: &mut Sites, rows: &[Row]) {
     sites.cut();
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_push_leaves_the_image_whole_or_is_refused_with_its_reason() {
     let mut sites = Sites::start();
     push::project(&sites.hub.admin(), "private", false);

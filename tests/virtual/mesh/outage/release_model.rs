@@ -1,10 +1,9 @@
 //! A model of one tag against a hub and a shop, in a seeded order of actions. `PORTOLAN_MODEL_SEEDS` runs more seeds.
 
 use protocol::rng::SeededRandom;
+use tests::mesh::{cli, retention};
 
 use super::*;
-use crate::mesh::offline_sites::cli;
-use crate::mesh::retention;
 
 const APP: &str = "library/app";
 const ACTIONS: &str =
@@ -109,7 +108,7 @@ impl Model {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_tag_follows_its_model() {
     for seed in 0..std::env::var("PORTOLAN_MODEL_SEEDS").map_or(1, |text| text.parse().unwrap()) {
         let (mut sites, mut draw) = (Sites::configured(&[], "history = \"2s\"\n"), SeededRandom::new([seed; 32]));

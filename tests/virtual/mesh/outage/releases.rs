@@ -1,33 +1,21 @@
 //! Moving a tag and taking it back, at all sites and at some. What commands say is what pulls get.
 
+use tests::mesh::outage::releases::{tag, versions};
+use tests::mesh::prune::prune;
+use tests::mesh::{APP, cli, retention};
+
 use super::*;
-use crate::mesh::offline_sites::{cli, start_shops};
-use crate::mesh::prune::prune;
-use crate::mesh::retention;
-
-const APP: &str = "library/app";
-
-/// Runs `tag VERB` for `latest`.
-fn tag(node: &TestNode, command: &str) -> Value {
-    run(node, &format!("tag {command} {APP}:latest"))
-}
 
 fn refused(node: &TestNode, command: &str, words: &str) {
     let said = cli(node, command).expect_failure();
     assert!(said.contains(words), "{command}: {said}");
 }
 
-/// Pushes `v0` to `v3`. The first is `latest`.
-fn versions(node: &TestNode) -> [PushedImage; 4] {
-    image(node, APP, "latest", &["v0"]);
-    ["v0", "v1", "v2", "v3"].map(|it| image(node, APP, it, &[it]))
-}
-
 fn of_shop(answer: &Value) -> Value {
     answer["sites"].as_array().unwrap().iter().find(|it| it["site"] == "shop").unwrap().clone()
 }
 
-#[test]
+#[virtual_fleet::test]
 fn every_answer_follows_moves_and_overlapping_overrides() {
     let sites = Sites::start();
     let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));
@@ -80,7 +68,7 @@ fn every_answer_follows_moves_and_overlapping_overrides() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_sites_of_a_tag_agree_with_its_version_and_overrides_during_a_change() {
     let Sites { hub, .. } = &Sites::start();
     versions(hub);
@@ -107,7 +95,7 @@ fn the_sites_of_a_tag_agree_with_its_version_and_overrides_during_a_change() {
     });
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_changes_over_once_it_has_the_version_and_keeps_the_one_before() {
     let mut sites = Sites::start();
     let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));
@@ -145,22 +133,7 @@ fn a_site_changes_over_once_it_has_the_version_and_keeps_the_one_before() {
     assert_eq!(pull(&sites.shop, APP).unwrap(), all[1].digest);
 }
 
-#[test]
-fn a_script_must_say_which_rollback_it_means_during_a_canary() {
-    let Sites { hub, .. } = &Sites::start();
-    let all = versions(hub);
-    tag(hub, "move --to v1");
-    tag(hub, "move --to v2 --at shop --wait");
-    for flags in ["", " --yes", " --wait"] {
-        let refusal = cli(hub, &format!("tag rollback {APP}:latest{flags}")).expect_failure();
-        assert!(refusal.contains("--at 'shop'") && refusal.contains(&format!("--to {}", all[0].digest)), "{refusal}");
-    }
-    assert_eq!(pull(hub, APP).unwrap(), all[1].digest);
-    assert_eq!(tag(hub, "rollback --to v0")["to"], all[0].digest);
-    tag(hub, "rollback --at shop");
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_site_that_missed_the_end_of_an_override_does_not_count() {
     let Sites { mut hub, mut shop } = Sites::start();
     versions(&hub);
@@ -174,7 +147,7 @@ fn a_site_that_missed_the_end_of_an_override_does_not_count() {
     assert_eq!(["v0", "latest"].map(|it| run(&hub, &format!("rollout {APP}:{it}"))["stored"].take()), [1, 0]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_robot_needs_a_permission_for_canaries_and_never_undoes_a_hold() {
     let Sites { hub, shop } = &Sites::start();
     let all = versions(hub);
@@ -217,7 +190,7 @@ fn a_robot_needs_a_permission_for_canaries_and_never_undoes_a_hold() {
     post("move", json!({ "to": "v1", "at": "tier!=store" })).expect(200);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_with_a_withdrawn_version_counts_once_it_has_the_replacement() {
     let sites = Sites::start();
     let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));
@@ -237,7 +210,7 @@ fn a_site_with_a_withdrawn_version_counts_once_it_has_the_replacement() {
     until_stored(shop, &all[1]);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_metered_site_reports_without_being_asked() {
     let sites = Sites::with(&["--label", "metered=true"]);
     let hub = &sites.hub;
@@ -257,7 +230,7 @@ fn a_metered_site_reports_without_being_asked() {
     until_listed("complete");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn blocks_gates_and_immutability_hold() {
     let node = &TestNode::with(setup(None));
     let all = versions(node);
@@ -287,35 +260,4 @@ fn blocks_gates_and_immutability_hold() {
             refused(node, &format!("tag move {APP}:latest --to {to}{at}"), words);
         }
     }
-}
-
-#[test]
-#[ignore = "100 real nodes: tests/long rollback"]
-fn a_rollback_is_served_at_many_sites_within_five_seconds() {
-    let count = std::env::var("PORTOLAN_SITES").map_or(100, |text| text.parse().unwrap());
-    let (hub, folder) = (TestNode::with(setup(None)), tempfile::tempdir().unwrap());
-    for project in ["shop", "tools"] {
-        push::project(&hub.admin(), project, true);
-    }
-    let [good, ..] =
-        [("latest", "v1"), ("v1", "v1"), ("v2", "v2")].map(|(tag, seed)| image(&hub, "shop/till", tag, &[seed]));
-    // Metered shops are leaves with one link each. A hundred sites with a full overlay would overload a small machine.
-    let shops = start_shops(&hub, (count, &["--label", "metered=true"]), folder.path(), || setup(None));
-    run(&hub, "replication policy create releases --project shop --to tier=store");
-    run(&hub, "replication policy status releases --project shop --wait");
-    let times = ["", " --at tier=store"].map(|at| {
-        run(&hub, &format!("tag move shop/till:latest --to v2{at} --wait"));
-        assert!(shops.values().all(|shop| pull(shop, "shop/till").unwrap() != good.digest));
-        let took = wait::timed(|| {
-            run(&hub, &format!("tag rollback shop/till:latest{at}"));
-            for (name, shop) in &shops {
-                let served = || shop.web().get("/v2/shop/till/manifests/latest").body == good.manifest;
-                wait::until(name, SOON, || served().then_some(()));
-            }
-        });
-        println!("measured: `tag rollback{at}` is served at {count} sites after {took:.2?}");
-        assert!(shops.values().all(|shop| pull(shop, "shop/till").unwrap() == good.digest));
-        took
-    });
-    assert!(times.iter().all(|took| *took < Duration::from_secs(5)));
 }

@@ -1,39 +1,17 @@
 //! Gates, policies, retention and a small disk together: what commands say is what a pull gets.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use tests::disk::SmallDisk;
+use tests::mesh::APP;
+use tests::mesh::outage::together::{ATTESTATION, SIGNATURE, attach};
+use tests::mesh::prune::{prune, pull as pull_image};
 
-use super::super::prune::{prune, pull as pull_image, push_layers};
 use super::super::retention::{reason, retention};
 use super::*;
-
-const APP: &str = "library/app";
-pub(super) const ATTESTATION: &str = "https://cosign.sigstore.dev/attestation/vuln/v1";
-pub(super) const SIGNATURE: &str = "https://sigstore.dev/cosign/sign/v1";
-
-/// Attaches a bundle, annotated as cosign 3.0 does it. Without a signer, Harbor's switch takes any that holds a signature.
-pub(super) fn attach(node: &TestNode, subject: &[u8], predicate: &str) {
-    const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
-    push::blob(&node.admin(), APP, b"{}");
-    let payload =
-        BASE64_STANDARD.encode(json!({ "predicateType": predicate, "subject": digest_of(subject) }).to_string());
-    let bundle = json!({ "dsseEnvelope": { "payloadType": "", "payload": payload, "signatures": [] } }).to_string();
-    push::blob(&node.admin(), APP, bundle.as_bytes());
-    let manifest = json!({
-        "schemaVersion": 2, "mediaType": push::MANIFEST, "artifactType": BUNDLE,
-        "config": push::descriptor("application/vnd.oci.empty.v1+json", b"{}"),
-        "layers": [push::descriptor(BUNDLE, bundle.as_bytes())], "subject": push::descriptor(push::MANIFEST, subject),
-        "annotations": { "dev.sigstore.bundle.predicateType": SIGNATURE },
-    });
-    let bytes = manifest.to_string().into_bytes();
-    push::manifest(&node.admin(), APP, &digest_of(&bytes), &bytes).expect(201);
-}
 
 fn is_refused(node: &TestNode) -> bool {
     pull(node, APP).is_err_and(|why| why.contains("403"))
 }
 
-#[test]
+#[virtual_fleet::test]
 fn refused_builds_do_not_displace_the_signed_release() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -77,7 +55,7 @@ fn refused_builds_do_not_displace_the_signed_release() {
     assert!(is_refused(&sites.shop));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_offline_site_keeps_its_images_and_does_not_count_for_a_moved_tag() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &mut sites;
@@ -103,7 +81,7 @@ fn an_offline_site_keeps_its_images_and_does_not_count_for_a_moved_tag() {
     assert_eq!(reason(&retention(hub, "run --dry-run"), "running"), "in use at a site, by its last answer");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_fetches_the_layers_of_an_index_that_it_acknowledged() {
     let sites = Sites::start();
     let child = image(&sites.hub, APP, "", &["platform"]);
@@ -112,7 +90,7 @@ fn a_site_fetches_the_layers_of_an_index_that_it_acknowledged() {
     until_stored(&sites.shop, &child);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_tag_falls_back_until_the_records_of_its_platforms_arrive() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &mut sites;
@@ -142,7 +120,7 @@ fn a_tag_falls_back_until_the_records_of_its_platforms_arrive() {
     assert_eq!((status(&child.digest), pull(shop, APP)), (503, Ok(before)));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_pending_tag_outlives_its_site() {
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -164,44 +142,7 @@ fn a_pending_tag_outlives_its_site() {
     assert_eq!(wait::until("the tag", SOON, || pull(hub, APP).ok()), pushed.digest);
 }
 
-/// Writes another program's file, which leaves so many bytes free.
-fn fill(disk: &SmallDisk, left: usize) {
-    let free = rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize).unwrap();
-    std::fs::write(disk.path().join("other"), vec![1; usize::try_from(free).unwrap() - left]).unwrap();
-}
-
-#[test]
-fn disk_pressure_drops_only_copies_that_another_site_has_read() {
-    const SIZE: usize = 6 << 20;
-    let (disk, hub) = (SmallDisk::mount("64m"), TestNode::with(setup(None)));
-    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &["--authority"]))) };
-    small.config += "[storage]\nballast = \"1MiB\"\nkeep_free = \"8MiB\"\n[gc]\nexists_lease = \"1ms\"\n";
-    let shop = TestNode::with(small);
-    let push = |node, name: &str| push_layers(node, &format!("{APP}:{name}"), &[name], SIZE);
-    until_administered(&shop);
-    let own = push(&shop, "own");
-    pull_image(&hub, APP, &own);
-    let [rotten, spare, previous] = ["rotten", "spare", "previous"].map(|name| push(&hub, name));
-    in_step(&hub, &shop);
-    run(&shop, "prefetch library/app:rotten library/app:spare library/app:previous");
-    wait::until("the bytes by reason", SOON, || {
-        let status = shop.cli(&["status"]).stdout();
-        (status.contains("pushed here: 6") && status.contains("keeps them: 18")).then_some(())
-    });
-    std::fs::write(blob_file(&hub, &rotten.layers[0]), vec![0; SIZE]).unwrap();
-    // Leaves less than a layer above the free space and its margin.
-    fill(&disk, 14 << 20);
-    // Otherwise the download may be admitted by a reading of the free space from before that.
-    run(&shop, "status");
-    run(&hub, "replication policy create shops --project library --tag release --to shop");
-    until_stored(&shop, &push(&hub, "release"));
-    assert_eq!([own, spare, previous].map(|image| stores(&shop, &image.layers[0])), [true, false, true]);
-    // The hub may have repaired its copy from the shop's.
-    let layer = &rotten.layers[0];
-    assert!(stores(&shop, layer) || std::fs::read(blob_file(&hub, layer)).is_ok_and(|it| it == *layer));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_departure_relies_only_on_read_copies_and_keeps_up_push_copies() {
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -220,9 +161,9 @@ fn a_departure_relies_only_on_read_copies_and_keeps_up_push_copies() {
     assert!(stores(&third, &safe.layers[0]) && !stores(&third, &rotten.layers[0]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn push_copies_obey_windows_unless_a_system_administrator_set_them() {
-    use crate::mesh_accounts::{PILOT, enrol};
+    use tests::mesh::accounts::{PILOT, enrol};
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;
     enrol(&hub.admin(), "ann");
@@ -241,20 +182,7 @@ fn push_copies_obey_windows_unless_a_system_administrator_set_them() {
     put().expect(201);
 }
 
-#[test]
-fn a_snapshot_gets_its_room_from_spare_copies() {
-    let (disk, hub) = (SmallDisk::mount("192m"), TestNode::with(setup(None)));
-    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
-    small.config += "[gc]\nexists_lease = \"1ms\"\n";
-    let (shop, spare) = (TestNode::with(small), push_layers(&hub, "library/app:spare", &["spare"], 16 << 20));
-    in_step(&hub, &shop);
-    run(&shop, "prefetch library/app:spare");
-    fill(&disk, 127 << 20);
-    run(&shop, "job run snapshot --wait");
-    assert!(!stores(&shop, &spare.layers[0]));
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_blocked_version_does_not_fall_back_however_little_of_it_is_here() {
     let (mut sites, names) = (Sites::start(), ["library/manifest", "library/nothing"]);
     for name in names {
@@ -271,7 +199,7 @@ fn a_blocked_version_does_not_fall_back_however_little_of_it_is_here() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn sites_without_the_signature_or_the_project_are_not_reached() {
     let mut sites = Sites::start();
     let Sites { hub, shop } = &mut sites;
@@ -289,7 +217,7 @@ fn sites_without_the_signature_or_the_project_are_not_reached() {
     assert_eq!([&rollout["stored"], &rollout["total"]], [0, 2], "{rollout}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn pruning_keeps_the_version_before_a_blocked_one() {
     let sites = Sites::start();
     let Sites { hub, shop } = &sites;
@@ -308,7 +236,7 @@ fn pruning_keeps_the_version_before_a_blocked_one() {
     assert!(stores(shop, &versions[1].layers[0]));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_revocation_names_the_images_that_went_with_the_site() {
     let sites = Sites::start();
     let [_, copied] = ["only-there", "copied"].map(|tag| image(&sites.shop, APP, tag, &[tag]));
@@ -317,44 +245,4 @@ fn a_revocation_names_the_images_that_went_with_the_site() {
     sites.hub.await_kept();
     let report = sites.hub.cli(&["mesh", "revoke", "shop", "--yes"]).expect_success().everything();
     assert!(report.contains("no site that answers has all of library/app:only-there: push again"), "{report}");
-}
-
-/// With default periods. Replication stops short of a full disk, so only the waiting release can end the holds.
-#[test]
-fn new_release_gets_its_room_from_the_recycle_bin() {
-    let (disk, hub) = (SmallDisk::mount("96m"), TestNode::with(setup(None)));
-    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
-    small.config += "[storage]\nballast = \"1MiB\"\nkeep_free = \"8MiB\"\n";
-    let shop = TestNode::with(small);
-    run(&hub, "replication policy create shops --project library --to shop");
-    let push = |tag: &str| push_layers(&hub, &format!("{APP}:{tag}"), &[tag], 10 << 20);
-    let deleted = ["v1", "v2"].map(|tag| {
-        let image = push(tag);
-        until_stored(&shop, &image);
-        run(&hub, &format!("artifact delete {APP}:{tag}"));
-        in_step(&hub, &shop);
-        image
-    });
-    fill(&disk, 18 << 20);
-    // The status replaces the node's cached reading of its free space.
-    drop(shop.cli(&["status"]));
-    let release = push("v3");
-    wait::until("the release", 2 * SOON, || stores(&shop, &release.layers[0]).then_some(()));
-    assert_eq!(deleted.map(|image| stores(&shop, &image.layers[0])), [false, true], "only as much as it needs");
-}
-
-#[test]
-fn delete_reaches_a_shop_whose_disk_another_program_has_filled() {
-    let (disk, hub) = (SmallDisk::mount("192m"), TestNode::with(setup(None)));
-    let mut small = Setup { data: Some(disk.path().to_owned()), ..setup(Some(invite(&hub, "shop", &[]))) };
-    small.config += "[storage]\nballast = \"32MiB\"\n";
-    let shop = TestNode::with(small);
-    image(&hub, APP, "1", &["old"]);
-    in_step(&hub, &shop);
-    run(&shop, "prefetch library/app:1");
-    shop.await_kept();
-    fill(&disk, 1 << 20);
-    run(&hub, &format!("artifact delete {APP}:1"));
-    wait::until("the delete", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 404).then_some(()));
-    assert!(!disk.path().join("ballast").exists());
 }

@@ -76,7 +76,7 @@ fn start() -> Sites {
     Sites::with(&[])
 }
 
-#[test]
+#[virtual_fleet::test]
 fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
     let mut sites = start();
     run(&sites.hub, "project edit cache --set proxy_cache_platforms=linux/amd64");
@@ -112,7 +112,7 @@ fn each_way_brings_all_that_clients_request_and_no_layer_of_another_platform() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_missing_attestation_neither_starts_nor_prevents_a_fallback() {
     let mut sites = start();
     run(&sites.hub, "project edit library --set complete_pulls=false");
@@ -140,7 +140,7 @@ fn a_missing_attestation_neither_starts_nor_prevents_a_fallback() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn another_platform_that_is_blocked_or_absent_does_not_count_against_an_image() {
     let sites = start();
     let Sites { hub, .. } = &sites;

@@ -1,13 +1,14 @@
 //! Two sites change the same thing while they can't reach each other.
 
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
+use tests::mesh::outcomes::{agree, apart, pulls, put};
+use tests::mesh::{SOON, has_project, said};
 use tests::node::TestNode;
 use tests::{push, wait};
 
-use super::kit::{agree, apart, conflicts, pulls, put, two_sites, typed};
-use crate::mesh::{SOON, has_project, said};
-use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+use super::kit::{conflicts, two_sites, typed};
 
-#[test]
+#[virtual_fleet::test]
 fn the_later_of_two_pushes_is_live_until_the_conflict_is_settled() {
     let (mut first, mut shop) = two_sites();
     let names @ [by_command, by_push] = ["library/app:1", "library/app:2"];
@@ -28,7 +29,7 @@ fn the_later_of_two_pushes_is_live_until_the_conflict_is_settled() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_tags_of_a_new_home_win_over_later_pushes_that_did_not_know_of_it() {
     let (mut first, mut shop) = two_sites();
     let new_home = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
@@ -65,7 +66,7 @@ fn the_tags_of_a_new_home_win_over_later_pushes_that_did_not_know_of_it() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_delete_removes_only_what_its_site_had_seen() {
     let (mut first, mut shop) = two_sites();
     let [_, child, again, _] = ["tag", "child", "again", "gone"].map(|name| {
@@ -103,7 +104,7 @@ fn a_delete_removes_only_what_its_site_had_seen() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_removed_member_stays_removed_and_its_push_stays() {
     const DEVELOPER: u64 = 2;
     let (mut first, mut shop) = two_sites();
@@ -127,7 +128,7 @@ fn a_removed_member_stays_removed_and_its_push_stays() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_deleted_project_returns_with_the_push_that_its_delete_had_not_seen() {
     let (mut first, mut shop) = two_sites();
     let seen = put(&first, "team/app:seen", "seen");

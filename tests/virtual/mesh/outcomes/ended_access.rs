@@ -1,65 +1,21 @@
 //! Two authorities change who has access while they can't reach each other.
 
 use serde_json::{Value, json};
+use tests::mesh::accounts::{PILOT, enrol, until_let_in};
+use tests::mesh::outcomes::ended_access::{each_takes_a_project, office_and_shop, until_carries};
+use tests::mesh::outcomes::{agree, apart};
+use tests::mesh::prune::run;
+use tests::mesh::{SOON, setup, site};
 use tests::node::{Setup, TestNode};
 use tests::{push, wait};
 
-use super::kit::{agree, apart, authority, pulls, put, typed};
-use crate::mesh::prune::run;
-use crate::mesh::site_projects::until_handed_over;
-use crate::mesh::{SOON, has_project, invite, setup, site, until_administered};
-use crate::mesh_accounts::{PILOT, enrol, until_let_in};
-use crate::released::previous;
-
-fn join(first: &TestNode, name: &str, terms: &[&str], base: Setup) -> TestNode {
-    let mut node = TestNode::with(Setup { program: base.program, ..setup(Some(invite(first, name, terms))) });
-    node.setup_mut().environment.clear();
-    until_administered(&node);
-    node
-}
-
-/// A first site, and a shop that carries `library` and two private projects.
-fn office_and_shop(shop: Setup) -> (TestNode, TestNode) {
-    let hq = TestNode::with(setup(None));
-    for command in ["project create payroll", "project create prices", "user login-at admin tier=store"] {
-        run(&hq, command);
-    }
-    let terms = ["--label", "tier=store", "--project", "library", "--project", "payroll", "--project", "prices"];
-    let shop = join(&hq, "shop", &terms, shop);
-    (hq, shop)
-}
-
-fn until_carries(node: &TestNode, name: &str, projects: &[&str]) {
-    let carries = || site(node, name).filter(|site| site["projects"] == json!(projects));
-    wait::within(SOON, carries).unwrap_or_else(|| panic!("not {projects:?}: {:?}\n{}", site(node, name), node.log()));
-}
+use super::kit::{authority, typed};
 
 fn conflict(node: &TestNode, kind: &str) -> Option<Value> {
     run(node, "conflicts list").as_array()?.iter().find(|conflict| conflict["kind"] == kind).cloned()
 }
 
-/// Takes one project from the shop at each authority, and checks that it ends up with neither.
-fn each_takes_a_project(hq: &mut TestNode, dc: &mut TestNode, shop: &mut TestNode) {
-    shop.stop();
-    let take =
-        |project: &'static str| move |node: &TestNode| run(node, &format!("mesh edit shop --remove-project {project}"));
-    apart(hq, take("payroll"), dc, take("prices"));
-    shop.restart();
-    for node in [&*hq, &*dc] {
-        until_carries(node, "shop", &["library"]);
-    }
-    until_handed_over(hq, "shop", shop);
-    for project in ["payroll", "prices"] {
-        put(hq, &format!("{project}/data:later"), project);
-    }
-    pulls(shop, "library/app:later", &put(hq, "library/app:later", "later"));
-    for project in ["payroll", "prices"] {
-        wait::until("the end of the project at the shop", SOON, || (!has_project(shop, project)).then_some(()));
-        assert_ne!(shop.admin().get(&format!("/v2/{project}/data/manifests/later")).status, 200);
-    }
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_site_loses_what_either_authority_took_until_somebody_chooses() {
     let (mut hq, mut shop) = office_and_shop(Setup::default());
     let mut dc = authority(&hq, "dc", 0);
@@ -81,16 +37,7 @@ fn a_site_loses_what_either_authority_took_until_somebody_chooses() {
     }
 }
 
-#[test]
-#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
-fn sites_of_the_previous_version_follow_a_merge() {
-    let old = || Setup { program: Some(previous()), ..Setup::default() };
-    let (mut hq, mut shop) = office_and_shop(old());
-    let mut dc = join(&hq, "dc", &["--authority"], old());
-    each_takes_a_project(&mut hq, &mut dc, &mut shop);
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_removal_outlasts_a_later_addition_label_and_name() {
     let (mut hq, mut shop) = office_and_shop(Setup::default());
     let mut dc = authority(&hq, "dc", 0);
@@ -108,7 +55,7 @@ fn a_removal_outlasts_a_later_addition_label_and_name() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn keeping_the_first_version_of_a_conflict_gives_no_access_back() {
     let mut hq = TestNode::with(setup(None));
     let mut dc = authority(&hq, "dc", 0);
@@ -124,7 +71,7 @@ fn keeping_the_first_version_of_a_conflict_gives_no_access_back() {
     assert_eq!((&metadata["public"], &metadata["auto_scan"]), (&json!("false"), &json!("true")), "{metadata}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_password_and_a_place_in_a_group_stay_ended_after_later_edits() {
     const NEW: &str = "Another-Pilot-42";
     let mut hq = TestNode::with(setup(None));

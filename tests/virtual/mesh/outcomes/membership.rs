@@ -1,14 +1,16 @@
 //! Sites that are removed, revoked, copied or away for long.
 
+use tests::mesh::outcomes::{agree, pulls, put};
+use tests::mesh::{SOON, has_project, said, setup, site};
 use tests::node::{Setup, TestNode};
-use tests::{process, wait};
+use tests::wait;
 
-use super::kit::{agree, authority, conflicts, pulls, put, two_sites, typed};
-use crate::mesh::{SOON, has_project, said, setup, site};
+use super::kit::{authority, conflicts, two_sites, typed};
+use crate::copy;
 
 const DAY: i64 = 24 * 60 * 60;
 
-#[test]
+#[virtual_fleet::test]
 fn a_third_site_hands_on_what_a_removed_site_pushed() {
     let (mut first, mut shop) = two_sites();
     let mut relay = authority(&first, "relay", 0);
@@ -33,7 +35,7 @@ fn a_third_site_hands_on_what_a_removed_site_pushed() {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_project_goes_and_returns_with_the_site_that_created_it() {
     let (first, mut shop) = two_sites();
     said(&shop, &["project", "create", "team"]);
@@ -49,7 +51,7 @@ fn a_project_goes_and_returns_with_the_site_that_created_it() {
     pulls(&first, "team/app:1", &image);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_site_is_warned_before_its_grant_lapses_and_catches_up_after_400_days() {
     let start_on = |node: &mut TestNode, day: i64| {
         node.setup_mut().skew = day * DAY;
@@ -80,13 +82,13 @@ fn a_site_is_warned_before_its_grant_lapses_and_catches_up_after_400_days() {
     assert_eq!(site(&first, "shop").unwrap()["standing"], "in");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn pushes_at_two_machines_with_one_key_conflict() {
     let (mut first, mut shop) = two_sites();
     shop.stop();
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    process::output("cp", &["-a", shop.data().to_str().unwrap(), data.to_str().unwrap()]);
+    copy(&shop.data(), &data);
     shop.restart();
     let earlier = put(&shop, "library/app:1", "of the original");
     pulls(&first, "library/app:1", &earlier);

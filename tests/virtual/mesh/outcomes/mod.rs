@@ -27,11 +27,26 @@ fn running_tests() -> Vec<String> {
     running.filter_map(|line| Some(line.strip_suffix(": test")?.to_owned())).collect()
 }
 
+/// The file of a test. Its name begins with its program: `mesh` is this one, and `it` has the real processes.
+fn source(test: &str) -> Option<String> {
+    let (module, _) = test.rsplit_once("::")?;
+    let folder = if module.starts_with("it::") { ".." } else { "." };
+    let file = format!("{folder}/{}.rs", module.replace("::", "/"));
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).ok()
+}
+
+/// Whether a test exists and is not ignored.
+fn runs(test: &str, running_tests: &[String]) -> bool {
+    if let Some(own) = test.strip_prefix("mesh::") {
+        return running_tests.iter().any(|name| name == own);
+    }
+    let (_, function) = test.rsplit_once("::").unwrap();
+    source(test).is_some_and(|source| source.contains(&format!("#[test]\nfn {function}(")))
+}
+
 /// Whether a line of the test has the subcommands and flags of a command, in their order.
 fn types(test: &str, command: &str) -> bool {
-    let (module, function) = test.rsplit_once("::").unwrap();
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("it/{}.rs", module.replace("::", "/")));
-    let source = fs::read_to_string(file).unwrap();
+    let (source, (_, function)) = (source(test).unwrap(), test.rsplit_once("::").unwrap());
     let (_, body) = source.split_once(&format!("fn {function}(")).unwrap();
     body.lines().take_while(|line| *line != "}").any(|line| {
         let mut words = line.split([' ', '"']);
@@ -48,7 +63,7 @@ fn faults(page: &str, table: &str) -> Vec<String> {
     for (what, outcome) in rows.filter(|(what, _)| !["what happened", "---"].contains(what)) {
         match table.iter().position(|(row, _)| *row == what).map(|at| table.remove(at).1) {
             None => faults.push(format!("no test for: {what}")),
-            Some(test) if !tests.iter().any(|name| name == test) => faults.push(format!("no such test: {test}")),
+            Some(test) if !runs(test, &tests) => faults.push(format!("no such test: {test}")),
             Some(test) => {
                 let untyped = commands(outcome).filter(|command| !types(test, command));
                 faults.extend(untyped.map(|command| format!("not run: `{command}` in {test}")));

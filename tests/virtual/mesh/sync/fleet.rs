@@ -1,9 +1,9 @@
 //! Work on a whole fleet: rollouts, the list of sites, selectors, names, and policies of proxy caches.
 
 use serde_json::json;
+use tests::mesh::cli;
 
 use super::*;
-use crate::apply::cli;
 
 #[track_caller]
 fn prints(node: &TestNode, command: &str, code: i32, piece: &str) {
@@ -43,7 +43,7 @@ fn stop(hub: &TestNode, shop: &mut TestNode) {
     until_shown(hub, "mesh sites shop-10", "/0/state", "offline");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     let [mut hub, _near, mut far] = fleet();
     push::project(&hub.admin(), "shop", false);
@@ -104,7 +104,7 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     assert!(stores(&far, &second));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_image_that_arrives_after_a_report_is_not_covered_by_it() {
     let [mut hub, mut near, mut far] = fleet();
     run(&hub, "replication policy create all --to shop-10");
@@ -129,29 +129,7 @@ fn an_image_that_arrives_after_a_report_is_not_covered_by_it() {
     assert_eq!(until_shown(&hub, rollout, "/offline", 1)["total"], 1);
 }
 
-#[test]
-fn a_rollout_is_for_accounts_that_may_read_the_image() {
-    let node = TestNode::plain();
-    push::project(&node.admin(), "secret", false);
-    for repository in [APP, "secret/app"] {
-        push::image(&node.admin(), repository, "v1", repository);
-    }
-    run(&node, "replication policy create everything");
-    let robot = run(&node, "robot create ci --project library");
-    let robot = node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
-    let route = |project: &str| format!("/api/v2.0/mesh/projects/{project}/rollout?image={project}/app:v1");
-    let seen = robot.get(&route("library")).expect(200).json();
-    assert_eq!(json!([seen["stored"], seen["policies"]]), json!([1, []]));
-    node.web().get(&route("library")).expect(401);
-    let (hidden, absent) = (robot.get(&route("secret")), robot.get(&route("absent")));
-    assert!(hidden.status >= 400 && hidden.status == absent.status);
-    assert_eq!(hidden.json()["errors"][0]["message"], absent.json()["errors"][0]["message"]);
-    for closed in [&(route("library") + "&site=a*"), "/api/v2.0/mesh/rollouts", "/api/v2.0/mesh/site-list"] {
-        robot.get(closed).expect(403);
-    }
-}
-
-#[test]
+#[virtual_fleet::test]
 fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     let (mut upstream, [hub, near, mut far]) = (TestNode::plain(), fleet());
     let (first, other) = (image(&upstream.admin(), APP, "1.27", MIB), image(&upstream.admin(), APP, "other", MIB));
@@ -196,7 +174,7 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     wait::until("the end of the pin", SOON, || (!stores(&near, &second)).then_some(()));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn selectors_give_a_result_for_each_site_and_any_site_can_be_renamed() {
     let [hub, near, mut far] = fleet();
     let pushed = image(&hub.admin(), APP, "v1", MIB);

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::*;
 
-#[test]
+#[virtual_fleet::test]
 fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
     const BUDGET: u64 = 8 << 20;
     let hub = TestNode::with(setup(None));
@@ -52,7 +52,7 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
     assert!(stores(&shop, &large) && resumed(&shop) >= Some(6 << 20));
 }
 
-#[test]
+#[virtual_fleet::test]
 #[expect(clippy::disallowed_methods, reason = "a real node goes by the real time")]
 fn windows_and_schedules_hold_bytes_back_but_not_a_pull() {
     let hub = TestNode::with(setup(None));

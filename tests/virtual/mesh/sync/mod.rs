@@ -1,35 +1,22 @@
-//! Replication by policy on real nodes, with faults, windows and budgets.
+//! Replication by policy on whole nodes, with faults, windows and budgets.
 
 mod fleet;
 mod limits;
 mod regions;
 mod whole;
 
-use std::path::PathBuf;
-
 use tests::image::digest_of;
+use tests::mesh::APP;
+use tests::mesh::sync::{blob_file, metric, run};
 use tests::push::PushedImage;
 use tests::web::Web;
 
 use super::*;
 
-const APP: &str = "library/app";
 const MIB: usize = 1 << 20;
 
 fn join(hub: &TestNode, name: &str, more: &[&str]) -> TestNode {
     TestNode::with(setup(Some(invite(hub, name, more))))
-}
-
-/// Runs a command whose words have no spaces.
-#[track_caller]
-pub(crate) fn run(node: &TestNode, command: &str) -> Value {
-    said(node, &command.split(' ').collect::<Vec<_>>())
-}
-
-pub(crate) fn blob_file(node: &TestNode, bytes: &[u8]) -> PathBuf {
-    let digest = digest_of(bytes);
-    let hex = digest.trim_start_matches("sha256:");
-    node.data().join("blobs/sha256").join(&hex[..2]).join(hex)
 }
 
 fn stores(node: &TestNode, image: &PushedImage) -> bool {
@@ -81,9 +68,4 @@ fn transfers(node: &TestNode, bytes: &[u8]) -> Vec<Value> {
     until_administered(node);
     let listed = node.admin().get(&format!("/api/v2.0/mesh/node/transfers?digest={}", digest_of(bytes)));
     listed.expect(200).json()["transfers"].as_array().unwrap().clone()
-}
-
-pub(super) fn metric(node: &TestNode, name: &str) -> u64 {
-    let (text, start) = (node.web().get("/metrics").expect(200).text(), format!("portolan_{name} "));
-    text.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name}: {text}"))
 }

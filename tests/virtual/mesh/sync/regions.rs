@@ -20,7 +20,7 @@ fn check(rows: &[Value], sites: &BTreeMap<&str, TestNode>, images: &[PushedImage
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     let hub = TestNode::with(setup(None));
     let member =

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-#[test]
+#[virtual_fleet::test]
 fn an_image_comes_with_its_platforms_and_later_signatures_and_is_repaired() {
     let hub = TestNode::with(setup(None));
     let (shop, web) = (join(&hub, "shop", &[]), hub.admin());
@@ -56,7 +56,7 @@ fn an_image_comes_with_its_platforms_and_later_signatures_and_is_repaired() {
     assert!(settled(&hub, "used")[0]["held"] == 1 && stores(&shop, &used) && !stores(&shop, &unused));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     let hub = TestNode::with(setup(None));
     let web = hub.admin();

@@ -1,14 +1,14 @@
 //! The work of users, and the faults. Each action leaves all sites running, with their lines up.
 
+use tests::mesh::prune::prune;
+use tests::mesh::recovery::DAMAGES;
+use tests::mesh::retention;
 use tests::oracles::privacy::{self, PrivateImage};
 
 use super::canary::{canary, rollback};
 use super::projects::changing_projects;
 use super::tenant::careless_tenant;
 use super::*;
-use crate::mesh::prune::prune;
-use crate::mesh::recovery::DAMAGES;
-use crate::mesh::retention;
 
 type Action = fn(&mut Soak);
 

@@ -1,7 +1,8 @@
 //! A tag that differs by site, under retention, pruning and a power cut.
 
+use tests::mesh::prune::prune;
+
 use super::*;
-use crate::mesh::prune::prune;
 
 pub(super) fn canary(fleet: &mut Soak) {
     actions::release(fleet);

@@ -21,12 +21,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use protocol::rng::SeededRandom;
 use tests::fleet::{ALL, AUTHORITIES, Fleet, HQ, HUB, METERED, SHOPS, SMALL, STANDBY, Site};
+use tests::mesh::outage::together::{ATTESTATION, SIGNATURE, attach};
 use tests::net::Shape;
 use tests::replay::{self, Build};
 use tests::scanning;
 use tests::server::{Request, Server};
 
-use super::together::{ATTESTATION, SIGNATURE, attach};
 use super::*;
 
 const APP: &str = "library/app";

@@ -1,5 +1,6 @@
 //! Compares the answers of commands and routes with real pulls, and both with what was acknowledged.
 
+use tests::mesh::prune;
 use tests::oracles::pushes::{self, Admission};
 use tests::oracles::{Pulled, convergence, problems, stored};
 

@@ -1,7 +1,8 @@
 //! A shop loses a project and gets it back.
 
+use tests::mesh::site_projects::until_handed_over;
+
 use super::*;
-use crate::mesh::site_projects::until_handed_over;
 
 /// The shop is cut off when `seasonal` is taken from it, pushes there, and may lose power.
 pub(super) fn changing_projects(fleet: &mut Soak) {
