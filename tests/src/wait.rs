@@ -31,7 +31,9 @@ pub fn within<T>(limit: Duration, mut condition: impl FnMut() -> Option<T>) -> O
             return None;
         }
         // A poll that starts a program would keep a core busy. Such polls become rarer as the wait goes on.
-        let pause = (poll.elapsed() * 20).min(begin.elapsed() / 4);
+        // In virtual time, a poll's duration says nothing of its cost.
+        let by_cost = if crate::simulator::installed().is_some() { MAX_PAUSE } else { poll.elapsed() * 20 };
+        let pause = by_cost.min(begin.elapsed() / 4);
         std::thread::sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }

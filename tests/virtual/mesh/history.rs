@@ -174,6 +174,10 @@ fn a_revocation_undoes_the_hasty_cut_of_a_stolen_authority() {
     hub.cli(&["mesh", "revoke", "branch", "--since", &theft, "--yes"]).expect_success();
     wait::until("the restored records", SOON, || (count(&hub, "set_aside") == 0).then_some(()));
     pulls(&hub, "library/app:latest", &honest);
+    // The hub offers restored records to other sites only after its next tick.
+    wait::until("the offered records", SOON, || {
+        said(&hub, &["mesh", "status"])["records"].as_u64().filter(|n| *n > 360)
+    });
     let new = join(&hub, "new", "35d", &[]);
     let list = || new.web().get(&format!("/v2/{APP}/tags/list"));
     let listed = wait::until("the end of the catch-up", SOON, || Some(list()).filter(|it| it.status != 503));

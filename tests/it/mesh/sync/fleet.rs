@@ -25,3 +25,10 @@ fn a_rollout_is_for_accounts_that_may_read_the_image() {
         robot.get(closed).expect(403);
     }
 }
+
+/// The command reads the arguments of its real process for this.
+#[test]
+fn stdin_is_refused_for_a_selector() {
+    let done = tests::mesh::cli(&TestNode::plain(), "apply -f - --site tier=store");
+    assert!(done.code() == Some(2) && done.everything().contains("stdin"), "{done:?}");
+}

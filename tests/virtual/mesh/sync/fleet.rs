@@ -184,7 +184,6 @@ fn selectors_give_a_result_for_each_site_and_any_site_can_be_renamed() {
         ("prefetch library/app:v1 --site tier=store", 7, "Succeeded for 1 of 2 sites. Offline: shop-10."),
         ("gc --site hq,shop-2", 0, "shop-2: Nothing was freed."),
         ("gc --site hq,shop-3", 3, "no site matches \"shop-3\""),
-        ("apply -f - --site tier=store", 2, "stdin"),
         ("gc --site tier==", 2, "names or labels"),
         ("mesh label shop-* wave=1", 0, "shop-10: region=south tier=store wave=1"),
         ("mesh ping region=north", 0, "1 of 1 site."),
