@@ -1,12 +1,11 @@
 //! Caches that the previous version has filled, which has stored nothing about their readers.
 
+use crate::released::previous;
 use tests::mesh::SOON;
 use tests::mesh::prune::run;
+use tests::mesh::publishing::{add_upstream, login_flags, pulls};
 use tests::node::{Setup, TestNode};
 use tests::{push, wait};
-
-use super::{add_upstream, login_flags, pulls};
-use crate::released::previous;
 
 #[test]
 #[ignore = "needs PORTOLAN_PREVIOUS"]

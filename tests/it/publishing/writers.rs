@@ -1,5 +1,5 @@
 //! The list of the code that puts a manifest into a repository. A new place fails here until it names its way in, which
-//! has a row in [`super::ways_in`], or says why it is none.
+//! has a row in `tests/virtual/mesh/publishing/ways_in.rs`, or says why it is none.
 
 use std::collections::BTreeSet;
 use std::fs;

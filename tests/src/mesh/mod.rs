@@ -15,6 +15,7 @@ pub mod peer_group;
 pub mod privacy;
 pub mod problems;
 pub mod prune;
+pub mod publishing;
 pub mod push_copies;
 pub mod recovery;
 pub mod retention;

@@ -34,6 +34,7 @@ mod policies;
 mod privacy;
 mod problems;
 mod prune;
+mod publishing;
 mod push_copies;
 mod rebuild;
 mod recovery;

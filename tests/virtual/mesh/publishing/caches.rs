@@ -1,20 +1,13 @@
 //! A public cache whose upstream has a login, and a cache of several registries. The upstreams are other nodes.
 
 use serde_json::json;
-use tests::dockerd::Dockerd;
-use tests::fleet::{Fleet, HQ, PORT, SHOP};
 use tests::image::digest_of;
 use tests::mesh::accounts::{PILOT, enrol};
 use tests::mesh::prune::{in_step, run};
+use tests::mesh::publishing::{PRIVATE, PUBLIC, add_upstream, login_flags, pulls};
 use tests::mesh::{SOON, invite, setup};
-use tests::net::Shape;
-use tests::node::{ADMIN, PASSWORD, Registry, Setup, TestNode};
+use tests::node::TestNode;
 use tests::{push, wait};
-
-use super::{add_upstream, login_flags, pulls};
-
-const PUBLIC: &str = "hub/library/nginx";
-const PRIVATE: &str = "hub/alice/payroll";
 
 /// A registry with a public and a private repository, and a node whose public cache `hub` has a login for it.
 fn hosted_and_cache() -> (TestNode, TestNode) {
@@ -27,7 +20,7 @@ fn hosted_and_cache() -> (TestNode, TestNode) {
     (hosted, node)
 }
 
-#[test]
+#[virtual_fleet::test]
 fn visitors_learn_nothing_of_a_repository_that_only_the_login_opens() {
     let (mut hosted, mut node) = hosted_and_cache();
     assert!(pulls(&node.admin(), PRIVATE, "v1") && pulls(&node.admin(), PUBLIC, "v1"));
@@ -87,7 +80,7 @@ fn visitors_learn_nothing_of_a_repository_that_only_the_login_opens() {
     assert!(!pulls(&node.web(), PRIVATE, "v1"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn the_first_version_that_needs_the_login_closes_a_public_repository() {
     let (hosted, node) = hosted_and_cache();
     assert!(pulls(&node.web(), PUBLIC, "v1"));
@@ -97,7 +90,7 @@ fn the_first_version_that_needs_the_login_closes_a_public_repository() {
     assert!(pulls(&node.admin(), PUBLIC, "v1"));
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_public_repository_at_another_upstream_does_not_open_its_private_namesake() {
     let (_hosted, node) = hosted_and_cache();
     let other = TestNode::plain();
@@ -115,7 +108,7 @@ fn a_public_repository_at_another_upstream_does_not_open_its_private_namesake() 
     node.admin().send("PUT", "/api/v2.0/projects/hub", &json, br#"{"registries": []}"#).expect(403);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_shop_takes_the_refusal_of_the_shop_that_passes_an_image_on() {
     let mut hosted = TestNode::plain();
     push::image(&hosted.admin(), "library/nginx", "v1", "public");
@@ -137,7 +130,7 @@ fn a_shop_takes_the_refusal_of_the_shop_that_passes_an_image_on() {
     assert_eq!(wait::until("an answer", SOON, status), 401);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_reporter_without_a_role_keeps_public_images_and_learns_nothing_of_private_ones() {
     let (hosted, node) = hosted_and_cache();
     assert!(pulls(&node.admin(), PRIVATE, "v1"));
@@ -158,7 +151,7 @@ fn a_reporter_without_a_role_keeps_public_images_and_learns_nothing_of_private_o
     assert_eq!(public["repository"], PUBLIC, "{set}");
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_public_manifest_gives_no_right_to_a_private_layer_in_the_same_cache() {
     let (hosted, node) = hosted_and_cache();
     let secret = push::image(&hosted.admin(), "alice/payroll", "v2", "secret");
@@ -170,7 +163,7 @@ fn a_public_manifest_gives_no_right_to_a_private_layer_in_the_same_cache() {
     assert_ne!(node.web().get(&format!("/v2/hub/bait/app/blobs/{}", digest_of(&secret.layers[0]))).status, 200);
 }
 
-#[test]
+#[virtual_fleet::test]
 fn a_mirror_request_gets_the_image_of_the_registry_that_it_names() {
     let node = TestNode::plain();
     let mut registries = Vec::new();
@@ -200,51 +193,4 @@ fn a_mirror_request_gets_the_image_of_the_registry_that_it_names() {
     assert_eq!(mirrored(&registries[1].0, "two"), Some(prefetched), "a pull of the plain tag serves in an outage");
     run(&node, &format!("upstream edit one --mirror-of {}", registries[1].0.registry().host));
     assert_eq!(mirrored(&registries[1].0, "1").as_ref(), Some(&registries[0].1));
-}
-
-#[test]
-fn docker_pulls_through_a_cache_with_a_login_as_a_visitor_and_as_a_member_also_cut_off() {
-    let mut fleet = Fleet::start();
-    let machine = fleet.add_host(Shape::delayed(2));
-    let address = format!("{}:{PORT}", machine.address());
-    let mut setup = Setup { space: Some(machine.space().clone()), public_port: Some(PORT), ..Setup::default() };
-    setup.set("PORTOLAN__HTTP__PLAIN", "true");
-    let hosted = TestNode::with(setup);
-    let hosted_at = Registry { host: address.clone(), ..hosted.registry() };
-    let builder = Dockerd::start(&hosted_at, None);
-    let buildx = builder.docker(&hosted_at);
-    buildx.login(ADMIN, PASSWORD).expect_success();
-    buildx.build("library/nginx:1", "public");
-    buildx.build("alice/payroll:1", "private");
-    let office = &fleet.sites[HQ].node;
-    add_upstream(office, "hosted", &format!("http://{address}"), &format!("{} --fetched-by hq", login_flags(office)));
-    run(office, "project create hub --public --upstream hosted");
-    fleet.sync();
-
-    let pull_all = |shop: &tests::fleet::Site| {
-        let engine = Dockerd::start(&shop.registry(), None);
-        let docker = engine.docker(&shop.registry());
-        let private = format!("{PRIVATE}:1");
-        docker.pull(&format!("{PUBLIC}:1")).expect_success();
-        assert_eq!(docker.run(&format!("{PUBLIC}:1")), "public");
-        docker.pull(&private).expect_failure();
-        docker.login(ADMIN, PASSWORD).expect_success();
-        docker.pull(&private).expect_success();
-        assert_eq!(docker.run(&private), "private");
-        docker.tag(&private, "payroll:1");
-        let refusal = docker.push("payroll:1").expect_failure();
-        assert!(refusal.contains("/library/payroll"), "{refusal}");
-        assert_eq!(shop.node.web().get(&format!("/v2/{PRIVATE}/manifests/1")).status, 401);
-    };
-    let shop = &mut fleet.sites[SHOP];
-    pull_all(shop);
-    wait::until("pulled images to be whole", SOON, || {
-        shop.node.web().get("/metrics").text().contains("\nportolan_incomplete_images 0\n").then_some(())
-    });
-    shop.node.await_kept();
-    shop.host.link().cut();
-    shop.crash();
-    pull_all(shop);
-    let listed = shop.node.web().get("/api/v2.0/projects/hub/repositories").json();
-    assert_eq!(Vec::from_iter(listed.as_array().unwrap().iter().map(|it| &it["name"])), [&json!(PUBLIC)]);
 }

@@ -8,11 +8,10 @@ use model::publishing::{Audience, WayIn};
 use serde_json::json;
 use tests::image::digest_of;
 use tests::mesh::prune::run;
+use tests::mesh::publishing::{add_upstream, login_flags, pulls};
 use tests::mesh::{SOON, invite, setup, until_administered};
 use tests::node::TestNode;
 use tests::{push, wait};
-
-use super::{add_upstream, login_flags, pulls};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Case {
@@ -283,7 +282,7 @@ fn try_way(way: WayIn) -> Results {
     }
 }
 
-#[test]
+#[virtual_fleet::test]
 fn content_becomes_public_only_if_its_project_is_named_or_its_source_is_public() {
     let check = |way: WayIn| {
         let results = try_way(way);
