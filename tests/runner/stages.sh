@@ -5,14 +5,14 @@
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch, and
 # $is_quick is set in `tests/run quick`.
 
-stages=(setup fmt docs deny build lint units clients end_to_end console manual install simulate examples)
+stages=(setup fmt docs deny build lint units clients end_to_end console manual install virtual_time simulate examples)
 
 # Those of `tests/run quick`.
 quick=(fmt docs build lint product scenarios)
 
-# Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
+# Seconds after which a stage counts as hung. Those of virtual_time, simulate and examples allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=3000 [lint]=3000 [units]=2400 [clients]=1500 [end_to_end]=3000
-    [console]=2700 [manual]=1200 [install]=1200 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
+    [console]=2700 [manual]=1200 [install]=1200 [virtual_time]=3600 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
 
 # Parts of the names of the tests that only the stage `slow` runs.
 mapfile -t slow < <(grep '^[^#]' tests/runner/slow.txt)
@@ -29,6 +29,7 @@ everything() {
     wait
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 examples simulate
+    in_background 19 virtual_time
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
     in_background "$niceness" lint console manual units
     in_order clients end_to_end install
@@ -70,6 +71,8 @@ stage_scenarios() {
 }
 
 stage_units() { PORTOLAN_WHOLE_MATRIX=1 nextest units; }
+
+stage_virtual_time() { built && in_memory && PORTOLAN_HISTORIES=25 nextest virtual_time; }
 
 stage_simulate() { nextest simulate; }
 
