@@ -1,0 +1,54 @@
+//! Faults that break a promise on purpose, to show that its oracle notices. All come from outside the product.
+
+use serde::{Deserialize, Serialize};
+
+use super::{faults, rights};
+use crate::images::LAYER_SIZE;
+use crate::names::Site;
+use crate::world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PlantedFault {
+    /// All sites run with `storage.sync` off.
+    NoSync,
+    /// Somebody makes the project `team` public, and the model is not told.
+    SecretPublication,
+    /// The second authority's disk silently loses its layers.
+    LostLayers,
+    /// The second authority's line is never mended.
+    LineStaysCut,
+    /// The second authority's disk is never emptied.
+    DiskStaysFull,
+}
+
+pub(super) fn plant(world: &mut World, fault: PlantedFault) {
+    const SITE: Site = Site::Standby;
+    match fault {
+        PlantedFault::NoSync => {
+            for member in world.members.values_mut() {
+                member.node.stop();
+                member.node.setup_mut().set("PORTOLAN__STORAGE__SYNC", "off");
+                member.node.restart();
+            }
+        }
+        PlantedFault::SecretPublication => drop(rights::set_public(world, Site::Hq, true)),
+        PlantedFault::LostLayers => {
+            let disk = world.member(SITE).machine.disk();
+            for (path, length) in disk.files() {
+                if path.iter().any(|name| name == "blobs") && length >= LAYER_SIZE as u64 {
+                    disk.file_system().remove_file(&path).unwrap();
+                }
+            }
+        }
+        PlantedFault::LineStaysCut => {
+            faults::cut(world, SITE);
+            world.member(SITE).faults.are_permanent = true;
+        }
+        PlantedFault::DiskStaysFull => {
+            faults::mend(world, SITE);
+            faults::fill_disk(world, SITE, 900);
+            world.member(SITE).faults.are_permanent = true;
+        }
+    }
+}
