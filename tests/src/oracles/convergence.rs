@@ -7,6 +7,9 @@ use serde_json::Value;
 use super::{items, read};
 use crate::web::Web;
 
+/// The name of a site, and a client that is its administrator.
+pub type Site<'a> = (&'a str, Web);
+
 /// The tags of a repository. Unlike the lists of the API, this fetches no manifest, so it neither waits nor heals.
 pub fn tag_names(client: &Web, repository: &str) -> Result<Vec<String>, String> {
     match client.try_send("GET", &format!("/v2/{repository}/tags/list"), &[], &[]) {
@@ -19,41 +22,50 @@ pub fn tag_names(client: &Web, repository: &str) -> Result<Vec<String>, String> 
 }
 
 /// The digest that a tag names by the records of one site. Overrides and fallbacks do not show here.
-pub fn tag_digest(admin: &Web, repository: &str, tag: &str) -> Result<Value, String> {
+pub fn tag_digest((site, admin): &Site<'_>, repository: &str, tag: &str) -> Result<Value, String> {
     let (project, name) = repository.split_once('/').expect("a repository has a project");
-    let route = format!("mesh/projects/{project}/repositories/{name}/tags/{tag}/sites?reported=true");
+    // With its own name, the site asks no other.
+    let route = format!("mesh/projects/{project}/repositories/{name}/tags/{tag}/sites?site={site}");
     Ok(read(admin, &route)?["digest"].take())
 }
 
 /// The digests of all tags of a repository.
-pub fn tags(admin: &Web, repository: &str) -> Result<BTreeMap<String, Value>, String> {
-    let with_digest = |tag: String| tag_digest(admin, repository, &tag).map(|digest| (tag, digest));
-    tag_names(admin, repository)?.into_iter().map(with_digest).collect()
+pub fn tags(site: &Site<'_>, repository: &str) -> Result<BTreeMap<String, Value>, String> {
+    let with_digest = |tag: String| tag_digest(site, repository, &tag).map(|digest| (tag, digest));
+    tag_names(&site.1, repository)?.into_iter().map(with_digest).collect()
 }
 
-/// Checks that sites, given by name and administrator, show the same tags of a repository, and the same rules and members
+/// Checks that sites show the same tags of a repository, and the same rules and accounts
 /// of its project.
-pub fn check_project(sites: &[(&str, Web)], repository: &str) -> Result<(), String> {
+pub fn check_project(sites: &[Site<'_>], repository: &str) -> Result<(), String> {
     let (project, _) = repository.split_once('/').expect("a repository has a project");
-    check_same(sites, &format!("the tags of {repository}"), |admin| tags(admin, repository).map(Value::from_iter))?;
+    check_same(sites, &format!("the tags of {repository}"), |site| tags(site, repository).map(Value::from_iter))?;
+    let Some((_, first)) = sites.first() else { return Ok(()) };
+    let id = read(first, &format!("projects/{project}"))?["project_id"].take();
     for route in [
+        format!("mesh/gates?scope=p&project_id={id}"),
+        format!("mesh/policies?scope=p&project_id={id}"),
+        "mesh/denials".to_owned(),
+        format!("robots?q=Level%3Dproject,ProjectID%3D{id}"),
         format!("projects/{project}/metadatas"),
         format!("projects/{project}/members"),
         format!("projects/{project}/retention-rules"),
         format!("mesh/projects/{project}/tag-overrides"),
     ] {
-        check_same(sites, &route, |admin| read(admin, &route))?;
+        check_same(sites, &route, |(_, admin)| read(admin, &route))?;
     }
     Ok(())
 }
 
 /// Checks that sites which carry the same projects have the same records.
-pub fn check_records(sites: &[(&str, Web)]) -> Result<(), String> {
-    check_same(sites, "the fingerprint of the records", |admin| Ok(read(admin, "mesh/sites")?["fingerprint"].take()))
+pub fn check_records(sites: &[Site<'_>]) -> Result<(), String> {
+    check_same(sites, "the fingerprint of the records", |(_, admin)| {
+        Ok(read(admin, "mesh/sites")?["fingerprint"].take())
+    })
 }
 
-fn check_same(sites: &[(&str, Web)], what: &str, view: impl Fn(&Web) -> Result<Value, String>) -> Result<(), String> {
-    let view_at = |(name, admin): &(&str, Web)| view(admin).map_err(|failure| format!("at {name}, {failure}"));
+fn check_same(sites: &[Site<'_>], what: &str, view: impl Fn(&Site<'_>) -> Result<Value, String>) -> Result<(), String> {
+    let view_at = |site: &Site<'_>| view(site).map_err(|failure| format!("at {}, {failure}", site.0));
     let [first, others @ ..] = sites else { return Ok(()) };
     let expected = view_at(first)?;
     for other in others {

@@ -55,7 +55,7 @@ pub(super) fn run_retention(world: &mut World, at: Site, project: Project, newes
     let reply = world.run_job(at, "retention", &json!({ "project": project.name() }));
 
     // The model does not repeat the rules. It takes as deleted what has no tag there after the run.
-    let tags = convergence::tags(&world.admin(at), project.repository()).unwrap_or_default();
+    let tags = convergence::tags(&(at.name(), world.admin(at)), project.repository()).unwrap_or_default();
     let has_tag = |image| tags.values().any(|digest| *digest == Image::new(project.repository(), image).digest);
     for image in (1..=INDEX).filter(|image| !reply.is_done() || !has_tag(*image)) {
         world.model.note_delete(project, image, reply.effect);

@@ -21,7 +21,7 @@ pub(super) fn check_own(world: &World, site: Site) -> Result<(), String> {
             continue;
         }
         let repository = project.repository();
-        let found = convergence::tag_digest(&world.admin(site), repository, tag.name())?;
+        let found = convergence::tag_digest(&(site.name(), world.admin(site)), repository, tag.name())?;
         if found != Image::new(repository, *image).digest {
             return Err(format!("image {image} was the last push of {repository}:{}, which names {found}", tag.name()));
         }
