@@ -20,8 +20,8 @@ pub(super) fn set_policy(
         world.model.past.pruned.insert(project);
     }
     let mut policy = json!({ "sites": [to], "newest": newest.unwrap_or(0), "prune": prunes });
-    if let Some(route) = find_policy(world, at, project) {
-        return world.send(at, "PUT", &route, &policy);
+    if let Some(existing) = find_policy(world, at, project) {
+        return world.send(at, "PUT", &format!("mesh/policies/{}", existing["id"]), &policy);
     }
     policy["name"] = json!(project.name());
     policy["scope"] = json!("p");
@@ -31,15 +31,14 @@ pub(super) fn set_policy(
 
 pub(super) fn delete_policy(world: &World, at: Site, project: Project) -> Reply {
     match find_policy(world, at, project) {
-        Some(route) => world.send(at, "DELETE", &route, &Value::Null),
+        Some(policy) => world.send(at, "DELETE", &format!("mesh/policies/{}", policy["id"]), &Value::Null),
         None => Reply::skipped("there is no policy"),
     }
 }
 
-fn find_policy(world: &World, at: Site, project: Project) -> Option<String> {
+pub(crate) fn find_policy(world: &World, at: Site, project: Project) -> Option<Value> {
     let policies = world.get(at, &format!("mesh/policies?scope=p&project_id={}", id_of(world, at, project))).json();
-    let policy = items(&policies).iter().find(|policy| policy["name"] == project.name())?;
-    Some(format!("mesh/policies/{}", policy["id"]))
+    items(&policies).first().cloned()
 }
 
 /// Sets whether only the first site contacts the upstream. The others have no login.

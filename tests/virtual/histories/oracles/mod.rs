@@ -49,6 +49,7 @@ enum Check {
 /// a long cut breaks links and raises problems.
 const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_rollouts)),
+    ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),

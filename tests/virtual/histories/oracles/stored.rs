@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use tests::oracles::{convergence, read, stored};
+use tests::oracles::{convergence, items, pushes, read, stored};
 use virtual_fleet::advance;
 
+use crate::actions::rules;
 use crate::names::{Project, Site};
 use crate::upstream;
 use crate::world::World;
@@ -45,6 +46,32 @@ pub(super) fn check_rollouts(world: &World) -> Result<(), String> {
             let digest = stored::expected_digest(&rollout, site.name()).unwrap();
             let pulled = world.with_lines_cut(|| world.probe_pull(site, &repository, digest));
             super::at(site, stored::check_rollout(&rollout, site.name(), &pulled))?;
+        }
+    }
+    Ok(())
+}
+
+/// Each site that the first authority shows as complete for a policy without a limit has every tagged image.
+pub(super) fn check_policies(world: &World) -> Result<(), String> {
+    let hq = (Site::Hq.name(), world.admin(Site::Hq));
+    for project in Project::ALL {
+        let Some(policy) = rules::find_policy(world, Site::Hq, project) else { continue };
+        if policy["newest"].as_u64().is_some_and(|count| count > 0) {
+            continue;
+        }
+        let status = read(&hq.1, &format!("mesh/replication-status?project={}", project.name()))?;
+        let rows = items(&status["policies"]).iter().filter(|other| other["id"] == policy["id"]);
+        let rows: Vec<_> = rows.flat_map(|policy| items(&policy["sites"])).collect();
+        let is_complete = |site: &Site| {
+            rows.iter().any(|row| row["site"] == site.name() && row["state"] == "complete" && row["current"] == true)
+        };
+        let tags = convergence::tags(&hq, project.repository())?;
+        for site in world.sites().into_iter().filter(is_complete) {
+            for digest in tags.values().filter_map(|digest| digest.as_str()) {
+                let pulled = world.with_lines_cut(|| world.probe_pull(site, project.repository(), digest));
+                let outcome = pushes::check_pull(digest, world.model.admission(project), &pulled);
+                outcome.map_err(|violation| format!("{} is complete for a policy: {violation}", site.name()))?;
+            }
         }
     }
     Ok(())
