@@ -142,12 +142,12 @@ fn the_oracle_of_stored_images_finds_lost_layers() {
 
 #[test]
 fn the_oracle_of_convergence_finds_a_line_that_stays_cut() {
-    check_oracle("convergence", PlantedFault::LineStaysCut, 1);
+    check_oracle("convergence", PlantedFault::LineStaysCut, 2);
 }
 
 #[test]
 fn the_oracle_of_problems_finds_a_disk_that_stays_full() {
-    check_oracle("problems", PlantedFault::DiskStaysFull, 2);
+    check_oracle("problems", PlantedFault::DiskStaysFull, 4);
 }
 
 #[test]
