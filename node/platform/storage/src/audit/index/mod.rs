@@ -11,6 +11,7 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -259,7 +260,12 @@ impl AuditIndex {
     /// # Errors
     /// [`AuditError`]; progress is kept, and the next call resumes.
     pub fn catch_up(&mut self, head: u64) -> Result<(), AuditError> {
-        let outcome = self.ingest(head);
+        // The engine panics on some damaged pages. The index follows from the log, so that must not end the node.
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.ingest(head))).unwrap_or_else(|_| {
+            tracing::warn!("the index of the audit log is damaged: rebuilding it");
+            self.discard()?;
+            self.ingest(head)
+        });
         if outcome.is_err() {
             // Reopen next time: the database handle is unusable after a failed write.
             self.database = None;
