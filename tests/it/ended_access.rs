@@ -1,12 +1,15 @@
 //! Every way to end access, against every way to lose the metadata at once. The access stays ended, or a problem says so.
 
 use std::fs;
+use std::sync::Arc;
 
+use base::os::{RealDisk, RealEntropy};
 use serde_json::json;
-use tests::mesh::{invite, setup};
+use storage::identity::IdentityFiles;
+use tests::mesh::{SOON, invite, setup};
 use tests::node::{ADMIN, PASSWORD, TestNode};
-use tests::push;
 use tests::web::Web;
+use tests::{push, wait};
 
 const FIRST: &str = "First-password-1";
 const SECOND: &str = "Second-password-2";
@@ -159,6 +162,9 @@ fn ended_access_stays_ended_after_healing_though_no_other_site_knew() {
     let mut hub = TestNode::with(setup(None));
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
     let all = end_all(&hub, || shop.stop());
+    // Only a site that has noted its peers beside its keys heals by itself.
+    let identity = IdentityFiles { fs: Arc::new(RealDisk), data: hub.data(), entropy: Arc::new(RealEntropy) };
+    wait::until("the note of a peer", SOON, || identity.had_peers().filter(|had_peers| *had_peers));
     hub.kill9();
     fs::write(hub.data().join("meta.redb"), "").unwrap();
     shop.restart();

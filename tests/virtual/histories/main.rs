@@ -7,6 +7,7 @@
 //! | `PORTOLAN_HISTORY` | a file to replay in place of the kept ones |
 //! | `PORTOLAN_SHRINK` | the most runs for shrinking a failure |
 //! | `PORTOLAN_LOG` | the nodes' `log.filter` |
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "these are tests")]
 
 mod actions;

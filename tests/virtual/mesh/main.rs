@@ -1,6 +1,7 @@
 //! Sites that know and trust each other: whole nodes in virtual time, joined by invitation.
 //!
 //! `tests/it/mesh` has the tests that need real programs, and one test of each feature on real processes.
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

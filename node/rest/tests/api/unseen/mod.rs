@@ -60,7 +60,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "searchLdapGroup",
     "searchLdapUser",
     "getOpenapi",
-    // It names projects only for a site that is limited to some: see `tests/it/mesh/console.rs`.
+    // It names projects only for a site that is limited to some: see `tests/virtual/mesh/console.rs`.
     "listSiteProjects",
     // They follow enabled policies, and the example is disabled: see `tests/it/mesh/sync/fleet.rs`.
     "listRollouts",

@@ -183,3 +183,22 @@ fn where_nothing_or_everything_was_refused_those_that_succeeded_are_all_or_none(
         assert_eq!(total, if wanted { 0 } else { entries.len() as u64 });
     }
 }
+
+#[test]
+fn a_page_of_the_index_that_was_never_written_ends_no_node() {
+    const PAGE: usize = 4096;
+    let disk = SimDisk::new();
+    let fs = disk.file_system();
+    let log = log_of(&fs, 0..20);
+    let path = index_of(&fs, &log).path();
+    let sound = disk.contents().remove(&path).unwrap();
+    let pages = sound.chunks(PAGE).enumerate().filter(|(_, page)| page.iter().any(|byte| *byte != 0));
+    for (number, _) in pages {
+        fs.remove_file(&path).unwrap();
+        let file = fs.open(&path, Access::Create).unwrap();
+        file.write_all_at(&sound, 0).unwrap();
+        file.write_all_at(&[0; PAGE], (number * PAGE) as u64).unwrap();
+        let mut index = AuditIndex::new(Arc::clone(&fs), DIR.into(), true);
+        assert!(index.catch_up(log.head().seq).is_ok(), "page {number}");
+    }
+}

@@ -1,4 +1,5 @@
 //! The tests of the kit itself: time, the network, processes and disks behave as tests expect, and a seed repeats.
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
 
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -6,8 +7,9 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use serde_json::Value;
+use simulations::Rng;
 use tests::node::TestNode;
-use tests::{push, wait};
+use tests::{push, replay, wait};
 use virtual_fleet::{Line, Machine, Simulation, advance, elapsed, skip};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -126,6 +128,38 @@ fn a_shop_catches_up_after_a_day() {
     wait::until("the copies", 10 * MINUTE, || is_complete().then_some(()));
     store.cut();
     assert!(serves(&shop, &image));
+}
+
+#[virtual_fleet::test]
+fn a_metered_shop_gets_a_delta_and_counts_only_its_own_bytes() {
+    const LAYER: usize = 1 << 20;
+    let [(_, hub), (_, metered), (_, other)] = three_sites();
+    run(&hub, "mesh label one metered=true");
+    let mut content = vec![0; LAYER];
+    Rng::from_seed(1).fill(&mut content);
+    for version in ["1", "2"] {
+        content[0] = version.as_bytes()[0];
+        let mut layer = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_ustar();
+        header.set_size(LAYER as u64);
+        layer.append_data(&mut header, "program", content.as_slice()).unwrap();
+        let layer = layer.into_inner().unwrap();
+        let config = format!(r#"{{"architecture":"amd64","os":"linux","version":"{version}"}}"#).into_bytes();
+        push::blob(&hub.admin(), "library/app", &config);
+        push::blob(&hub.admin(), "library/app", &layer);
+        let manifest = push::image_manifest(&config, &[&layer]).to_string();
+        push::manifest(&hub.admin(), "library/app", version, manifest.as_bytes()).expect(201);
+        wait::until("the pull", MINUTE, || replay::pull(&metered.web(), "library/app", version, "amd64").ok());
+        metered.await_kept();
+    }
+    advance(10 * SECOND);
+    let layers = |node: &TestNode, metric: &str| {
+        let metrics = node.web().get("/metrics").text();
+        let bytes = metrics.lines().find_map(|line| line.strip_prefix(metric)?.trim().parse::<f64>().ok());
+        (bytes.unwrap() / LAYER as f64).round()
+    };
+    assert_eq!(layers(&metered, "portolan_delta_saved_bytes_total"), 1.0);
+    assert_eq!([&hub, &metered, &other].map(|node| layers(node, "portolan_uplink_bytes_total")), [1.0, 1.0, 0.0]);
 }
 
 #[test]
