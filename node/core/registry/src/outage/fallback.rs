@@ -134,6 +134,8 @@ impl Registry {
                 return self.serve_fallback(request, newest, fallback).await;
             }
             Some(_) => {}
+            // An earlier version can become servable at any time: its block ends, or its signature or last part arrives.
+            None if self.may_gain_fallback(name, tag, newest).await => {}
             None => self.outage.settled.insert(key),
         }
         self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
@@ -300,6 +302,36 @@ impl Registry {
             && self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
     }
 
+    /// Whether a tag has earlier versions, and its newest lacks parts here. An error counts as yes.
+    async fn may_gain_fallback(&self, name: &RepositoryName, tag: &Tag, newest: Digest) -> bool {
+        let has_moved =
+            self.cached_versions(name, tag).and_then(|cached| self.has_moved(name, tag, newest, cached.as_deref()));
+        has_moved.unwrap_or(true)
+            && self.may_fall_back(name, tag)
+            && self.lacks_parts(name, newest).await.unwrap_or(true)
+    }
+
+    /// The versions of a tag that a cache knows; `None` if the tag was pushed.
+    fn cached_versions(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Vec<Digest>>, ArtifactError> {
+        let is_pushed = self.store.meta().artifact(name, &Reference::Tag(tag.clone()))?.is_some();
+        Ok(self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag)))
+    }
+
+    /// Whether a tag has named anything before `newest`. `cached` has its [`Self::cached_versions`].
+    fn has_moved(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        newest: Digest,
+        cached: Option<&[Digest]>,
+    ) -> Result<bool, ArtifactError> {
+        let meta = self.store.meta();
+        Ok(match cached {
+            Some(versions) => versions.iter().any(|digest| *digest != newest),
+            None => meta.tag_history(name, tag, 2)?.len() > 1 || !meta.former_targets(name, tag)?.is_empty(),
+        })
+    }
+
     /// The newest earlier version of a tag that can be pulled here for a platform for which `newest` awaits the uplink, and
     /// for all for which it does not.
     #[base::boxed]
@@ -309,14 +341,8 @@ impl Registry {
         tag: &Tag,
         newest: Digest,
     ) -> Result<Option<Fallback>, ArtifactError> {
-        let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        let is_pushed = meta.artifact(name, &reference)?.is_some();
-        let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
-        let has_moved = match &cached {
-            Some(versions) => versions.iter().any(|digest| *digest != newest),
-            None => meta.tag_history(name, tag, 2)?.len() > 1 || !meta.former_targets(name, tag)?.is_empty(),
-        };
-        if !has_moved || !self.may_fall_back(name, tag) {
+        let cached = self.cached_versions(name, tag)?;
+        if !self.has_moved(name, tag, newest, cached.as_deref())? || !self.may_fall_back(name, tag) {
             return Ok(None);
         }
         let platforms = self.platforms_here(name).await?;
