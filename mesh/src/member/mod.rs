@@ -431,7 +431,7 @@ impl MeshMember {
         self.ask(Command::Online).await
     }
 
-    /// The measurements of this site's links, at most a second old: first the neighbours, then other sites with which
+    /// The measurements of this site's links, at most five seconds old: first the neighbours, then other sites with which
     /// blobs are moving.
     pub async fn link_metrics(&self) -> Arc<[LinkFigures]> {
         self.ask(Command::Figures).await.unwrap_or_default()

@@ -225,6 +225,9 @@ pub(super) fn make_directories(fs: &dyn FileSystem, data: &Path) -> io::Result<(
     fs.sync_dir(data)?;
     let mut ancestors = data.ancestors().skip(1).map(|it| if it.as_os_str().is_empty() { Path::new(".") } else { it });
     ancestors.next().map_or(Ok(()), |parent| fs.sync_dir(parent))?;
+    if fs.file_len(&data.join(METADATA))?.is_some() {
+        return Ok(());
+    }
     // The first start may have created any of the others. One that the node can't open or write is not among those.
     for ancestor in ancestors {
         match fs.sync_dir(ancestor) {

@@ -88,6 +88,10 @@ impl Webhooks {
                 Some(false) => {
                     let has_webhooks = collector.cursor.is_some();
                     self.clock.sleep(if has_webhooks { BUSY } else { IDLE }).await;
+                    // A page of the log could not be read, and no signal tells when it can.
+                    if collector.cursor.as_ref().is_some_and(|cursor| cursor.audit < self.audit.log().last()) {
+                        continue;
+                    }
                     tokio::select! {
                         _ = commits.changed() => {}
                         _ = model.changed() => {}
