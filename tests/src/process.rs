@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The timeout for one client command: generous for two busy cores, and short enough to notice a hang.
-const CLIENT_LIMIT: &str = "600";
+const CLIENT_LIMIT: Duration = Duration::from_secs(600);
 
 /// The grace period before a daemon is killed.
 const GRACE: Duration = Duration::from_secs(20);
@@ -289,7 +289,11 @@ pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)
         return Finished { asked, output: run_simulated(simulator, arguments, environment, folder) };
     }
     let mut command = Command::new(tools::require("timeout"));
-    command.args(["--kill-after=5", CLIENT_LIMIT]).arg(program).args(arguments).stdin(Stdio::null());
+    command
+        .args(["--kill-after=5", &CLIENT_LIMIT.as_secs().to_string()])
+        .arg(program)
+        .args(arguments)
+        .stdin(Stdio::null());
     for inherited in PROXY_VARIABLES {
         command.env_remove(inherited);
     }
@@ -316,7 +320,7 @@ fn run_simulated(
         directory: folder.map(Path::to_path_buf),
         output: files.each_ref().map(|file| file.try_clone().expect("the file's handle is copied")),
     });
-    let status = simulator.wait(id);
+    let status = simulator.wait(id, CLIENT_LIMIT).unwrap_or_else(|| panic!("`portolan {}` hung", arguments.join(" ")));
     let [stdout, stderr] = files.map(|mut file| {
         let mut bytes = Vec::new();
         file.rewind().and_then(|()| file.read_to_end(&mut bytes)).expect("the output can be read");

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use crate::process::Signal;
 
@@ -41,8 +42,8 @@ pub trait Simulator: Debug + Sync {
     /// The status of a process, if it has ended.
     fn try_wait(&self, process: u32) -> Option<ExitStatus>;
 
-    /// Waits for the end of a process.
-    fn wait(&self, process: u32) -> ExitStatus;
+    /// Waits for the end of a process; `None` if it still runs after `limit`.
+    fn wait(&self, process: u32, limit: Duration) -> Option<ExitStatus>;
 
     /// Moves the calling thread to a machine, and returns the one that it was on.
     fn enter_machine(&self, machine: u32) -> u32;

@@ -197,7 +197,7 @@ impl Node {
     /// Tells the services the node's addresses.
     pub(super) fn listens_on(&self, bound: &BoundAddresses) {
         let config = &*self.storage.config;
-        let address = WelcomeAddress::of(config, bound.main, &host_name());
+        let address = WelcomeAddress::of(config, bound.main, &self.storage.env.process.host_name());
         self.services.admin.listens_on(addresses(bound), address.url.clone());
         self.services.admin.set_checks(cli::doctor::inside_node);
         self.services.webhooks.listens_at(address.url.clone(), address.is_guess.then(|| address.registry.clone()));
@@ -210,7 +210,7 @@ impl Node {
         own.http.public_url = None;
         self.services.scanning.open_to_adapters(AdapterAccess {
             public_url: address.url.clone(),
-            internal_url: WelcomeAddress::of(&own, bound.main, &host_name()).url,
+            internal_url: WelcomeAddress::of(&own, bound.main, &self.storage.env.process.host_name()).url,
             passes: self.app.scanner_passes(),
         });
     }
@@ -219,7 +219,7 @@ impl Node {
     /// pulls still work, and deletes free space.
     pub(super) fn announce(&self, bound: &BoundAddresses) {
         let NodeStorage { config, env, .. } = &*self.storage;
-        let address = WelcomeAddress::of(config, bound.main, &host_name());
+        let address = WelcomeAddress::of(config, bound.main, &self.storage.env.process.host_name());
         self.handles.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
         let cache = bound.mirror.map(|cache| format!("http://{cache}"));

@@ -1,4 +1,4 @@
-//! The services of which a process has only one: its logger, its signals and its program.
+//! The services of which a process has only one: its logger, its signals, its program and its host name.
 
 use std::fmt::Debug;
 use std::io;
@@ -26,6 +26,9 @@ pub trait Process: Debug + Send + Sync {
 
     /// Replaces the process by a new start of its command, with one more variable. Returns only on failure.
     fn start_again(&self, variable: &str, value: &str) -> io::Error;
+
+    /// The name of its machine.
+    fn host_name(&self) -> String;
 }
 
 /// The operating system's process.
@@ -57,5 +60,9 @@ impl Process for RealProcess {
         drop(std::env::current_exe().map(start));
         // An upgrade has replaced the file.
         start("/proc/self/exe".into())
+    }
+
+    fn host_name(&self) -> String {
+        super::host_name()
     }
 }

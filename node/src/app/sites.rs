@@ -352,7 +352,7 @@ async fn ask(
 /// The name by which this machine may be approved in advance. Without one, it waits for approval by its fingerprint.
 fn machine_name(config: &Config, env: &Environment) -> Result<Option<String>, String> {
     let Some(path) = &config.mesh.machine_file else {
-        return Ok(Some(host_name()).filter(|name| join::is_machine_name(name)));
+        return Ok(Some(env.process.host_name()).filter(|name| join::is_machine_name(name)));
     };
     let unusable = |cause: String| format!("mesh.machine_file {} can't be used: {cause}", path.display());
     let mut bytes = vec![0; join::MAX_ASK];

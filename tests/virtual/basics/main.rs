@@ -69,6 +69,7 @@ fn a_connection_keeps_its_bytes_through_a_cut_and_none_leaves_the_simulation() {
     let failure = |address: &str| TcpStream::connect_timeout(&address.parse().unwrap(), SECOND).unwrap_err().kind();
     assert_eq!(failure("127.0.0.1:80"), ErrorKind::ConnectionRefused, "each machine has its own loopback");
     assert_eq!(failure("192.0.2.1:80"), ErrorKind::NetworkUnreachable);
+    assert_eq!(std::process::Command::new("true").status().unwrap_err().kind(), ErrorKind::NotFound);
 
     let mut client = TcpStream::connect((server.address(), 80)).unwrap();
     let (mut accepted, peer) = listener.accept().unwrap();

@@ -5,11 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
-use base::os::RealDisk;
-use base::os::intercepted::{Intercepted, NoSync};
 use protocol::io::{Access, DirEntry, File, FileSystem, Space};
 use simulations::SimDisk;
 use virtual_os::MachineId;
+
+use crate::uniform_disk::UniformDisk;
 
 /// The machines with a simulated disk. The test's own machine has the real one, where tests can read and change files.
 static DISKS: Mutex<BTreeMap<MachineId, SimDisk>> = Mutex::new(BTreeMap::new());
@@ -40,8 +40,7 @@ impl ProcessDisk {
     pub(crate) fn on(machine: MachineId) -> Self {
         let disk: Arc<dyn FileSystem> = match get(machine) {
             Some(disk) => disk.file_system(),
-            // The real disk never loses power here.
-            None => Arc::new(Intercepted(NoSync, Arc::new(RealDisk))),
+            None => Arc::new(UniformDisk),
         };
         Self { disk, locks: Mutex::default() }
     }

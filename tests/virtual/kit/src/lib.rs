@@ -18,6 +18,7 @@ mod disks;
 mod machine;
 mod processes;
 mod simulation;
+mod uniform_disk;
 
 use std::time::Duration;
 

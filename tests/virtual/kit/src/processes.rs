@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitStatus;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 use std::{io, thread};
 
 use base::telemetry::logs::LogError;
@@ -95,6 +96,10 @@ impl Program {
         self.end(ExitStatus::from_raw(i32::from(code) << 8));
     }
 
+    fn status(&self) -> Option<ExitStatus> {
+        self.state.lock().unwrap().status
+    }
+
     fn end(&self, status: ExitStatus) {
         let mut state = self.state.lock().unwrap();
         state.end_process();
@@ -135,6 +140,10 @@ impl node::app::Process for Handle {
             thread::park();
         }
     }
+
+    fn host_name(&self) -> String {
+        format!("machine-{}", self.0.machine)
+    }
 }
 
 fn program(id: ProcessId) -> Arc<Program> {
@@ -164,7 +173,10 @@ impl Simulator for Processes {
             (Signal::Hangup, Some(_)) => {}
             (Signal::Term | Signal::Hangup | Signal::Quit | Signal::Kill, _) => {
                 program.end(ExitStatus::from_raw(rustix::process::Signal::KILL.as_raw()));
-                disks::close_files(program.machine);
+                let runs_there = |other: &Arc<Program>| other.machine == program.machine && other.status().is_none();
+                if !PROGRAMS.lock().unwrap().values().any(runs_there) {
+                    disks::close_files(program.machine);
+                }
             }
         }
     }
@@ -174,13 +186,14 @@ impl Simulator for Processes {
     }
 
     fn try_wait(&self, id: u32) -> Option<ExitStatus> {
-        program(id).state.lock().unwrap().status
+        program(id).status()
     }
 
-    fn wait(&self, id: u32) -> ExitStatus {
+    fn wait(&self, id: u32, limit: Duration) -> Option<ExitStatus> {
         let program = program(id);
-        let state = program.ended.wait_while(program.state.lock().unwrap(), |state| state.status.is_none()).unwrap();
-        state.status.expect("it has ended")
+        let state = program.state.lock().unwrap();
+        let (state, _) = program.ended.wait_timeout_while(state, limit, |state| state.status.is_none()).unwrap();
+        state.status
     }
 
     fn enter_machine(&self, machine: u32) -> u32 {

@@ -53,7 +53,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// A digest of all turns of threads and all datagrams, with their times; `None` if the run was aborted.
+    /// A digest of all turns of threads, with their times, and of all traffic; `None` if the run was aborted.
     pub fn fingerprint(&self) -> Option<&str> {
         self.output.lines().rev().find_map(|line| line.strip_prefix(FINGERPRINT))
     }
@@ -78,6 +78,8 @@ impl Simulation {
         let mut output = tempfile::tempfile().expect("a temporary file");
         let mut command = Command::new(env::current_exe().expect("the test knows itself"));
         command.arg0("simulation").args(["--exact", &self.test, "--include-ignored", "--nocapture", "--quiet"]);
+        // With more threads, the harness would report a slow test from a thread outside the simulation.
+        command.arg("--test-threads=1");
         command.env(IS_INSIDE, "1").env(SEED, self.seed.to_string()).env("TMPDIR", TEMPORARY);
         command.envs(self.variables.iter().cloned());
         command.stdin(Stdio::from(File::open(folder.path()).expect("the folder opens")));

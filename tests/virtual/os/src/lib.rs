@@ -52,7 +52,7 @@ pub fn skip(time: Duration) {
     world.time_limit += time;
 }
 
-/// A digest of all turns and datagrams so far, with their times. Two runs of a seed have the same.
+/// A digest of all turns so far, with their times, and of all bytes that sockets have received. Two runs of a seed have the same.
 pub fn fingerprint() -> String {
     world().trace.finalize().to_hex()[..16].to_owned()
 }

@@ -130,14 +130,22 @@ replace! {
     }
 }
 
+/// Whether a local socket may belong to a real program. Those of a simulation are in folders that it holds open.
+unsafe fn is_of_host(address: *const sockaddr) -> bool {
+    // SAFETY: only local sockets are not simulated, and Rust gives them addresses of the full size.
+    let path = unsafe { (*address.cast::<libc::sockaddr_un>()).sun_path }.map(|byte| byte.to_ne_bytes()[0]);
+    matches!(path[0], b'/' | 0) && !path.starts_with(b"/proc/self/fd/")
+}
+
 replace! {
     fn connect(socket: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
-        let (id, _) = find(socket)?;
+        let Some((id, _)) = find(socket) else { return is_of_host(address).then(|| fail(libc::ENOENT)) };
         let outcome = world().network.connect(id, read_address(address)?);
         Some(match outcome {
             Ok(true) => 0,
             Ok(false) if real::is_nonblocking(socket) => {
-                // A full socket is never writable, so the caller waits as for an answer that does not come.
+                // A full socket is never writable, so the caller waits as for an answer that does not come. It waits
+                // until its own timeout, also if the line comes back.
                 while real::send(socket, &[0; 1 << 16]).is_ok() {}
                 fail(libc::EINPROGRESS)
             }
@@ -261,6 +269,9 @@ replace! {
             Some(id) => receive_datagram(socket, id, buffer, flags).map(|(_, length)| length),
             None => blocking(socket, libc::POLLIN, flags, || real::receive(socket, buffer, flags)),
         };
+        if let Ok(count) = received {
+            world().trace.update(&buffer[..count]);
+        }
         Some(finish(received.map(|count| count as isize)))
     }
 }

@@ -1,9 +1,9 @@
 //! The calls for clocks, randomness, and the facts of a process.
 
-use std::ffi::{c_int, c_uint, c_void};
+use std::ffi::{c_char, c_int, c_uint, c_void};
 use std::time::Duration;
 
-use super::replace;
+use super::{fail, replace};
 use crate::real;
 use crate::scheduler::me;
 use crate::world::world;
@@ -83,5 +83,25 @@ replace! {
         }
         let file = world().processes.get(me().process).redirect(descriptor);
         Some(real::call!(write(file: c_int, bytes: *const c_void, length: usize) -> isize))
+    }
+}
+
+replace! {
+    /// No other program is found, because it would run in real time, and with the real network.
+    fn posix_spawnp(
+        process: *mut libc::pid_t,
+        program: *const c_char,
+        actions: *const c_void,
+        attributes: *const c_void,
+        arguments: *const c_void,
+        variables: *const c_void,
+    ) -> c_int {
+        Some(libc::ENOENT)
+    }
+}
+
+replace! {
+    fn fork() -> libc::pid_t {
+        Some(fail(libc::ENOENT))
     }
 }

@@ -84,18 +84,20 @@ replace! {
     fn syscall(number: i64, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize) -> i64 {
         match number {
             libc::SYS_getrandom => Some(fill_randomly(a as *mut u8, b) as i64),
-            libc::SYS_futex => Some(futex(a, b as c_int, c as u32, (d as *const timespec).as_ref())),
+            libc::SYS_futex => Some(futex(a, b as c_int, c as u32, d as *const timespec)),
             _ => None,
         }
     }
 }
 
 /// # Safety
-/// For a wait, the address is that of a word.
-unsafe fn futex(address: usize, operation: c_int, value: u32, timeout: Option<&timespec>) -> i64 {
+/// For a wait, the address is that of a word, and the timeout is valid or null.
+unsafe fn futex(address: usize, operation: c_int, value: u32, timeout: *const timespec) -> i64 {
+    // SAFETY: only a wait reads it. For a wake-up the caller passes none, and the register holds anything.
+    let timeout = || unsafe { timeout.as_ref() };
     let deadline = match operation & !libc::FUTEX_PRIVATE_FLAG {
-        libc::FUTEX_WAIT => timeout.and_then(|time| scheduler::after(duration(time))),
-        libc::FUTEX_WAIT_BITSET => timeout.map(|moment| duration(moment).saturating_sub(MONOTONIC_START)),
+        libc::FUTEX_WAIT => timeout().and_then(|time| scheduler::after(duration(time))),
+        libc::FUTEX_WAIT_BITSET => timeout().map(|moment| duration(moment).saturating_sub(MONOTONIC_START)),
         libc::FUTEX_WAKE => {
             let world = &mut *world();
             let is_meant = |event: &Event| matches!(event, Event::Futex(other) if *other == address);
