@@ -20,7 +20,8 @@ impl History {
     /// Reads the text. Empty lines, and those that begin with `#`, do not count.
     pub(crate) fn parse(text: &str) -> Self {
         let mut lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let head = serde_json::from_str(lines.next().expect("a history has a first line")).expect("a seed and a fleet");
+        let head = serde_json::from_str(lines.next().expect("a history has a first line"))
+            .expect("the first line has a seed and a fleet");
         let parse = |line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{line} is no action: {error}"));
         Self { actions: lines.map(parse).collect(), ..head }
     }

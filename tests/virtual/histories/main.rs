@@ -97,7 +97,8 @@ fn kept_histories_keep_all_promises() {
         None => fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect(),
     };
     for file in files {
-        let history = History::parse(&fs::read_to_string(&file).unwrap());
+        let history =
+            History::parse(&fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display())));
         let outcome = run::run(&history);
         assert!(outcome.has_passed, "{}:\n{}", file.display(), run::describe_failure(&history, outcome));
         println!("{}\n{}", file.display(), outcome.output);

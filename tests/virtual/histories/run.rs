@@ -64,9 +64,10 @@ pub(crate) fn broken_promises(outcome: &Outcome) -> impl Iterator<Item = &str> {
 pub(crate) fn describe_failure(history: &History, outcome: Outcome) -> String {
     let (short, outcome) = shrink(history.clone(), outcome);
     let count = history.actions.len();
+    let violations = Vec::from_iter(outcome.output.lines().filter(|line| line.starts_with(VIOLATION))).join("\n");
     format!(
-        "{}\nThe history of seed {} fails. Of its {count} actions these are enough, with the output above. To keep them as a \
-         test, save them in tests/virtual/histories/kept/:\n\n{short}",
+        "{}\n{violations}\nThe history of seed {} fails. Of its {count} actions these are enough, with the output above. To keep them as a \
+         test, save them as tests/virtual/histories/kept/NAME.jsonl:\n\n{short}",
         outcome.output, history.seed,
     )
 }

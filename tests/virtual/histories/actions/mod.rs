@@ -1,6 +1,6 @@
 //! [`Action`]: one step of a history, as data. The modules perform the steps, and tell the model what was promised.
 //!
-//! A new action is a variant here, an arm of [`perform`], and a row of the table in `generate`.
+//! A new action is a variant here, an arm of [`dispatch`], and a row of the table in `generate`.
 
 mod content;
 pub(crate) mod faults;

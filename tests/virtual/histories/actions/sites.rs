@@ -1,6 +1,7 @@
 //! Sites that join and go, and that lose and gain projects.
 
-use serde_json::json;
+use serde_json::{Value, json};
+use tests::oracles::{items, read};
 
 use crate::names::Site;
 use crate::reply::Reply;
@@ -51,9 +52,20 @@ fn end_membership(world: &mut World, at: Site, site: Site, verb: &str) -> Reply 
     if !world.members.contains_key(&site) {
         return Reply::skipped("it is no member");
     }
+    // At an authority that has missed a replacement, the name is still that of the former machine.
+    let own_key = key_of(world, site, |row| row["here"] == true);
+    if key_of(world, at, |row| row["site"] == site.name() && row["standing"] == "in") != own_key {
+        return Reply::skipped("this authority does not know the machine");
+    }
     let reply = world.command(at, &format!("mesh {verb} {}", site.name()));
     if reply.is_done() {
         world.members.remove(&site);
     }
     reply
+}
+
+/// The key of a site in the list that another one shows.
+fn key_of(world: &World, asked: Site, is_meant: impl Fn(&Value) -> bool) -> Option<Value> {
+    let mesh = read(&world.admin(asked), "mesh/sites").ok()?;
+    items(&mesh["sites"]).iter().find(|row| is_meant(row)).map(|row| row["node"].clone())
 }
