@@ -131,3 +131,20 @@ fn large_jump_signs_nothing_and_a_confirmed_mistake_has_a_way_back() {
     pushed(&hub, &hub.admin(), "afterwards", &shop);
     wait::until("the push from before", SOON, || (tags(&shop, "library/app").len() == 2).then_some(()));
 }
+
+#[virtual_fleet::test]
+fn an_authority_whose_clock_is_far_ahead_does_not_take_the_other_along() {
+    let mut first = TestNode::with(setup(None));
+    let _shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
+    let mut standby = TestNode::with(setup(Some(invite(&first, "standby", &["--authority"]))));
+    until_administered(&standby);
+    restart_with_skew(&mut standby, 20 * DAY);
+    // A site compares the clocks at its start.
+    restart_with_skew(&mut first, 0);
+    wait::until("both links", SOON, || {
+        let is_linked = |name| site(&first, name).is_some_and(|site| !site["path"].is_null());
+        (is_linked("shop") && is_linked("standby")).then_some(())
+    });
+    virtual_fleet::advance(Duration::from_secs(130));
+    assert_eq!(behind(&first), 0);
+}

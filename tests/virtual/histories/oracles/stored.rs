@@ -26,7 +26,13 @@ pub(super) fn check_explanations(world: &World, site: Site) -> Result<(), String
         if stored::promised_offline(&explanation).is_none() {
             return Ok(());
         }
-        stored::check_explanation(&explanation, &world.probe_pull(site, repository, tag))
+        let pulled = world.probe_pull(site, repository, tag);
+        // A disk that was full may evict the image between the two requests. The explanation must then have changed too.
+        let is_withdrawn = || read(&probe, &route).is_ok_and(|later| stored::promised_offline(&later).is_none());
+        if pulled.is_err() && world.model.past.full_disks.contains(&site) && is_withdrawn() {
+            return Ok(());
+        }
+        stored::check_explanation(&explanation, &pulled)
     };
     super::at_once(&[listed_tags(world, site), cached_tags(world, site)].concat(), check).into_iter().collect()
 }

@@ -160,6 +160,10 @@ impl Site {
             };
         };
         let system = self.time.system();
+        if told.since(system) > SLACK && self.is_seconded(said.as_deref().unwrap_or_default()) {
+            self.ahead.record(0);
+            return OwnClock::Unknown;
+        }
         let (behind, ahead) = (told.since(system), system.since(told));
         let was_behind = self.time.behind() > SLACK;
         let certain = self.ahead.record(if ahead > SLACK { ahead.as_secs() } else { 0 });
@@ -177,6 +181,20 @@ impl Site {
             tracing::warn!(seconds = certain, "the clock of this machine is ahead of other sites: correct it");
         }
         if behind > SLACK || ahead > SLACK { OwnClock::Off } else { OwnClock::Right }
+    }
+
+    /// Whether this site is an authority whose clock a peer shares. Its time then counts as much as that of another
+    /// authority, and of the two the earlier one holds.
+    fn is_seconded(&self, said: &[TimeClaim]) -> bool {
+        self.administers() && self.own_time().is_some_and(|own| said.iter().any(|claim| matches(claim, own)))
+    }
+
+    /// Whether a site's time would move this clock past the end of that site's own grant. This site would then refuse
+    /// it, and never hear that its clock was corrected.
+    fn outlasts_its_grant(&self, site: &NodeKey, moment: Timestamp) -> bool {
+        let trust = self.records.trust();
+        let end = trust.current(site).and_then(|id| trust.grant(&id)).map(|grant| grant.not_after);
+        moment.since(self.time.system()) > SLACK && end.is_some_and(|end| moment > end)
     }
 
     /// Rewrites the records written while this clock was ahead, which other sites reject, now that it is right.
@@ -228,6 +246,7 @@ impl Site {
         for (authority, site) in sites.into_iter().take(ASKED) {
             let Some(link) = member.connected(site).await else { continue };
             let said = self.call(&TIME, &link, &()).await.ok().flatten();
+            let said = said.filter(|moment| !self.outlasts_its_grant(&site, *moment));
             received.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
         }
         let now = self.clock.monotonic();
@@ -246,8 +265,11 @@ impl Site {
 
 /// Whether answers that are too few to move a clock confirm it: all match, and nothing else says that it is `behind`.
 fn confirm(said: &[TimeClaim], system: Timestamp, behind: Duration) -> bool {
-    let matches = |claim: &TimeClaim| claim.moment.since(system).max(system.since(claim.moment)) <= SLACK;
-    !said.is_empty() && said.iter().all(matches) && behind <= SLACK
+    !said.is_empty() && said.iter().all(|claim| matches(claim, system)) && behind <= SLACK
+}
+
+fn matches(claim: &TimeClaim, system: Timestamp) -> bool {
+    claim.moment.since(system).max(system.since(claim.moment)) <= SLACK
 }
 
 #[cfg(test)]
