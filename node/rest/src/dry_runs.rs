@@ -37,7 +37,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .takes(of::<DryRunId>, NO_PROJECT);
     "tryRequest" => try_request(req).await,
         post(Effect::Query, "/mesh/dry-runs/requests", "mesh", LoggedIn, "Runs a request in a dry run, with the caller's permissions. The answer or error is that of the request. Changes nothing.")
-            .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>).of_accounts();
+            .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>).of_accounts().predicts();
     "endDryRun" => end(req).await,
         post(Effect::Query, "/mesh/dry-runs/end", "mesh", LoggedIn, "Ends a dry run.")
             .takes(of::<DryRunId>, NO_PROJECT);

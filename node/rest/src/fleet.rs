@@ -23,14 +23,14 @@ use crate::{error, forwarding};
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
         get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<Rollout>).list_queries();
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<Rollout>).list_queries().shows_state();
     "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. Also the running canaries and holds. `repository` is a part of a name, `site` a selector.")
-            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
+            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries().shows_state();
     "listSites" => sites(req).await,
         get("/mesh/site-list", "mesh", FLEET, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
             .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
-            .gives(of::<SiteList>).list_queries();
+            .gives(of::<SiteList>).list_queries().shows_state();
     "renameSite" => rename(req).await,
         post(Effect::Membership, "/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
             .takes(of::<RenameSiteReq>, NO_PROJECT).gives(of::<NamedSite>);

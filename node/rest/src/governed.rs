@@ -4,6 +4,7 @@ use auth::policy::Verb;
 use features::{KindVisitor, ListedKind, visit_kinds};
 use http::StatusCode;
 use model::StoredItem as _;
+use protocol::record::RecordKind;
 use resources::{GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, ListFilters};
 use scanning::ScannerKind;
 use server::Response;
@@ -15,6 +16,9 @@ use crate::request::{ApiRequest, refused_by_system};
 use crate::route::{Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
 use crate::rules::Effect;
 use crate::{error, q, route, sorted};
+
+/// The kinds whose items tell how a site or an upstream stands.
+const SHOWING_STATE: [RecordKind; 2] = [RecordKind::UPSTREAM, RecordKind::TAG_OVERRIDE];
 
 /// The routes of all kinds. Called once, for the table of routes.
 pub(super) fn routes() -> Vec<Route> {
@@ -33,6 +37,7 @@ impl KindVisitor for KindTable {
         let read = |route: RouteSpec| if chooses_scope(K::SPEC) { route.of_scoped_kind(K::SPEC) } else { route };
         let write =
             |route: RouteSpec| if *access == KindAccess::Administrator { route.of_all_sites() } else { read(route) };
+        let show = |route: RouteSpec| if SHOWING_STATE.contains(&K::SPEC.record) { route.shows_state() } else { route };
         let mut params: Vec<_> = routes.filters.iter().map(|name| Param::text(name, Names::Nothing)).collect();
         let mut places: Places = NO_PROJECT;
         if chooses_scope(K::SPEC) {
@@ -43,14 +48,14 @@ impl KindVisitor for KindTable {
         let route = route::get(collection, tag, need(Verb::List), routes.list.1).with(params.leak());
         let route =
             if routes.filters.contains(&"sort") { route.pages(of::<K::Answer>) } else { route.lists(of::<K::Answer>) };
-        self.0.push(read(route).dry_run().serves(routes.list.0, |req| Box::new(list::<K>(req))));
+        self.0.push(show(read(route)).dry_run().serves(routes.list.0, |req| Box::new(list::<K>(req))));
         if let Some((id, summary)) = routes.create {
             let route = route::post(Effect::Change, collection, tag, need(Verb::Create), summary)
                 .takes(of::<K::Create>, places);
             self.0.push(write(route).creates().dry_run().serves(id, |req| Box::new(create::<K>(req))));
         }
         let route = route::get(item, tag, need(Verb::Read), routes.get.1).gives(of::<K::Answer>);
-        self.0.push(read(route).dry_run().serves(routes.get.0, |req| Box::new(get::<K>(req))));
+        self.0.push(show(read(route)).dry_run().serves(routes.get.0, |req| Box::new(get::<K>(req))));
         let route = route::put(Effect::Change, item, tag, need(Verb::Update), routes.update.1)
             .takes(of::<K::Update>, NO_PROJECT);
         self.0.push(write(route).dry_run().serves(routes.update.0, |req| Box::new(update::<K>(req))));

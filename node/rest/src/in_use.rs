@@ -24,10 +24,10 @@ const MAX_REPORT: usize = 2 << 20;
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listImageSets" => list(req).await,
         get("/mesh/node/image-sets", "mesh", READER, "The sets of images in use at this site. A robot without `fleet:read` sees only its own.")
-            .gives(of::<ImageSets>);
+            .gives(of::<ImageSets>).shows_state();
     "getImageSet" => read(req).await,
         get("/mesh/node/image-sets/{set_name}", "mesh", READER, "The images of a set, and whether each can be pulled without the uplink.")
-            .gives(of::<ImageSet>);
+            .gives(of::<ImageSet>).shows_state();
     "replaceImageSet" => replace(req).await,
         put(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
             .takes(of::<ImageSetReq>, NO_PROJECT).gives(of::<ImageSet>);
@@ -35,13 +35,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         delete(Effect::Maintenance, "/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
     "getImageUsage" => usage(req).await,
         get("/mesh/image-usage", "mesh", FLEET, "The sites at which images are in use.")
-            .gives(of::<ImageUsage>);
+            .gives(of::<ImageUsage>).shows_state();
     "listCriticalImagesInUse" => critical(req).await,
         get("/mesh/critical-images-in-use", "mesh", FLEET, "The images in use that have critical findings, at most 20, by the sites' reports.")
-            .gives(of::<CriticalImagesInUse>).list_queries();
+            .gives(of::<CriticalImagesInUse>).list_queries().shows_state();
     "getProjectImageUsage" => project_usage(req).await,
         get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
-            .gives(of::<ImageUsage>);
+            .gives(of::<ImageUsage>).shows_state();
 };
 
 fn set_name<'a>(req: &'a ApiRequest<'_>) -> &'a str {

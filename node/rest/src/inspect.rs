@@ -37,7 +37,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .file();
     "listRepositoryTags" => list_tags(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags", "mesh", on_project(Resource::Tag, List), "The tags of a repository, with their artifacts.")
-            .lists(of::<RepositoryTag>).with(&[Param::flag("with_status")]);
+            .lists(of::<RepositoryTag>).with(&[Param::flag("with_status")]).shows_state();
     "getRepositoryTagHistory" => tag_history(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/history", "mesh", on_project(Resource::Tag, List), "The versions of a tag, newest first. Actors and deleted tags are for callers who may list the members; sites are for accounts.")
             .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).list_queries().quoting(Quotes::Nothing);
@@ -49,7 +49,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .gives(of::<SiteTraffic>);
     "listUpstreamUsage" => ApiRequest::json(&req.call.services().artifacts.upstream_usage(req.system()?, &req.visibility())),
         get("/mesh/upstreams", "mesh", on_system_or_fleet(Resource::Registry, List), "The health and use of each upstream at this node.")
-            .gives(of::<Vec<UpstreamUsage>>).list_queries();
+            .gives(of::<Vec<UpstreamUsage>>).list_queries().shows_state();
     "getDiskUsage" => ApiRequest::json(&req.call.services().artifacts.disk_usage(req.administrator()?).await?),
         get("/mesh/node/usage", "mesh", Administrator, "What takes room on this node's disk, by project and by kind.")
             .gives(of::<DiskUsage>).list_queries();

@@ -34,7 +34,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .with(AFTER).gives(of::<ChangeHints>);
     "getSeries" => series(req),
         get("/mesh/node/series", "mesh", FLEET, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out. At an authority, `fleet` adds the amounts that other sites have reported.")
-            .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals"), Param::flag("fleet")]).gives(of::<NodeSeries>);
+            .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals"), Param::flag("fleet")]).gives(of::<NodeSeries>).shows_state();
     "getNodeConfiguration" => configuration(req),
         get("/mesh/node/configuration", "mesh", Administrator, "The configuration in effect at this node, and the origin of each value.")
             .gives(of::<NodeConfiguration>);

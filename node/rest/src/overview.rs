@@ -20,10 +20,10 @@ use crate::rules::Effect;
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listProblems" => list_problems(req).await,
         get("/mesh/problems", "mesh", FLEET, "What is wrong at this site and at others, since when, why, and what to do.")
-            .gives(of::<MeshProblems>).list_queries();
+            .gives(of::<MeshProblems>).list_queries().shows_state();
     "getProblemHistory" => history(req).await,
         get("/mesh/problem-history", "mesh", FLEET, "The problems that have ended in the last 30 days: 100 by default, at most 1,000. `site`, a selector, limits them to some sites, and adds their availability. Only authorities keep a history.")
-            .with(&[Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<ProblemHistory>).list_queries();
+            .with(&[Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<ProblemHistory>).list_queries().shows_state();
     "acknowledgeProblems" => acknowledge(req).await,
         post(Effect::Change, "/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
             .takes(of::<AcknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
@@ -44,13 +44,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .takes(of::<BackupOutcome>, NO_PROJECT);
     "listLinks" => list_links(req).await,
         get("/mesh/links", "mesh", FLEET, "The connections between sites, with round trip, loss and rate.")
-            .gives(of::<MeshLinks>);
+            .gives(of::<MeshLinks>).shows_state();
     "listMissing" => list_missing(req).await,
         get("/mesh/missing", "mesh", FLEET, "The newest tagged images that a site lacks, and why. The default is this site.")
-            .with(&[Param::text("site", Names::Nothing)]).gives(of::<MissingImages>);
+            .with(&[Param::text("site", Names::Nothing)]).gives(of::<MissingImages>).shows_state();
     "listSiteProjects" => list_site_projects(req),
         get("/mesh/site-projects", "mesh", FLEET, "The projects that a site receives. The default is this site.")
-            .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>);
+            .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>).shows_state();
 };
 
 fn changes(outcome: Result<Vec<String>, AcknowledgeError>) -> Result<Response, Error> {

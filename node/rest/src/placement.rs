@@ -19,14 +19,14 @@ use crate::{content, error};
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "planPolicies" => plan(req).await,
         post(Effect::Query, "/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing. It is `truncated` after 15 s; with `background`, a job takes over after 3 s.")
-            .with(&[Param::flag("background")]).takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
+            .with(&[Param::flag("background")]).takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>).predicts();
     "getPlacementMatrix" => matrix(req).await,
         get("/mesh/placement/matrix", "placement", Administrator, "Which image is wanted and held at which site: at most 100 images and 50 sites. `site` is a selector, `repository` a part of a name, `policy` an id.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("policy", Names::Nothing), Param::text("site", Names::Nothing), Param::number("site_offset", Names::Nothing), Param::text("after", Names::Nothing), Param::number("limit", Names::Nothing)])
-            .gives(of::<PlacementMatrix>).list_queries();
+            .gives(of::<PlacementMatrix>).list_queries().shows_state();
     "whyHeld" => why_held(req).await,
         get("/mesh/placement/why", "placement", Administrator, "What each policy says of an image at each site, and whether the site holds it.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing)]).gives(of::<WhyHeld>).list_queries();
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing)]).gives(of::<WhyHeld>).list_queries().shows_state();
     "listPolicyVersions" => history(req).await,
         get("/mesh/placement/history", "placement", Administrator, "The versions of a policy of a project or of the mesh, also of a deleted one, the newest first.")
             .with(&[Param::needed("policy_name", Names::Nothing), Param::text("project", Names::Project)]).pages(of::<PolicyVersion>);

@@ -20,13 +20,13 @@ use crate::{error, fleet, forwarding};
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "moveTag" => move_tag(req).await,
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/move", "artifact", on_project(Repository, Push), "Moves a tag to another version, at all sites or at some.")
-            .takes(of::<TagMoveReq>, NO_PROJECT).gives(of::<TagChange>);
+            .takes(of::<TagMoveReq>, NO_PROJECT).gives(of::<TagChange>).predicts();
     "rollBackTag" => roll_back(req).await,
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
-            .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>);
+            .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>).predicts();
     "getTagSites" => sites(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "The version of a tag that each site serves, and those in use. For accounts that may pull it; `site`, a selector, needs `release:create`. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
-            .with(&[Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<TagSites>);
+            .with(&[Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<TagSites>).shows_state();
 };
 
 fn tag(req: &ApiRequest<'_>) -> Result<Tag, Error> {

@@ -15,10 +15,10 @@ use crate::{error, forwarding};
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getReplicationStatus" => status(req).await,
         get("/mesh/replication-status", "placement", FLEET, "The sites' progress with the replication policies. Unmetered sites are asked if their report is out of date. With `metered` every site is asked, or with `reported` too, every one whose report is out of date.")
-            .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered"), Param::flag("reported")]).gives(of::<ReplicationStatus>);
+            .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered"), Param::flag("reported")]).gives(of::<ReplicationStatus>).shows_state();
     "runPolicy" => run(req).await,
         post(Effect::Change, "/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
-            .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>);
+            .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>).shows_state();
 };
 
 fn unknown() -> Error {

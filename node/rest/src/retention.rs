@@ -68,7 +68,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .text().of_named();
     "previewRetention" => preview(req).await,
         get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
-            .with(PREVIEW).gives(of::<RetentionPreview>).list_queries();
+            .with(PREVIEW).gives(of::<RetentionPreview>).list_queries().predicts();
     "ListImmuRules" => immutable_rules(req),
         get("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, List), "The immutability rules, in Harbor's form.")
             .lists(of::<HarborTagRule>);

@@ -93,6 +93,10 @@ rules! {
     queue: Queue = Queue::Caller, queued(queue: Queue) => queue;
     /// See [`Deletes`].
     deletes: Option<Deletes> = None, deleting(deletes: Deletes) => Some(deletes);
+    /// Its response tells how a site or an upstream stands. The random histories compare that with the facts.
+    shows_state: bool = false, shows_state() => true;
+    /// Its response, or that of its dry run, tells what another request would do. The random histories make that request.
+    predicts: bool = false, predicts() => true;
 }
 
 impl RouteSpec {
@@ -102,6 +106,11 @@ impl RouteSpec {
             Effect::Query | Effect::Maintenance | Effect::Stop => true,
             Effect::Change | Effect::Membership => self.rules.ignores_read_only,
         }
+    }
+
+    /// Whether it is a view: a route that shows a state, or predicts. Each needs a reader in `tests/virtual/histories`.
+    pub fn is_view(&self) -> bool {
+        self.rules.shows_state || self.rules.predicts
     }
 
     /// The content that the response may quote. By default, a query about a repository quotes that.

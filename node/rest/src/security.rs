@@ -20,10 +20,10 @@ use crate::rules::{Effect, Quotes};
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getAdmission" => admission(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/admission", "gate", on_project(Resource::Repository, Pull), "Whether this site serves an artifact to an account that may only pull, and its checked signatures.")
-            .gives(of::<ImageAdmission>).list_queries();
+            .gives(of::<ImageAdmission>).list_queries().predicts();
     "dryRunGates" => dry_run(req).await,
         get("/mesh/projects/{project_name}/dry-run", "gate", on_project(Resource::Metadata, Read), "What this site would refuse if the project's gates were enforced now. Repeat with `after` while the answer has `next`.")
-            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries().quoting(Quotes::Project);
+            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries().quoting(Quotes::Project).predicts();
     "listHeldTags" => held_tags(req).await,
         get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates.")
             .pages(of::<HeldTagInfo>).quoting(Quotes::Project);

@@ -141,7 +141,7 @@ const LISTED: &[Route] = routes! { |req|
         delete(Effect::Change, "/projects/{project_name_or_id}", "project", project(R::Project, Delete), "Deletes a project that has no repositories.").dry_run();
     "getProjectDeletable" => project::deletable(req),
         get("/projects/{project_name_or_id}/_deletable", "project", project(R::Project, Delete), "Whether a project can be deleted, and why not.")
-            .gives(of::<ProjectDeletable>);
+            .gives(of::<ProjectDeletable>).predicts();
     "getProjectSummary" => project::summary(req).await,
         get("/projects/{project_name_or_id}/summary", "project", project(R::Project, Read), "Counts and quota of a project.")
             .gives(of::<ProjectSummary>).list_queries();
@@ -347,11 +347,11 @@ const LISTED: &[Route] = routes! { |req|
             .takes(of::<Configurations>, NO_PROJECT).despite_read_only().dry_run();
     "getNodeStatus" => node::get_node_status(req).await,
         get("/mesh/node/status", "mesh", FLEET, "Counts and condition of this node.")
-            .gives(of::<NodeStatus>);
+            .gives(of::<NodeStatus>).shows_state();
     "collectGarbage" => node::collect_garbage(req).await,
         post(Effect::Maintenance, "/mesh/node/gc", "mesh", Administrator, "Deletes blobs that no manifest refers to.")
             .with(&[Param::flag("dry_run"), Param::flag("now"), Param::flag("untagged"), Param::text("older_than", Names::Nothing), Param::text("project", Names::Project)])
-            .gives(of::<GcReport>).audited();
+            .gives(of::<GcReport>).audited().predicts();
     "scrubNode" => node::scrub_node(req).await,
         post(Effect::Maintenance, "/mesh/node/scrub", "mesh", Administrator, "Reads every blob and compares it with its digest.")
             .gives(of::<ScrubReport>).audited();
@@ -381,7 +381,7 @@ const LISTED: &[Route] = routes! { |req|
             .gives(of::<AuditVerification>);
     "getMesh" => mesh::get_mesh(req).await,
         get("/mesh/sites", "mesh", FLEET, "The sites of the mesh, as this one sees them.")
-            .gives(of::<MeshOverview>);
+            .gives(of::<MeshOverview>).shows_state();
     "inviteSite" => mesh::invite_site(req).await,
         post(Effect::Membership, "/mesh/invitations", "mesh", Administrator, "Invites a site; the answer is the token for its machine, shown once.")
             .takes(of::<InviteReq>, NO_PROJECT).gives(of::<JoinToken>);
@@ -408,7 +408,7 @@ const LISTED: &[Route] = routes! { |req|
             .takes(of::<RemoveSiteReq>, NO_PROJECT).gives(of::<RemovalAnswer>).despite_read_only();
     "findLastCopies" => mesh::find_last_copies(req).await,
         post(Effect::Query, "/mesh/last-copies", "mesh", Administrator, "The images that the mesh would lose with a site. Changes nothing; the job hand-over copies them to other sites.")
-            .takes(of::<LastCopiesReq>, NO_PROJECT).gives(of::<LastCopies>);
+            .takes(of::<LastCopiesReq>, NO_PROJECT).gives(of::<LastCopies>).predicts();
     "labelSite" => mesh::label_site(req).await,
         post(Effect::Membership, "/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")
             .takes(of::<SiteLabels>, NO_PROJECT).gives(of::<SiteLabels>).dry_run();
@@ -425,7 +425,7 @@ const LISTED: &[Route] = routes! { |req|
         delete(Effect::Change, "/mesh/migration", "mesh", Administrator, "Discards the remaining data from before this node joined.");
     "pingSite" => mesh::ping_site(req).await,
         get("/mesh/ping", "mesh", Administrator, "The round-trip time and the path to a site.")
-            .with(&[Param::needed("site", Names::Nothing)]).gives(of::<SitePing>);
+            .with(&[Param::needed("site", Names::Nothing)]).gives(of::<SitePing>).shows_state();
     "testReachability" => mesh::test_reachability(req).await,
         get("/mesh/reachability", "mesh", Administrator, "Has neighbours dial this site back, and shows its port mapping.")
             .gives(of::<SiteReachability>);
@@ -445,7 +445,7 @@ const LISTED: &[Route] = routes! { |req|
         delete(Effect::Change, "/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Removes a right over single repositories.").dry_run();
     "getHolders" => artifacts::holders(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
-            .gives(of::<ImageHolders>).quoting(Quotes::Nothing);
+            .gives(of::<ImageHolders>).quoting(Quotes::Nothing).shows_state();
     "setTag" => tags::set(req).await,
         put(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}", "artifact", project(R::Repository, Push), "Points a tag at a manifest of the repository in one step, as a push would. The tag may exist.")
             .takes(of::<TagTargetReq>, NO_PROJECT);
@@ -454,7 +454,7 @@ const LISTED: &[Route] = routes! { |req|
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>).audited().queued(Queue::Own);
     "whyPull" => mirrored::why(req).await,
         get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "Explains how a pull of a tag would be answered.")
-            .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>);
+            .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>).predicts();
     "deleteFullProject" => project::delete_full(req).await,
         delete(Effect::Change, "/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
     "mergeProject" => project::merge(req, true).await,
@@ -490,7 +490,7 @@ const LISTED: &[Route] = routes! { |req|
             .takes(of::<FleetViewerFlag>, NO_PROJECT).of_all_sites().dry_run();
     "why" => why::answer(req).await,
         get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
-            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).list_queries();
+            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).list_queries().predicts();
     "getOpenapi" => system::get_openapi(),
         get("/mesh/openapi.json", "mesh", Nothing, "This document.")
             .gives(of::<Value>).list_queries();

@@ -8,6 +8,7 @@ pub mod privacy;
 pub mod problems;
 pub mod pushes;
 pub mod stored;
+pub mod views;
 
 use serde_json::Value;
 

@@ -5,6 +5,7 @@
 use simulations::Rng;
 
 use crate::actions::Action;
+use crate::actions::views::Obstacle;
 use crate::history::History;
 use crate::images::INDEX;
 use crate::names::{Demand, Fleet, Origin, Project, Right, Site, Tag};
@@ -82,6 +83,14 @@ const GROUPS: &[&[Kind]] = &[
         (3, Draw::join),
         (1, |draw| Action::Remove { at: draw.authority(), site: draw.leaving_site() }),
         (1, |draw| Action::Revoke { at: draw.authority(), site: draw.leaving_site() }),
+    ],
+    &[
+        (1, Draw::reading),
+        (1, Draw::prediction),
+        (1, |draw| match draw.pushed() {
+            (project, _, image) if draw.one_in(3) => Action::Except { at: draw.authority(), project, image },
+            _ => Action::TestUpstream,
+        }),
     ],
     &[
         (2, |draw| Action::Separate { at: draw.faulty_site(), site: draw.site() }),
@@ -265,6 +274,42 @@ impl Draw {
     fn gate(&mut self) -> Action {
         let demand = self.among(&[Demand::Signature, Demand::Signature, Demand::Scan, Demand::ScanBeforeTag]);
         Action::Gate { at: self.authority(), project: self.project(), demand }
+    }
+
+    /// A situation in which the views are read.
+    fn reading(&mut self) -> Action {
+        let at = Site::Hq;
+        let (project, tag, image) = self.pushed();
+        let change = match self.random.below(3) {
+            0 => Action::Rollback { at, project, tag },
+            1 => Action::MoveTag { at, project, tag: self.tag_in(project), image },
+            _ => Action::Push { at, project, tag: self.tag(), image: 1 + self.random.below(INDEX.into()) as u8 },
+        };
+        match self.random.below(6) {
+            0 => Action::ReadViews { at: self.authority() },
+            1 => Action::Rename { site: self.ordinary_site() },
+            2 => Action::UseImage { at: self.site(), project, tag },
+            _ => Action::StayAway { site: self.ordinary_site(), during: vec![change] },
+        }
+    }
+
+    /// An action that a view predicts. Only those that `why` explains meet an obstacle.
+    fn prediction(&mut self) -> Action {
+        let (project, tag, image) = self.pushed();
+        let kind = self.random.below(10);
+        let action = match kind {
+            0 | 1 => self.push(),
+            2 => Action::DeleteTag { at: self.site(), project, tag },
+            3 => Action::DeleteImage { at: self.site(), project, image },
+            4 => Action::MoveTag { at: self.site(), project, tag: self.tag_in(project), image },
+            5 => Action::Rollback { at: self.site(), project, tag },
+            6 => self.end_canary(),
+            7 => Action::Retention { at: self.authority(), project, newest: 1 },
+            8 => Action::CollectGarbage { at: self.site(), is_now: true },
+            _ => Action::Grant { at: self.authority(), right: Right::Member },
+        };
+        let obstacle = self.among(&[None, Some(Obstacle::Quota), Some(Obstacle::ReadOnly), Some(Obstacle::Immutable)]);
+        Action::Predict { obstacle: obstacle.filter(|_| kind < 4), action: Box::new(action) }
     }
 
     fn join(&mut self) -> Action {

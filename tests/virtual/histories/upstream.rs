@@ -1,8 +1,8 @@
 //! The registry behind the project `cache`, on a machine of its own. One of its repositories needs a login.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
@@ -32,6 +32,8 @@ struct State {
     /// The media types and bodies by their paths.
     files: BTreeMap<String, (&'static str, Vec<u8>)>,
     is_failing: bool,
+    /// The clients whose last request got 503.
+    failed: BTreeSet<IpAddr>,
 }
 
 impl Upstream {
@@ -52,13 +54,17 @@ impl Upstream {
         self.server.url()
     }
 
-    /// Moves the tag to an image that is no index.
+    /// Moves the tag to an image.
     pub(crate) fn publish(&self, origin: Origin, number: u8) {
         let repository = origin.repository();
         let image = Image::new(repository, number);
         let files = &mut self.state.lock().unwrap().files;
+        let media_type = if image.children.is_empty() { push::MANIFEST } else { push::INDEX };
         for reference in [TAG.name(), &image.digest] {
-            files.insert(format!("/v2/{repository}/manifests/{reference}"), (push::MANIFEST, image.manifest.clone()));
+            files.insert(format!("/v2/{repository}/manifests/{reference}"), (media_type, image.manifest.clone()));
+        }
+        for child in image.children {
+            files.insert(format!("/v2/{repository}/manifests/{}", digest_of(&child)), (push::MANIFEST, child));
         }
         for blob in image.blobs {
             files.insert(format!("/v2/{repository}/blobs/{}", digest_of(&blob)), ("application/octet-stream", blob));
@@ -71,11 +77,22 @@ impl Upstream {
     pub(crate) fn set_failing(&self, is_failing: bool) {
         self.state.lock().unwrap().is_failing = is_failing;
     }
+
+    /// Whether its last response to a machine was 503.
+    pub(crate) fn has_last_failed(&self, client: Ipv4Addr) -> bool {
+        self.state.lock().unwrap().failed.contains(&client.into())
+    }
 }
 
 fn serve(state: &Mutex<State>, client: &TcpStream) -> io::Result<()> {
     let request = Request::read(client)?;
+    let address = client.peer_addr()?.ip();
     let (status, headers, body) = response(&state.lock().unwrap(), &request);
+    if status == 503 {
+        state.lock().unwrap().failed.insert(address);
+    } else {
+        state.lock().unwrap().failed.remove(&address);
+    }
     request.respond(client, status, &headers, &body)
 }
 

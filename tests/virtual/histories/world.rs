@@ -1,7 +1,7 @@
 //! [`World`]: the running sites of a history, and the ways in which users reach them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use tests::node::{Setup, TestNode};
@@ -27,6 +27,8 @@ pub(crate) struct Member {
     pub(crate) machine: Machine,
     pub(crate) node: TestNode,
     pub(crate) faults: Faults,
+    /// The time when the machine was first started.
+    pub(crate) joined: SystemTime,
 }
 
 /// The present faults of a machine.
@@ -125,9 +127,11 @@ impl World {
                 setup.set(theirs, &value);
             }
         }
+        #[expect(clippy::disallowed_methods, reason = "the time is virtual")]
+        let joined = SystemTime::now();
         let mut node = TestNode::with(setup);
         node.setup_mut().unset("PORTOLAN__MESH__JOIN");
-        self.members.insert(site, Member { machine, node, faults: Faults::default() });
+        self.members.insert(site, Member { machine, node, faults: Faults::default(), joined });
     }
 
     /// The present sites of the mesh.

@@ -8,6 +8,7 @@ mod planted;
 mod rights;
 pub(crate) mod rules;
 mod sites;
+pub(crate) mod views;
 
 use std::fmt;
 use std::time::Duration;
@@ -81,6 +82,21 @@ pub(crate) enum Action {
     /// Ends the faults of one machine.
     Mend { at: Site },
 
+    /// Ends all faults, and reads all views at an authority. The next four begin in the same way.
+    ReadViews { at: Site },
+    /// The views are read while a site is away, after some actions at the first site.
+    StayAway { site: Site, during: Vec<Action> },
+    /// The views are read while a site has another name.
+    Rename { site: Site },
+    /// The views are read while a site's machines run an image.
+    UseImage { at: Site, project: Project, tag: Tag },
+    /// The views predict an action, which is then performed.
+    Predict { obstacle: Option<views::Obstacle>, action: Box<Action> },
+    /// Presses *Test* at the first site, and reads the views of the upstream.
+    TestUpstream,
+    CacheFor { at: Site, seconds: u64 },
+    Except { at: Site, project: Project, image: u8 },
+
     Wait { seconds: u64 },
     /// All machines are suspended.
     Skip { hours: u64 },
@@ -100,7 +116,7 @@ impl fmt::Display for Action {
 
 impl Action {
     /// The site in its field `at`.
-    fn place(&self) -> Option<Site> {
+    pub(crate) fn place(&self) -> Option<Site> {
         serde_json::from_value(serde_json::to_value(self).unwrap()["at"].take()).ok()
     }
 }
@@ -169,6 +185,15 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
         Action::SetClock { at, seconds_ahead } => done(|| faults::set_clock(world, at, seconds_ahead)),
         Action::FailUpstream => done(|| world.upstream.set_failing(true)),
         Action::Mend { at } => done(|| faults::mend(world, at)),
+
+        Action::ReadViews { at } => views::read_views(world, at),
+        Action::StayAway { site, ref during } => views::stay_away(world, site, during),
+        Action::Rename { site } => views::rename(world, site),
+        Action::UseImage { at, project, tag } => views::use_image(world, at, project, tag),
+        Action::Predict { obstacle, ref action } => views::predict(world, obstacle, action),
+        Action::TestUpstream => views::test_upstream(world),
+        Action::CacheFor { at, seconds } => views::cache_for(world, at, seconds),
+        Action::Except { at, project, image } => views::except(world, at, project, image),
 
         Action::Wait { seconds } => done(|| virtual_fleet::advance(Duration::from_secs(seconds))),
         Action::Skip { hours } => faults::skip(world, hours),

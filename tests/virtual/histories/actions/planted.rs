@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{faults, rights};
+use super::{Action, faults, rights, views};
 use crate::images::LAYER_SIZE;
 use crate::names::Site;
 use crate::world::World;
@@ -16,6 +16,8 @@ pub(crate) enum PlantedFault {
     SecretPublication,
     /// The second authority's disk silently loses its layers.
     LostLayers,
+    /// It loses them while it is away, so that the views keep its last report.
+    LossWhileAway,
     /// The second authority's line is never mended.
     LineStaysCut,
     /// The second authority's disk is never emptied.
@@ -40,6 +42,9 @@ pub(super) fn plant(world: &mut World, fault: PlantedFault) {
                     disk.file_system().remove_file(&path).unwrap();
                 }
             }
+        }
+        PlantedFault::LossWhileAway => {
+            views::stay_away(world, SITE, &[Action::Plant { fault: PlantedFault::LostLayers }]);
         }
         PlantedFault::LineStaysCut => {
             faults::cut(world, SITE);

@@ -7,6 +7,7 @@ mod privacy;
 mod problems;
 mod pushes;
 mod stored;
+pub(crate) mod views;
 
 use std::thread;
 use std::time::Duration;
@@ -51,6 +52,7 @@ const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_rollouts)),
     ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
+    ("views", Moment::End, Check::Fleet(views::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),
     ("privacy", Moment::Any, Check::Site(privacy::check)),
@@ -91,7 +93,7 @@ pub(crate) fn finish(world: &mut World) {
 }
 
 /// Ends all faults, and waits until the sites agree.
-fn converge(world: &mut World) {
+pub(crate) fn converge(world: &mut World) {
     faults::mend_all(world);
     let mut outcome = retry(Duration::from_secs(120), || convergence::check(world));
     if outcome.is_err() {
@@ -112,7 +114,7 @@ fn confirm_clocks(world: &World) {
 }
 
 /// Repeats a check until it passes. Each try costs processor time, so they become rare.
-fn retry(limit: Duration, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
+pub(crate) fn retry(limit: Duration, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
     let mut waited = Duration::ZERO;
     let mut last_violation = String::new();
     loop {
