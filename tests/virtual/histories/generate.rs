@@ -85,7 +85,7 @@ const GROUPS: &[&[Kind]] = &[
         (1, |draw| Action::Revoke { at: draw.authority(), site: draw.leaving_site() }),
     ],
     &[
-        (1, Draw::reading),
+        (2, Draw::reading),
         (1, Draw::prediction),
         (1, |draw| match draw.pushed() {
             (project, _, image) if draw.one_in(3) => Action::Except { at: draw.authority(), project, image },
@@ -305,7 +305,7 @@ impl Draw {
             5 => Action::Rollback { at: self.site(), project, tag },
             6 => self.end_canary(),
             7 => Action::Retention { at: self.authority(), project, newest: 1 },
-            8 => Action::CollectGarbage { at: self.site(), is_now: true },
+            8 => Action::CollectGarbage { at: self.site(), is_now: false },
             _ => Action::Grant { at: self.authority(), right: Right::Member },
         };
         let obstacle = self.among(&[None, Some(Obstacle::Quota), Some(Obstacle::ReadOnly), Some(Obstacle::Immutable)]);

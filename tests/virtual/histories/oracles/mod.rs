@@ -52,7 +52,6 @@ const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_rollouts)),
     ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
-    ("views", Moment::End, Check::Fleet(views::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),
     ("privacy", Moment::Any, Check::Site(privacy::check)),

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::oracles::problems;
+use tests::oracles::{items, problems};
 use tests::replay;
 
 use super::{LONGEST_WAIT, at, confirm_clocks, retry, stored};
-use crate::names::{Origin, Site};
+use crate::names::{Origin, Project, Site};
 use crate::world::World;
 use crate::{known_faults, upstream};
 
@@ -52,8 +52,15 @@ fn has_lasting_cause(world: &World, site: Site, problem: &Value) -> bool {
         "site_lagging" => site == Site::Kiosk || problem["site"] == Site::Kiosk.name(),
         // It lasts until the job runs again.
         "job_failed" => past.full_disks.contains(&site),
+        // A policy may select a site without its project, and an override may name a deleted version.
+        "unserved_tags" => !past.narrowed.is_empty() || has_overrides(world),
         // A revoked site takes the last copies of its images along.
         "copies" | "replication" | "stale_tags" => past.has_revoked,
         _ => false,
     }
+}
+
+fn has_overrides(world: &World) -> bool {
+    let list = |project: &Project| world.get(Site::Hq, &format!("mesh/projects/{}/tag-overrides", project.name()));
+    Project::ALL.iter().any(|project| !items(&list(project).json()).is_empty())
 }

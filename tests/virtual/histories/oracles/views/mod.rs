@@ -1,6 +1,7 @@
 //! Every view tells the same as the other views, and as real requests.
 //!
 //! The table of routes marks the views. Each has a row in `readers`, or in `predictions` if only an action can prove it.
+//! A reading costs a third of a history, so the oracle has no row in `ORACLES`: only the actions of `actions::views` ask it.
 
 mod facts;
 mod marks;
@@ -57,11 +58,6 @@ impl View {
     fn read(self, client: &Web, values: &[&str], query: &str) -> Result<Value, String> {
         self.post(client, values, query, &Value::Null)
     }
-}
-
-/// Reads all views at the first authority.
-pub(super) fn check(world: &World) -> Result<(), String> {
-    check_in(world, &Situation::at(Site::Hq))
 }
 
 /// Reads all views. The fleet may change between two of them, so only a contradiction that lasts is a violation.

@@ -128,8 +128,9 @@ fn retention(world: &World, view: View, action: &Action) -> Option<Verdict> {
 }
 
 fn garbage(world: &World, view: View, action: &Action) -> Option<Verdict> {
-    let Action::CollectGarbage { at, is_now } = *action else { return None };
-    let preview = view.send(&world.admin(at), &[], &format!("now={is_now}&dry_run=true"), &Value::Null);
+    // The command has no dry run with `--now`.
+    let Action::CollectGarbage { at, is_now: false } = *action else { return None };
+    let preview = view.send(&world.admin(at), &[], "dry_run=true", &Value::Null);
     Some(Box::new(move |_, reply| compare(&preview, reply, &["freed", "freed_bytes"])))
 }
 

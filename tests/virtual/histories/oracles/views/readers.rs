@@ -149,7 +149,13 @@ pub(super) fn check_departures(world: &World, viewer: Site) -> Outcome {
         violations.push(format!("getSeries: it adds up {added} of {} sites", world.members.len()));
     }
     let list = read_route(&admin, "mesh/site-list")?;
-    for row in items(&list["sites"]).iter().filter(|row| row["state"] == "removed") {
+    let gone = Vec::from_iter(items(&list["sites"]).iter().filter(|row| row["state"] == "removed"));
+    let has_revoked = world.model.past.has_revoked;
+    if gone.iter().any(|row| row["removal"]["revoked"] == true) != has_revoked {
+        let deed = if has_revoked { "a site was revoked, but none" } else { "no site was revoked, but one" };
+        violations.push(format!("listSites: {deed} is shown so"));
+    }
+    for row in gone {
         if row["last_contact"].is_null() && !row["report"].is_null() {
             violations.push(format!("listSites: {} has sent a report, but never had contact", row["site"]));
         }
