@@ -187,7 +187,8 @@ fn set_obstacle(world: &World, obstacle: Obstacle, is_on: bool) {
             let limit = if is_on && quota["used"]["storage"] != 0 { 1 } else { -1 };
             send("PUT", &format!("quotas/{}", quota["id"]), json!({ "hard": { "storage": limit } }));
         } else if is_on {
-            send("POST", &rules, json!({ "name": "all" }));
+            // A project with overrides refuses it.
+            world.send(Site::Hq, "POST", &rules, &json!({ "name": "all" }));
         } else {
             for rule in items(&send("GET", &rules, Value::Null)) {
                 send("DELETE", &format!("{rules}/{}", rule["id"]), Value::Null);
