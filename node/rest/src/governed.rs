@@ -194,7 +194,7 @@ async fn create<K: ListedKind>(req: &mut ApiRequest<'_>) -> Result<Response, Err
     let permit = place_permit(req, K::SPEC, Verb::Create, K::requested_scope(&change))?;
     let is_mixed = matches!(K::requested_scope(&change), (Some("g"), Some(1..)));
     // Harbor's clients send a project with a global label, which restricts nothing.
-    if is_mixed && K::SPEC.record != protocol::record::RecordKind::LABEL {
+    if is_mixed && K::SPEC.record != RecordKind::LABEL {
         return Err(error::bad_request("scope g is the whole mesh: leave project_id out, or use the scope p"));
     }
     let id = req
