@@ -144,7 +144,7 @@ fn the_oracle_of_stored_images_finds_lost_layers() {
 
 #[test]
 fn the_oracle_of_views_finds_a_loss_at_a_site_that_is_away() {
-    check_oracle("views", PlantedFault::LossWhileAway, 1);
+    check_oracle("views", PlantedFault::LossWhileAway, 2);
 }
 
 #[test]

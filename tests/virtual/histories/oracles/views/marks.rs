@@ -22,7 +22,7 @@ const ONLY_NAMING: &[&str] = &[
     "ConfigurationsResponse", "ConfiguredSites", "PolicyInfo", "ProjectMetadata", "ReplicationPolicy", "ScannerRegistration",
     "WebhookPolicy",
     // The site that a request has changed, or that is no member yet.
-    "AdmittedSite", "CarriedProjects", "MachineApproval", "NamedSite", "OpenApproval", "RemovedSite", "SiteLabels", "SiteToken",
+    "AdmittedSite", "CarriedProjects", "NamedSite", "OpenApproval", "RemovedSite", "SiteLabels", "SiteToken",
     // A site whose entries a list of the audit log lacks.
     "LackingSite",
 ];
