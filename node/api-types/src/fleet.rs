@@ -12,7 +12,11 @@ use crate::JsonSchema;
 pub struct Rollout {
     /// With the project's name.
     pub repository: String,
+    /// The tag for which the sites are counted; for a digest, one of its tags.
     pub tag: Option<String>,
+    /// The image's first tags.
+    #[serde(default)]
+    pub tags: Vec<String>,
     pub digest: String,
     /// The size for the platforms that the sites get; null if it is unknown.
     pub bytes: Option<u64>,
@@ -30,6 +34,9 @@ pub struct Rollout {
     pub failing: u64,
     pub offline: u64,
     pub unknown: u64,
+    /// Those of the sites that serve a withdrawn version under a tag of the image. None of them counts as stored.
+    #[serde(default)]
+    pub withdrawn: u64,
     /// By state, the most serious first.
     pub sites: Vec<RolloutSite>,
     /// The same numbers for each region, by name.
@@ -63,6 +70,9 @@ pub struct RolloutSite {
     /// The version that a tag override gives this site. The state is about that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub override_digest: Option<String>,
+    /// Whether it serves a withdrawn version under a tag of the image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub withdrawn: bool,
     /// Null if the image is stored.
     pub reason: Option<String>,
     /// In milliseconds since 1970; null if there was none.
@@ -123,7 +133,22 @@ pub struct OverrideRollout {
 pub struct SiteList {
     /// The number of sites before the filters.
     pub total: u64,
+    /// The replication of those sites.
+    #[serde(default)]
+    pub replication: StandingCounts,
     pub sites: Vec<ListedSite>,
+}
+
+/// Sites by their standing. Those with the standing `none` are not counted, and the four numbers add up to `total`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StandingCounts {
+    /// The most serious standing.
+    pub state: SiteReplicationState,
+    pub total: u64,
+    pub complete: u64,
+    pub behind: u64,
+    pub failing: u64,
+    pub unknown: u64,
 }
 
 /// A site with its state, version and replication.
@@ -190,12 +215,16 @@ pub struct SiteReplication {
     /// Whether it was downloading for a policy, by its last report.
     #[serde(default)]
     pub copying: bool,
+    /// Whether it serves a withdrawn version of a tag.
+    #[serde(default)]
+    pub withdrawn: bool,
     /// The time of the oldest report used, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub as_of: Option<Timestamp>,
 }
 
-/// The most serious state among the policies of a site; `none` if no policy selects it.
+/// The standing of a site with a policy, or the most serious among all its policies and tags. `behind` includes a site that
+/// has not learned of a moved tag. `none` means that no enabled policy selects it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SiteReplicationState {

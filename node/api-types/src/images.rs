@@ -4,6 +4,7 @@ use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::JsonSchema;
+use crate::placement::LastKnownCopy;
 
 /// The sites that hold an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -17,6 +18,9 @@ pub struct ImageHolders {
     pub incomplete: Vec<String>,
     /// Sites of the project that did not answer.
     pub silent: Vec<String>,
+    /// The number of the complete sites, and of the silent ones whose last report has the image.
+    #[serde(default)]
+    pub stored: u64,
     /// Details for each site.
     pub sites: Vec<ImageHolder>,
 }
@@ -29,6 +33,9 @@ pub struct ImageHolder {
     pub state: String,
     /// For a site that is away: seconds since it was last seen.
     pub seen: Option<u64>,
+    /// For a site that is away: its last report, if that names the image.
+    #[serde(default)]
+    pub last_known: Option<LastKnownCopy>,
     /// The reason why the site does not have the complete image.
     pub reason: Option<String>,
 }

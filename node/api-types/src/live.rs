@@ -84,6 +84,9 @@ pub struct NodeSeries {
     /// With `fleet`: the number of sites whose amounts are added up. Levels are always those of the answering node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<u64>,
+    /// With `fleet`: the number of all sites at that moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub all_sites: Option<u64>,
 }
 
 /// One value for each step; null if the node was down.

@@ -260,6 +260,8 @@ problem_kinds! {
     Replication = "replication", "Replication behind", local: true;
     /// This site serves earlier versions of tags, because it can't fetch the newest.
     StaleTags = "stale_tags", "Stale tags", local: true;
+    /// A site can't serve a tag that it is meant to serve, or serves a withdrawn version of it.
+    UnservedTags = "unserved_tags", "Tags not served as meant", local: false;
     /// Images that are in use at a site can't be pulled there without the uplink.
     ImagesInUse = "images_in_use", "Images in use that need the uplink", local: false;
     /// The reports of a site's images in use have stopped.

@@ -208,7 +208,7 @@ pub enum HeldState {
     Partly,
     /// No layer.
     Lacks,
-    /// The site did not answer.
+    /// The site did not answer, or residency keeps its answer from this site.
     #[default]
     Away,
 }
@@ -292,6 +292,9 @@ pub struct WhyHeldAt {
     /// Whether a policy assigns the image to the site.
     pub wanted: bool,
     pub held: HeldState,
+    /// Set if the site did not answer, and its last report on a policy covers the image.
+    #[serde(default)]
+    pub last_known: Option<LastKnownCopy>,
     /// Whether a client pushed the image there.
     pub pushed_here: bool,
     /// The decision of each policy of the repository, those that want the image first.

@@ -139,6 +139,13 @@ pub struct TagSite {
     /// The result of a pull there; null if it fails, or if the site did not answer.
     #[schemars(with = "Option<String>")]
     pub served: Option<Digest>,
+    /// For a site that did not answer: the result of a pull by its last report.
+    #[serde(default)]
+    #[schemars(with = "Option<String>")]
+    pub last_served: Option<Digest>,
+    /// Whether `served` or `last_served` was withdrawn by a rollback.
+    #[serde(default)]
+    pub withdrawn: bool,
     /// Whether `served` can be pulled without the uplink.
     pub stored: bool,
     pub reason: Option<String>,

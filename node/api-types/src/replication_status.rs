@@ -4,6 +4,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::JsonSchema;
+use crate::fleet::{SiteReplicationState, StandingCounts};
 
 /// The progress of replication policies at the sites that they select.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -21,7 +22,9 @@ pub struct PolicyStatus {
     pub project: Option<String>,
     /// The most bytes that each site fetches for it in a month; null without a budget.
     pub monthly_bytes: Option<u64>,
-    /// By name.
+    #[serde(default)]
+    pub summary: StandingCounts,
+    /// By name, without the sites that residency excludes.
     pub sites: Vec<PolicyAtSite>,
 }
 
@@ -33,6 +36,12 @@ pub struct PolicyAtSite {
     /// Empty if the site has no label `region`.
     pub region: String,
     pub state: ReplicationState,
+    /// The verdict by which the site is counted, also while it is offline. A node of 0.6.0 gives none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing: Option<SiteReplicationState>,
+    /// Whether it serves a withdrawn version of one of the policy's tags.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub withdrawn: bool,
     /// The time when the wait ends, in milliseconds since 1970: the window opens, the schedule starts, the month
     /// begins, or the next attempt is made.
     #[schemars(with = "Option<u64>")]

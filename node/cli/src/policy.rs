@@ -255,6 +255,7 @@ const HOLDERS: [Field<WhyHeldAt>; 5] = [
             HeldState::Whole => "yes",
             HeldState::Partly => "partly",
             HeldState::Lacks => "no",
+            HeldState::Away if site.last_known.is_some_and(|it| it.held) => "yes, by its last report",
             HeldState::Away => "unknown",
         };
         format!("{held}{}", if site.pushed_here { " (pushed there)" } else { "" })

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use api_types::Received;
+use api_types::fleet::SiteReplicationState as Standing;
 use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 use base::config::Period;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -135,9 +136,9 @@ pub(crate) fn run(
     Ok(Exit::Ok)
 }
 
-/// A report counts only if it covers all that the asked site knows.
+/// The node's verdict. One of 0.6.0 gives none.
 fn is_up_to_date(site: &PolicyAtSite) -> bool {
-    site.current && site.state == State::Complete
+    site.standing.map_or(site.current && site.state == State::Complete, |it| it == Standing::Complete)
 }
 
 /// The reason why no wait for a policy can succeed.
@@ -167,7 +168,10 @@ fn wait(
         };
         let id = |policy: &PolicyStatus, site: &PolicyAtSite| (policy.project.clone(), policy.id, site.site.clone());
         for policy in &status.policies {
-            done.extend(policy.sites.iter().filter(|site| is_up_to_date(site)).map(|site| id(policy, site)));
+            // An offline site may have lost images since its report.
+            done.extend(
+                policy.sites.iter().filter(|site| site.current && is_up_to_date(site)).map(|site| id(policy, site)),
+            );
         }
         let is_done = |policy: &PolicyStatus, site: &PolicyAtSite| done.contains(&id(policy, site));
         let (mut open, mut is_reached) = (Vec::new(), true);
@@ -224,7 +228,8 @@ fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
         ]);
     }
     let as_of = site.as_of.map(|at| format!(", last report {}", moment(at))).unwrap_or_default();
-    row.push(format!("{}{until}{as_of}", site.state.words()));
+    let withdrawn = if site.withdrawn { ", serves a withdrawn version" } else { "" };
+    row.push(format!("{}{until}{withdrawn}{as_of}", site.state.words()));
     row
 }
 
@@ -248,6 +253,8 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
         };
         let lacks = if site.state == State::Refused {
             "refuses"
+        } else if site.held == site.wanted && (site.withdrawn || site.state == State::Complete) {
+            "does not serve"
         } else if has_answered(site) {
             "lacks"
         } else {

@@ -22,8 +22,8 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
-        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<Rollout>).list_queries();
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it. With `release`, a digest is counted for its leading tag, as in the list of rollouts.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported"), Param::flag("release")]).gives(of::<Rollout>).list_queries();
     "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. Also the running canaries and holds. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
@@ -84,9 +84,10 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
         None => None,
     };
     let (placement, reach) = (&req.call.services().placement, reach(req)?);
+    let is_release = crate::node::flag(&query, "release")?;
     let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
     let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
-    match placement.rollout((&permit, permission), (&name, &reference), reach, options.as_ref()).await {
+    match placement.rollout((&permit, permission), (&name, &reference), (reach, is_release), options.as_ref()).await {
         Ok(rollout) => ApiRequest::json(&rollout),
         Err(why) => Err(crate::content::mirrored::not_cached(req, &permit, (&name, &reference), why.into()).await),
     }

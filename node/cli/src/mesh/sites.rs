@@ -113,12 +113,14 @@ fn state(site: &SiteOverview) -> String {
 }
 
 fn replication(site: &ListedSite) -> String {
-    match (site.replication.state, site.replication.missing_images.map(|images| count(images, "image", "images"))) {
+    let missing = site.replication.missing_images.filter(|images| *images > 0);
+    let state = match (site.replication.state, missing.map(|images| count(images, "image", "images"))) {
         (Replication::None, _) => "no policy".into(),
         (Replication::Behind, Some(images)) => format!("{images} missing"),
         (Replication::Failing, Some(images)) => format!("failing, {images} missing"),
         (state, _) => word_of(&state),
-    }
+    };
+    if site.replication.withdrawn { format!("{state}, serves a withdrawn version") } else { state }
 }
 
 fn errors(ListedSite { overview: site, report, .. }: &ListedSite) -> String {

@@ -1,16 +1,16 @@
 //! Text explanations of an image's placement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::placement::{HeldState, PlacementReason, WhyHeld, WhyHeldAt};
 use auth::policy::AdminPermit;
 use content::{ArtifactError, platforms_of};
 use model::ModelError;
-use protocol::identity::NodeKey;
 use protocol::placement::{CopyRank, ImageMismatch, PlacedSite, PlacementDecision, PlacementRule};
 use protocol::record::governed::PlacementMode;
 use protocol::{Digest, Reference, RepositoryName};
 use resources::show_period;
+use site_state::{ImageDetail, ImageQuery, Reach, SoughtImage};
 use storage::error::InternalError;
 
 use crate::inventory::attached_to;
@@ -102,11 +102,14 @@ impl Placement {
         if placement.rules_of(name.path()).any(|rule| !rule.policy().platforms.is_empty()) {
             self.content.fetch_for_page(name, &[image.digest]).await?;
         }
-        let (mut forms, mut parts_at, mut shown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let (mut forms, mut wanted, mut shown) = (BTreeMap::new(), Vec::new(), Vec::new());
         for site in &sites {
             let decisions = placement.explain(&site.key, name.path(), &images, index, now);
             let wanting = decisions.iter().filter(|(_, decision)| matches!(decision, PlacementDecision::Wanted(_)));
-            let platforms = platforms_of(wanting.map(|(rule, _)| &rule.policy().platforms));
+            let mut rules = Vec::from_iter(wanting.map(|(rule, _)| *rule));
+            let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
+            // Only the site itself knows whether a rule that depends on pulls wants the image.
+            rules.retain(|rule| !rule.depends_on_pulls());
             let mut reasons: Vec<_> = decisions.into_iter().filter_map(|(rule, is)| reason(rule, site, is)).collect();
             reasons.sort_by_key(|reason| !reason.wanted);
             if !forms.contains_key(&platforms) {
@@ -116,26 +119,33 @@ impl Placement {
             if let Some((first, warning)) = reasons.first_mut().zip(ledger.platform_warning(&parts)) {
                 first.reason = format!("{}, but {warning}", first.reason);
             }
-            parts_at.insert(site.key, parts);
+            let digests = ledger.digests_of(&parts);
+            wanted.push((parts, digests, rules));
             shown.push(WhyHeldAt {
                 site: site.name.clone(),
                 region: site.region().to_owned(),
                 wanted: reasons.iter().any(|reason| reason.wanted),
                 held: HeldState::Lacks,
+                last_known: None,
                 pushed_here: pushers.contains(&site.key),
                 reasons,
             });
             base::workers::yield_now().await;
         }
-        // If not all sites can be queried, those that should hold the image come first.
-        let invited: Vec<NodeKey> = view.sites_for(&project).map(|site| site.key).collect();
-        let mut asked: Vec<_> = sites.iter().zip(&shown).map(|(site, shown)| (!shown.wanted, site.key)).collect();
-        asked.sort_unstable();
-        let asked = asked.into_iter().map(|(_, key)| key).filter(|key| invited.contains(key)).collect();
-        let parts = |site: &NodeKey| parts_at.get(site).cloned().unwrap_or_default();
-        let held = ledger.ask(self, asked, parts).await?;
-        for (site, shown) in sites.iter().zip(&mut shown).filter(|(site, _)| invited.contains(&site.key)) {
-            shown.held = ledger.state(&parts(&site.key), held.get(&site.key));
+        let invited = BTreeSet::from_iter(view.sites_for(&project).map(|site| site.key));
+        let sought = SoughtImage::new(project.scope, name, image.digest, image.pushed);
+        let mut positions = Vec::from_iter((0..sites.len()).filter(|at| invited.contains(&sites[*at].key)));
+        // If not all sites can be asked, those that should hold the image come first.
+        positions.sort_by_key(|at| !shown[*at].wanted);
+        let mut queries = Vec::new();
+        for at in &positions {
+            let (_, parts, rules) = &wanted[*at];
+            queries.push(ImageQuery { site: sites[*at].key, image: &sought, parts, rules, is_wanted: true });
+        }
+        let all = self.states().survey(&view).await.images(&queries, ImageDetail::Parts, Reach::All).await?;
+        for (at, known) in positions.into_iter().zip(all) {
+            shown[at].held = ledger.state(&wanted[at].0, &known);
+            shown[at].last_known = known.last_known().filter(|_| shown[at].held == HeldState::Away);
         }
         Ok(WhyHeld {
             repository: name.to_string(),

@@ -63,7 +63,10 @@ impl Placement {
         let sites: Vec<NodeKey> =
             self.content.placement_view().await.sites_for(&project).map(|site| site.key).collect();
         let all: Vec<_> = (0..).take(ledger.len()).collect();
-        let answers: BTreeMap<NodeKey, HeldParts> = ledger.ask(self, sites.clone(), |_| all.clone()).await?;
+        let mut asked = sites.clone();
+        // Sites answer "no" to one outside the repository's regions, so they count as silent.
+        asked.retain(|site| *site == self.store.meta().author() || self.projects.check_region(name).is_ok());
+        let answers: BTreeMap<NodeKey, HeldParts> = ledger.ask(self, asked, |_| all.clone()).await?;
         let (picture, now) = (member.picture().await, self.clock.now());
         let last_seen = |site: &NodeKey| {
             let seen = picture.as_ref()?.sites.iter().find(|it| it.key == *site)?.seen?;

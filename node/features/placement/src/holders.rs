@@ -1,20 +1,21 @@
 //! The sites that hold a complete image, by their reports or else by their answers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::images::{ImageHolder, ImageHolders};
+use api_types::placement::LastKnownCopy;
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use base::workers::slots::WorkSlot;
-use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, Purpose, proven};
+use content::{ANY_PLATFORM, ArtifactError, PlatformParts, Purpose, platforms_of, proven};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::{Digest, Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use site::some;
+use site_state::{ImageDetail, ImageQuery, Reach, Reason, SoughtImage};
 
-use crate::part_survey::PartQuery;
-use crate::{Placement, Reach};
+use crate::Placement;
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -39,6 +40,16 @@ pub struct Parts {
     platforms: BTreeSet<String>,
     /// Whether it has every part, or all platforms to which its policies limit the repository.
     is_whole: bool,
+}
+
+/// An image at one site.
+#[derive(Clone, Debug)]
+pub struct ImageAtSite {
+    /// The parts that the site has now, or the reason why they are not known.
+    pub parts: Result<Parts, Reason>,
+    /// Without them: the word of its last report.
+    pub last_known: Option<LastKnownCopy>,
+    had: Option<Vec<bool>>,
 }
 
 /// The extent to which a site lacks an image.
@@ -130,6 +141,7 @@ impl Placement {
             site: self.site.name_of(node),
             state: "lacks".into(),
             seen: None,
+            last_known: None,
             reason: reason.clone(),
         };
         self.site.neighbours(is_excluded).await.iter().map(holder).collect()
@@ -168,53 +180,83 @@ impl Placement {
         })
     }
 
-    /// Asks the sites that may hold an image; without [`Reach::All`], only those that have not reported it as stored. `turn`
-    /// is held until all have responded, even if the caller disconnects.
+    /// The state of each of some images at each of some sites, by image. The sites must be allowed to hold them.
+    #[base::boxed]
+    pub async fn images_at(
+        &self,
+        sites: &[NodeKey],
+        images: &[(ScopeId, &RepositoryName, Digest, &PlatformParts)],
+        reach: Reach,
+    ) -> Result<Vec<ImageAtSite>, ArtifactError> {
+        let view = self.content.placement_view().await;
+        let placed = BTreeMap::from_iter(view.sites().iter().map(|site| (site.key, site)));
+        let mut subjects = Vec::new();
+        for (scope, name, digest, _) in images {
+            let project = self.model.read(|snapshot| snapshot.project_of(scope).cloned());
+            let mut covering = project.map(|it| view.rules().of_project(&it)).unwrap_or_default();
+            covering.retain(|rule| rule.is_active() && rule.covers_repository(name.path()));
+            let mut rules = vec![covering; sites.len()];
+            for (site, rules) in sites.iter().zip(&mut rules) {
+                rules.retain(|rule| placed.get(site).is_some_and(|site| rule.selects_site(site)));
+            }
+            // The time matters only for an image that the rules are known to want.
+            subjects.push((SoughtImage::new(*scope, name, *digest, Timestamp(0)), rules));
+        }
+        let mut queries = Vec::new();
+        for ((image, rules), (.., parts)) in subjects.iter().zip(images) {
+            for (site, rules) in sites.iter().zip(rules) {
+                queries.push(ImageQuery { site: *site, image, parts: &parts.all, rules, is_wanted: false });
+            }
+        }
+        let all = self.states().survey(&view).await.images(&queries, ImageDetail::Parts, reach).await?;
+        let mut states = Vec::new();
+        for (at, (known, query)) in all.iter().zip(&queries).enumerate() {
+            let (_, _, digest, parts) = images[at / sites.len()];
+            let platforms = platforms_of(query.rules.iter().map(|rule| &rule.policy().platforms));
+            let had = known.present_parts(parts.all.len());
+            let reason = known.doubt().unwrap_or(Reason::Unreported);
+            states.push(ImageAtSite {
+                parts: had.as_ref().map(|had| Parts::of(parts, had, &digest, &platforms)).ok_or(reason),
+                last_known: known.last_known().filter(|_| had.is_none()),
+                had,
+            });
+        }
+        Ok(states)
+    }
+
+    /// The sites that may hold an image. `turn` is held until all have responded, even if the caller disconnects.
     pub async fn holders(
         &self,
         image: &ReadableImage,
         reach: Reach,
         turn: WorkSlot,
     ) -> Result<ImageHolders, ArtifactError> {
-        let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
-        let view = self.content.placement_view().await;
-        let evaluated =
-            |site: &NodeKey, had: &[bool]| Parts::of(&parts, had, &digest, &self.policy_platforms(&view, site, &name));
-        let mut sites = vec![holder(self.site.name(), Some(evaluated(view.me(), &here)), None)];
-        let (roster, mut peers) = (self.site.records().present(), self.site_overviews().await);
-        peers.retain(|node, site| !site.here && roster.may_hold(node, &scope));
-        if let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())
-            && reach != Reach::All
-            && forbidden.is_none()
-            && self.site.administers()
-        {
-            let (reports, all) = (self.live_reports(&view, &peers).await, vec![true; parts.all.len()]);
-            let is_reported = |peer: &NodeKey, _: &mut _| {
-                reports.confirms(peer, (&view, scope, &view.rules_at(peer, &project, name.path())), (&name, &digest))
-            };
-            let reported = peers.extract_if(.., is_reported);
-            sites.extend(reported.map(|(peer, site)| holder(site.site, Some(evaluated(&peer, &all)), None)));
-        }
-        let (this, asked) = (self.clone(), peers.keys().copied().collect());
-        let query = PartQuery::new([(scope, parts.all.clone())].into());
+        let this = self.clone();
+        let image = image.clone();
         let survey = self.scope.run("holders of an image", async move {
             let _turn = turn;
-            this.survey_parts(asked, &mut |_| Some(Arc::clone(&query))).await
+            this.survey_holders(image, reach).await
         });
-        // A site that does not answer may have any part.
-        let (responses, mut anywhere) = (survey.await??, here.to_vec());
-        for (peer, site) in peers {
-            let has = responses.get(&peer);
-            for (at, is_held) in anywhere.iter_mut().enumerate() {
-                *is_held |= has.is_none_or(|had| had.get(at) == Some(&true));
-            }
-            sites.push(holder(site.site, has.map(|had| evaluated(&peer, had)), site.last_seen));
+        survey.await?
+    }
+
+    async fn survey_holders(&self, image: ReadableImage, reach: Reach) -> Result<ImageHolders, ArtifactError> {
+        let ReadableImage { scope, name, digest, parts, forbidden, .. } = image;
+        let roster = self.site.records().present();
+        let mut surveyed = vec![(self.store.meta().author(), self.site.name(), None)];
+        for site in self.site.site_states().await.sites.into_iter().filter(|site| !site.here) {
+            let node = site.node.parse().ok().filter(|node| roster.may_hold(node, &scope));
+            surveyed.extend(node.map(|node| (node, site.site, site.last_seen)));
         }
-        if let Some(refusal) = forbidden {
-            for site in sites.iter_mut().filter(|site| site.state == "lacks") {
-                site.reason = Some(format!("or it does not tell: {refusal}"));
-            }
-        } else if let lost @ 1.. = anywhere.iter().filter(|is_held| !**is_held).count()
+        let keys = Vec::from_iter(surveyed.iter().map(|(node, ..)| *node));
+        let states = self.images_at(&keys, &[(scope, &name, digest, &*parts)], reach).await?;
+        // A site that does not answer may have any part.
+        let may_have = |at: usize| states.iter().any(|it| it.had.as_ref().is_none_or(|had| had.get(at) == Some(&true)));
+        let anywhere = Vec::from_iter((0..parts.all.len()).map(may_have));
+        let mut sites =
+            Vec::from_iter(surveyed.into_iter().zip(states).map(|((_, site, seen), it)| holder(site, it, seen)));
+        if forbidden.is_none()
+            && let lost @ 1.. = anywhere.iter().filter(|is_held| !**is_held).count()
             && self.cache.proxied(&name).is_none()
             && sites.iter().all(|site| site.state != "whole")
         {
@@ -227,13 +269,9 @@ impl Placement {
         };
         let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
         let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
-        Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
-    }
-
-    /// The platforms to which a site's policies limit a repository; none means all.
-    pub fn policy_platforms(&self, view: &PlacementView, site: &NodeKey, name: &RepositoryName) -> BTreeSet<String> {
-        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-        project.map(|project| view.platforms_at(site, &project, name.path())).unwrap_or_default()
+        let stored =
+            sites.iter().filter(|it| it.state == "whole" || it.last_known.is_some_and(|it| it.held)).count() as u64;
+        Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, stored, sites })
     }
 
     /// Counts the manifests and blobs of an image that this site does not store.
@@ -253,10 +291,21 @@ impl Placement {
     }
 }
 
-fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
-    match has.map(Parts::told) {
-        Some((state, reason)) => ImageHolder { site, state: state.into(), seen: None, reason },
-        None => ImageHolder { site, state: "away".into(), seen, reason: Some("the site can't be reached".into()) },
+fn holder(site: String, image: ImageAtSite, seen: Option<u64>) -> ImageHolder {
+    let away = |reason: &str| ImageHolder {
+        site: site.clone(),
+        state: "away".into(),
+        seen,
+        last_known: image.last_known,
+        reason: Some(reason.into()),
+    };
+    match image.parts.map(Parts::told) {
+        Ok((state, reason)) => ImageHolder { site, state: state.into(), seen: None, last_known: None, reason },
+        Err(Reason::Withheld) => away("it does not tell: residency keeps the repository from this site"),
+        Err(_) if image.last_known.is_some_and(|it| it.held) => {
+            away("the site can't be reached; its last report has the image")
+        }
+        Err(_) => away("the site can't be reached"),
     }
 }
 
@@ -269,13 +318,14 @@ mod tests {
     fn what_a_site_lacks_has_a_reason() {
         let parts = [Digest::sha256(b"manifest"), Digest::sha256(b"config"), Digest::sha256(b"layer")];
         let (image, all) = (PlatformParts::without_index(parts.to_vec()), BTreeSet::new());
+        let at_site = |parts| ImageAtSite { parts, last_known: None, had: None };
         for (had, state, reason) in [
             ([true, true, true], "whole", None),
             ([true, true, false], "partly", Some("2 of 3 parts")),
             ([true, false, false], "lacks", Some("first pull")),
             ([false, true, true], "lacks", Some("manifest")),
         ] {
-            let told = holder("shop".into(), Some(Parts::of(&image, &had, &parts[0], &all)), Some(9));
+            let told = holder("shop".into(), at_site(Ok(Parts::of(&image, &had, &parts[0], &all))), Some(9));
             assert_eq!((told.state.as_str(), told.seen), (state, None));
             assert_eq!(told.reason.is_some(), reason.is_some(), "{told:?}");
             assert!(
@@ -283,6 +333,6 @@ mod tests {
                 "{told:?}"
             );
         }
-        assert_eq!(holder("shop".into(), None, Some(9)).seen, Some(9));
+        assert_eq!(holder("shop".into(), at_site(Err(Reason::Offline)), Some(9)).seen, Some(9));
     }
 }

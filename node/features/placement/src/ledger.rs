@@ -7,6 +7,7 @@ use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
+use site_state::{ImageState, Known};
 use storage::error::InternalError;
 
 use crate::Placement;
@@ -115,21 +116,25 @@ impl PartLedger {
         images.into_iter().flatten().copied().filter(|id| is_new(*id)).collect()
     }
 
-    /// Returns how much of an image a site holds, according to its response.
-    pub(super) fn state(&self, image: &[PartId], held: Option<&HeldParts>) -> HeldState {
-        let is_own_blob =
-            |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_accessory) && self.is_large_blob(**id);
-        match held {
-            None => HeldState::Away,
-            Some(held) if image.iter().all(|id| held.contains(id)) && self.platform_warning(image).is_none() => {
-                HeldState::Whole
-            }
-            Some(held) if image.iter().filter(is_own_blob).any(|id| held.contains(id)) => HeldState::Partly,
-            Some(_) => HeldState::Lacks,
+    /// The digests of these parts.
+    pub(super) fn digests_of(&self, ids: &[PartId]) -> Vec<Digest> {
+        ids.iter().filter_map(|id| self.part(*id)).map(|part| part.digest).collect()
+    }
+
+    /// Returns how much of an image a site holds now. It was surveyed for these parts, in this order.
+    pub(super) fn state(&self, image: &[PartId], known: &Known<ImageState>) -> HeldState {
+        let Some(had) = known.present_parts(image.len()) else { return HeldState::Away };
+        let is_own_blob = |id: PartId| self.part(id).is_some_and(|part| !part.is_accessory) && self.is_large_blob(id);
+        if !had.contains(&false) && self.platform_warning(image).is_none() {
+            HeldState::Whole
+        } else if image.iter().zip(had).any(|(id, has)| has && is_own_blob(*id)) {
+            HeldState::Partly
+        } else {
+            HeldState::Lacks
         }
     }
 
-    /// Queries sites concurrently for the parts they hold. `question` gives the parts for a site, which must be of
+    /// Asks sites for the parts they hold, where no report may stand in. `question` gives the parts for a site, which must be of
     /// projects that it may hold. A site is missing from the result if it is unreachable, times out, or exceeds the
     /// limits.
     pub(super) async fn ask(
@@ -153,7 +158,7 @@ impl PartLedger {
             asked.insert(*site, ids);
             Some(query.into())
         };
-        let responses = placement.survey_parts(sites, &mut query).await?;
+        let responses = placement.reports.live_parts(sites, &mut query).await?;
         let held = |(site, flags): (NodeKey, Vec<bool>)| {
             let ids = asked.remove(&site).unwrap_or_default().into_iter().zip(flags);
             (site, ids.filter_map(|(id, is_held)| is_held.then_some(id)).collect())

@@ -2,7 +2,7 @@
 //!
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
-//! `reports` brings each site's state to the authorities; `rollout` and `site_list` show it by image and by site.
+//! `local_state` gives this site's state to [`site_state`], from which `rollout` and `site_list` get that of the others.
 //! `in_use` keeps the images that run at this site.
 //!
 //! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
@@ -16,9 +16,9 @@ mod holders;
 mod in_use;
 mod inventory;
 mod ledger;
+mod local_state;
 mod matrix;
 mod metrics;
-mod part_survey;
 mod plan;
 mod policy_kind;
 mod prefetch;
@@ -27,7 +27,6 @@ mod rebuild;
 mod refusals;
 mod release;
 mod repair;
-mod reports;
 mod rollout;
 mod shared_downloads;
 mod site_list;
@@ -52,20 +51,22 @@ use protocol::io::Clock;
 use registry::{Core, Registry};
 use resources::Resources;
 use site::{Site, hand_over, keep};
+use site_state::{ReportStore, SiteStates};
 use storage::{DiskSpace, Store};
 use tokio::sync::watch;
 use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
-pub use holders::{Lack, Parts};
+pub use holders::{ImageAtSite, Lack, Parts};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
+pub use release::faults::Unserved;
 pub use release::{TagCommand, TagOverrideKind};
-pub use reports::{NodeHealth, ReportedAmounts};
-pub use rollout::{Reach, RolloutOptions, RolloutQuery};
+pub use rollout::{RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};
+pub use site_state::Reach;
 pub use sync::MANUAL;
 pub use sync::job::ReplicateJob;
 pub use sync::sites::StatusQuery;
@@ -101,7 +102,7 @@ pub struct Placement {
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
     in_use: Arc<in_use::InUse>,
-    reports: Arc<reports::ReportsState>,
+    reports: Arc<ReportStore>,
     upgrade: Arc<base::cost::Mutex<Option<api_types::release::UpgradeStatus>>>,
 }
 
@@ -121,23 +122,27 @@ impl Placement {
             copies: Arc::default(),
             upgrade: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
-            reports: Arc::new(reports::ReportsState::new(node.clock.monotonic())),
+            reports: ReportStore::new(node, &core.projects, &core.content),
         })
+    }
+
+    /// The state of all sites.
+    #[must_use]
+    pub fn states(&self) -> SiteStates {
+        SiteStates::new(Arc::clone(&self.reports), Arc::new(self.clone()))
     }
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
         node.metrics(self);
         self.register_in_use(node);
-        self.register_served_tags(&mut node.protocols);
         node.job::<ReplicateJob>(self);
         node.job::<prefetch::PrefetchJob>(self);
         node.job::<plan::PlanJob>(self);
         node.job::<prune::PruneJob>(self);
         node.job::<rebuild::RebuildJob>(self);
         node.job::<copies::hand_over::HandOverJob>(self);
-        self.register_policy_status(&mut node.protocols);
-        self.register_reports(node);
+        Arc::new(self.states()).register(node);
         node.protocols
             .add(&keep::KEEP, self, async |this, peer, request| keep::serve(&*this, &this.site, peer, request).await);
         node.protocols.add_streaming(&hand_over::HAND_OVER, self, async |this, peer, request, responder| {

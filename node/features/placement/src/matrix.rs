@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::placement::{HeldState, LastKnownCopy, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
+use api_types::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
 use auth::policy::AdminPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
 use gates::{EvidenceSource, RefusalKind};
@@ -12,9 +12,9 @@ use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
 use protocol::{Digest, RepositoryName, Timestamp};
 use site::SiteFilter;
+use site_state::{ImageDetail, ImageQuery, Reach, SoughtImage};
 
 use crate::ledger::{PartId, PartLedger};
-use crate::sync::last_known::{LastReports, SoughtImage};
 use crate::{Placement, SHOWN_TAGS};
 
 /// Rows of a page: by default, and at most.
@@ -65,21 +65,27 @@ pub(super) fn selected_sites<'a>(
         .collect())
 }
 
+/// The subject of one cell's survey.
+struct CellQuery<'a> {
+    parts: Vec<PartId>,
+    digests: Vec<Digest>,
+    rules: Vec<&'a PlacementRule>,
+}
+
 struct MatrixPage<'a> {
     view: &'a PlacementView,
     query: MatrixQuery<'a>,
     sites: Vec<&'a PlacedSite>,
     ledger: PartLedger,
-    reports: LastReports,
-    /// Each row with the parts to ask for in each cell; none where the cell's state is known.
-    rows: Vec<(MatrixImage, Vec<Option<Vec<PartId>>>)>,
+    /// Each row with the query of each cell; none where the site does not carry the project.
+    rows: Vec<(MatrixImage, SoughtImage, Vec<Option<CellQuery<'a>>>)>,
     /// The cursor after the last row.
     last: Option<String>,
     /// The result of the one wait for the comparison.
     is_caught_up: Option<bool>,
 }
 
-impl MatrixPage<'_> {
+impl<'a> MatrixPage<'a> {
     /// Adds the images of a repository that follow `after`. Returns whether some did not fit.
     async fn add(
         &mut self,
@@ -118,11 +124,15 @@ impl MatrixPage<'_> {
         let room = limit.unwrap_or(ROWS).clamp(1, MAX_ROWS) - self.rows.len();
         let shown: Vec<_> = selected.values().copied().take(room).collect();
         let placement = view.for_project(project);
-        let mut wanting = BTreeMap::<(usize, NodeKey), Vec<&PlacementRule>>::new();
+        let own_rules = view.rules().of_project(project);
+        let mut wanting = BTreeMap::<(usize, NodeKey), Vec<&'a PlacementRule>>::new();
         let rows: BTreeSet<_> = shown.iter().map(|(at, _)| *at).collect();
         placement.everywhere(path, &images, now, |one| {
             if rows.contains(&one.image) {
-                wanting.entry((one.image, one.site.key)).or_default().push(one.rule);
+                wanting
+                    .entry((one.image, one.site.key))
+                    .or_default()
+                    .extend(own_rules.iter().find(|it| std::ptr::eq(**it, one.rule)));
             }
         });
         if placement.rules_of(path).any(|rule| !rule.policy().platforms.is_empty()) {
@@ -133,7 +143,7 @@ impl MatrixPage<'_> {
         let residency = placement.residency(path);
         for (at, image) in shown {
             let (mut forms, mut cells, mut parts) = (BTreeMap::new(), Vec::new(), Vec::new());
-            let (mut refusals, sought) = (BTreeMap::new(), SoughtImage::new(name, image));
+            let mut refusals = BTreeMap::new();
             for site in &self.sites {
                 let rules = wanting.remove(&(at, site.key)).unwrap_or_default();
                 let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
@@ -146,20 +156,15 @@ impl MatrixPage<'_> {
                     );
                 }
                 let form = forms.get(&platforms).filter(|_| invited.contains(&site.key));
-                let is_reported = form.is_some_and(|it| self.ledger.platform_warning(it).is_none())
-                    && self.reports.confirms(&site.key, (view, project.scope, &rules), (name, &image.digest));
-                parts.push(form.filter(|_| !is_reported).cloned());
                 cells.push(MatrixCell {
                     wanted_by: rules.iter().map(|rule| rule.policy().name.clone()).collect(),
                     depends_on_pulls: !rules.is_empty() && rules.iter().all(|rule| rule.depends_on_pulls()),
                     forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
-                    held: if is_reported { HeldState::Whole } else { HeldState::Lacks },
+                    held: HeldState::Lacks,
                     refusal: refusals.get(&platforms).cloned(),
-                    last_known: rules.iter().find_map(|rule| {
-                        let report = self.reports.image(&site.key, (view, project.scope, *rule), &sought)?;
-                        Some(LastKnownCopy { held: report.is_stored?, as_of: report.at })
-                    }),
+                    last_known: None,
                 });
+                parts.push(form.map(|it| CellQuery { parts: it.clone(), digests: self.ledger.digests_of(it), rules }));
             }
             let row = MatrixImage {
                 repository: name.to_string(),
@@ -168,7 +173,7 @@ impl MatrixPage<'_> {
                 bytes: self.ledger.bytes(self.ledger.union(forms.values())),
                 cells,
             };
-            self.rows.push((row, parts));
+            self.rows.push((row, SoughtImage::new(project.scope, name, image.digest, image.pushed), parts));
             self.last = Some(format!("{name}@{}@{}", image.pushed.0, image.digest));
         }
         Ok(selected.len() > room)
@@ -203,8 +208,7 @@ impl MatrixPage<'_> {
 }
 
 impl Placement {
-    /// A page of the images that policies select, disabled ones too, with a page of the sites. A site is asked only
-    /// for the images that its report does not name as stored.
+    /// A page of the images that policies select, disabled ones too, with a page of the sites.
     ///
     /// # Errors
     /// `ArtifactError::Directory` for a selector or a cursor that can't be read.
@@ -216,30 +220,34 @@ impl Placement {
         let view = self.content.placement_view().await;
         let selected = selected_sites(&view, query.site)?;
         let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
-        let reports = self.live_reports(&view, &self.site_overviews().await).await;
         let mut page = MatrixPage {
             view: &view,
             query,
             sites,
             ledger: PartLedger::default(),
-            reports,
             rows: Vec::new(),
             last: None,
             is_caught_up: None,
         };
         let has_more = page.fill(self).await?;
         let MatrixPage { sites, ledger, rows, last, .. } = page;
-        let question = |key: &NodeKey| {
-            let column = sites.iter().position(|site| site.key == *key);
-            ledger.union(rows.iter().filter_map(|(_, parts)| parts.get(column?)?.as_ref()))
-        };
-        let asked = sites.iter().map(|site| site.key).filter(|site| !question(site).is_empty());
-        let held = ledger.ask(self, asked.collect(), question).await?;
+        let mut queries = Vec::new();
+        for (_, image, cells) in &rows {
+            for (site, cell) in sites.iter().zip(cells) {
+                if let Some(CellQuery { digests, rules, .. }) = cell {
+                    let is_wanted = rules.iter().all(|rule| !rule.depends_on_pulls());
+                    queries.push(ImageQuery { site: site.key, image, parts: digests, rules, is_wanted });
+                }
+            }
+        }
+        let survey = self.states().survey(&view).await;
+        let mut all = survey.images(&queries, ImageDetail::Parts, Reach::Unreported).await?.into_iter();
         let mut images = Vec::new();
-        for (mut row, parts) in rows {
-            for ((cell, parts), site) in row.cells.iter_mut().zip(parts).zip(&sites) {
-                cell.held = parts.map_or(cell.held, |parts| ledger.state(&parts, held.get(&site.key)));
-                cell.last_known = cell.last_known.filter(|_| cell.held == HeldState::Away);
+        for (mut row, _, queries) in rows {
+            let surveyed = row.cells.iter_mut().zip(queries).filter_map(|(cell, query)| Some((cell, query?)));
+            for ((cell, query), known) in surveyed.zip(&mut all) {
+                cell.held = ledger.state(&query.parts, &known);
+                cell.last_known = known.last_known().filter(|_| cell.held == HeldState::Away);
             }
             images.push(row);
         }

@@ -254,7 +254,7 @@ impl GovernedResource for PolicyKind {
             crate::warnings::uninvited_sites(&view, rule, &named)
         };
         let warning = crate::warnings::unmatched_selectors(view.sites(), rule.policy())
-            .or_else(|| placement.projects_named_by(&(project, id), rule).into_iter().find_map(uninvited))?;
+            .or_else(|| placement.policy_sites(&view, project, rule).named_projects().find_map(uninvited))?;
         Some(format!("{}: {warning}", rule.policy().name))
     }
 

@@ -4,11 +4,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use api_types::fleet::{LastSiteReport, ListedSite, SiteList, SiteReplicationState};
-use api_types::sites::SiteState;
+use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::FleetPermit;
 use protocol::pattern::matches;
 use serde::Deserialize;
 use site::SiteFilter;
+use site_state::{Known, NodeState, standing};
 
 use crate::Placement;
 
@@ -55,6 +56,14 @@ pub(crate) fn natural(text: &str) -> Vec<(usize, Vec<u8>)> {
     runs.map(|run| (if run.iter().all(u8::is_ascii_digit) { run.len() } else { usize::MAX }, run.to_vec())).collect()
 }
 
+/// A site's version. Its status may be hours older than its report, and the first one after a start may have none.
+fn version(site: &SiteOverview, known: Option<&Known<NodeState>>) -> Option<String> {
+    let stated = site.status.as_ref().map(|status| &status.version);
+    let reported = known.and_then(Known::last).map(|it| &it.version);
+    let present = known.and_then(Known::present).map(|it| &it.version);
+    [present, stated.filter(|_| site.fresh), reported, stated].into_iter().flatten().find(|it| !it.is_empty()).cloned()
+}
+
 impl SiteQuery<'_> {
     fn includes(&self, site: &ListedSite) -> bool {
         let runs = |pattern: &str| site.version.as_ref().is_some_and(|version| matches(pattern, version));
@@ -85,28 +94,31 @@ impl SiteQuery<'_> {
 impl Placement {
     /// All sites that ever joined, by name. No site is asked.
     pub async fn site_list(&self) -> Vec<ListedSite> {
-        let (totals, versions) = (self.site_totals().await, self.site_versions());
+        let totals = self.site_totals().await;
         let shown = self.site.shown().await.sites;
-        let in_use = self.in_use_at(&shown).unwrap_or_default();
-        let (received, names) =
-            (self.received_reports(), BTreeMap::from_iter(shown.iter().map(|it| (it.node.clone(), it.site.clone()))));
+        let in_use = self.states().in_use_at(&shown).unwrap_or_default();
+        let nodes = self.reports.nodes();
+        let names = BTreeMap::from_iter(shown.iter().map(|it| (it.node.clone(), it.site.clone())));
         let mut sites: Vec<_> = shown.into_iter().map(ListedSite::from).collect();
         for site in &mut sites {
             site.in_use = in_use.get(&site.overview.node).copied();
-            site.version = versions.of(&site.overview);
             let key = site.overview.node.parse().ok();
+            let known = key.and_then(|it| nodes.get(&it));
+            site.version =
+                if site.overview.here { Some(self.confirmed_version()) } else { version(&site.overview, known) };
             site.replication = key.and_then(|it| totals.get(&it).copied()).unwrap_or_default();
-            site.report = key.and_then(|it| received.get(&it)).map(|report| {
-                let (node, health) = (&report.node, report.node.health.as_ref());
-                LastSiteReport {
-                    as_of: report.at,
-                    overdue: !report.is_reporting(),
-                    truncated: !report.is_complete || node.is_use_truncated || node.are_tags_truncated,
+            site.report = known.and_then(|known| {
+                let node = known.last()?;
+                let health = node.health.as_ref();
+                Some(LastSiteReport {
+                    as_of: known.as_of()?,
+                    overdue: known.doubt().is_some(),
+                    truncated: node.is_truncated,
                     hubs: node.hubs.iter().filter_map(|hub| names.get(hub).cloned()).collect(),
                     disk_used: health.map(|it| it.disk_used),
                     disk_total: health.map(|it| it.disk_total),
                     last_error: health.map(|it| it.last_error.clone()).unwrap_or_default(),
-                }
+                })
             });
             if site.state == SiteState::Removed {
                 site.replication.state = SiteReplicationState::None;
@@ -118,13 +130,14 @@ impl Placement {
 
     /// The sites that match a query.
     pub async fn find_sites(&self, _permit: &FleetPermit, query: &SiteQuery<'_>) -> SiteList {
-        self.refresh_reports().await;
+        self.reports.refresh().await;
         let mut sites = self.site_list().await;
         let total = sites.len() as u64;
+        let replication = standing::counts(sites.iter().map(|site| site.replication.state));
         sites.retain(|site| query.includes(site));
         if query.descending || !matches!(query.order, SiteOrder::Name) {
             sites.sort_by(|one, other| query.compare(one, other));
         }
-        SiteList { total, sites }
+        SiteList { total, replication, sites }
     }
 }

@@ -3,6 +3,7 @@
 mod fleet;
 mod limits;
 mod regions;
+mod standing;
 mod whole;
 
 use tests::image::digest_of;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
 use storage::local_table;
 use storage::meta::MetaError;
+use storage::meta::local_table::LocalRow;
 
 use super::availability::PullObstacle;
 use crate::Registry;
@@ -52,6 +53,10 @@ pub struct Changeover {
 
 fn key(scope: ScopeId, name: &RepositoryName, tag: &Tag) -> String {
     format!("{scope} {name}:{tag}")
+}
+
+fn changed_row(key: &str, last: Option<&Changeover>, next: Option<&Changeover>) -> Option<LocalRow> {
+    (last != next).then(|| next.map_or_else(|| CHANGEOVERS.removal(key), |it| CHANGEOVERS.row(key, it)))
 }
 
 impl Registry {
@@ -180,8 +185,9 @@ impl Registry {
         Ok(CHANGEOVERS.list(self.store.meta(), "")?.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// Brings the changeovers up to date. A failure with one tag does not hold back the others.
-    pub async fn review_changeovers(&self, only: Option<&RepositoryName>) -> Result<(), ArtifactError> {
+    /// Brings the changeovers up to date, and returns the obstacle of each one's version. A failure with one tag does not
+    /// hold back the others.
+    pub async fn review_changeovers(&self) -> Result<Vec<Option<&'static str>>, ArtifactError> {
         let _turn = self.outage.changeovers.lock().await;
         let (meta, mut rows, mut outcome) = (self.store.meta(), Vec::new(), Ok(()));
         let known = BTreeMap::from_iter(CHANGEOVERS.list(meta, "")?);
@@ -193,12 +199,14 @@ impl Registry {
             named.collect()
         });
         tags.extend(known.values().map(|it| (it.scope, it.repository.clone(), it.tag.clone())));
-        tags.retain(|(_, name, _)| only.is_none_or(|only| only == name));
+        let mut obstacles = Vec::new();
         for (scope, name, tag) in tags {
             let key = key(scope, &name, &tag);
             match self.next_changeover((scope, &name, &tag), known.get(&key)).await {
-                Ok(next) if next.as_ref() == known.get(&key) => {}
-                Ok(next) => rows.push(next.map_or_else(|| CHANGEOVERS.removal(&key), |it| CHANGEOVERS.row(&key, &it))),
+                Ok((next, obstacle)) => {
+                    obstacles.push(obstacle);
+                    rows.extend(changed_row(&key, known.get(&key), next.as_ref()));
+                }
                 Err(error) => outcome = Err(error),
             }
             tokio::task::coop::consume_budget().await;
@@ -206,17 +214,32 @@ impl Registry {
         if !rows.is_empty() {
             meta.put_locals(rows).await?;
         }
-        outcome
+        outcome.map(|()| obstacles)
     }
 
+    /// Brings the changeover of one tag up to date.
+    pub async fn review_changeover(&self, name: &RepositoryName, tag: &Tag) -> Result<(), ArtifactError> {
+        let scope = self.model.read(|snapshot| snapshot.project_of_repository(name).map(|it| it.scope));
+        let scope = scope.ok_or(ArtifactError::UnknownRepository)?;
+        let _turn = self.outage.changeovers.lock().await;
+        let key = key(scope, name, tag);
+        let last = CHANGEOVERS.get(self.store.meta(), &key)?;
+        let (next, _) = self.next_changeover((scope, name, tag), last.as_ref()).await?;
+        if let Some(row) = changed_row(&key, last.as_ref(), next.as_ref()) {
+            self.store.meta().put_locals(vec![row]).await?;
+        }
+        Ok(())
+    }
+
+    /// The changeover of a tag, and the name of the obstacle of the version that it is for.
     async fn next_changeover(
         &self,
         (scope, name, tag): (ScopeId, &RepositoryName, &Tag),
         last: Option<&Changeover>,
-    ) -> Result<Option<Changeover>, ArtifactError> {
+    ) -> Result<(Option<Changeover>, Option<&'static str>), ArtifactError> {
         let (now, active) = (self.clock.now(), last.filter(|it| it.ended.is_none()));
         let mut next = match (self.override_here(name, tag)?, last) {
-            _ if self.model.read(|snapshot| snapshot.project_of(&scope).is_none()) => return Ok(None),
+            _ if self.model.read(|snapshot| snapshot.project_of(&scope).is_none()) => return Ok((None, None)),
             (Some(wanted), _) => {
                 let served = self.overridden_version(name, tag).await?;
                 let before = match active.filter(|it| it.served.is_some()) {
@@ -239,13 +262,12 @@ impl Registry {
                 Changeover { awaited: self.newest_version(name, tag)?, ended: Some(now), ..last.clone() }
             }
             (None, Some(last)) if last.ended.is_some_and(|at| now.since(at) < KEPT_FOR) => last.clone(),
-            (None, _) => return Ok(None),
+            (None, _) => return Ok((None, None)),
         };
-        if let Some(digest) = next.awaited {
-            let obstacle = self.obstacle_here(name, digest).await?;
-            next.awaited = obstacle.is_some_and(|it| it.awaits_uplink()).then_some(digest);
-        }
-        Ok(Some(next))
+        let Some(digest) = next.awaited else { return Ok((Some(next), None)) };
+        let obstacle = self.obstacle_here(name, digest).await?;
+        next.awaited = obstacle.as_ref().is_some_and(PullObstacle::awaits_uplink).then_some(digest);
+        Ok((Some(next), obstacle.map(|it| it.name())))
     }
 
     /// Whether the last pull of a tag got an earlier version, because the newest could not be fetched.

@@ -136,6 +136,7 @@ impl History {
             start: first * merged * seconds * 1000,
             step_seconds: merged * seconds,
             sites: None,
+            all_sites: None,
             series: SeriesPoints {
                 pulls: column(0),
                 pushes: column(1),

@@ -74,8 +74,10 @@ impl Samples {
 impl Admin {
     /// The history of this node's figures; with `is_fleet`, plus the amounts that other sites have reported.
     pub fn series(&self, _permit: &FleetPermit, range: SeriesRange, is_fleet: bool) -> NodeSeries {
-        let sites = is_fleet.then(|| self.placement.reported_health().len() as u64 + 1);
-        NodeSeries { sites, ..self.live.series.samples().history.series(range, self.clock.now(), is_fleet) }
+        let reporting = || self.placement.states().nodes().values().filter(|it| it.present().is_some()).count() as u64;
+        let sites = is_fleet.then(|| reporting() + 1);
+        let all_sites = sites.map(|sites| sites.max(self.site.records().present().keys().len() as u64));
+        NodeSeries { sites, all_sites, ..self.live.series.samples().history.series(range, self.clock.now(), is_fleet) }
     }
 
     /// Loads the history from its file, before the first sample. If the file is unreadable, the node starts without
@@ -136,7 +138,7 @@ impl Admin {
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
         let counters = figures.iter().enumerate().map(|(at, value)| if LEVELS.contains(&at) { 0 } else { *value });
-        for (amounts, time) in self.placement.exchange_amounts(counters.collect()) {
+        for (amounts, time) in self.placement.states().exchange_amounts(counters.collect()) {
             let mut samples = self.live.series.samples();
             samples.history.add_reported(step, time.as_secs() / STEP.as_secs(), &amounts);
             samples.unsaved.get_or_insert(self.clock.monotonic());

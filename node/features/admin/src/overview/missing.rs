@@ -1,18 +1,17 @@
 //! The newest images that a site lacks, with the reasons.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::overview::{MissingImage, MissingImages, MissingState};
 use api_types::sites::SiteOverview;
 use auth::policy::{FleetPermit, ProjectPermit};
 use content::ArtifactError;
-use placement::{Lack, Parts};
+use placement::{Lack, Parts, Reach};
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::{Digest, Timestamp};
 use site::{MeshError, before, period};
+use site_state::Reason;
 use storage::meta::MetaError;
 
 use super::newest::{NewestImages, TaggedImage};
@@ -22,9 +21,6 @@ use crate::Admin;
 
 /// The time a site may have kept running after it was last seen: statuses are rare, and reports by others are rounded.
 const UNSEEN: Duration = Duration::from_secs(3600);
-
-/// The parts that a site has, each with the project in which it has it.
-type Held = BTreeSet<(ScopeId, Digest)>;
 
 /// A state with its reason.
 type Why = (MissingState, String);
@@ -43,22 +39,19 @@ impl Admin {
         self.site.outage(&permit.project().scope, names_sites).await
     }
 
-    /// Returns those of the images that a site lacks. The site is queried unless it is offline.
+    /// Returns those of the images that a site lacks. For an offline site, its last report counts.
     pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, ArtifactError> {
         let (mesh, now, roster) = (self.site.shown().await, self.clock.now(), self.site.records().present());
         let key = node.to_string();
         let site = mesh.sites.iter().find(|site| site.node == key).cloned();
         let site = SiteOverview { here: node == self.store.meta().author(), ..site.unwrap_or_default() };
         let is_for_site = |image: &&TaggedImage| site.here || roster.may_hold(&node, &image.scope);
-        let mut query = BTreeMap::<_, Vec<_>>::new();
-        let images = newest.images.iter().filter(is_for_site);
-        let parts = Held::from_iter(images.flat_map(|it| it.parts.all.iter().map(|part| (it.scope, *part))));
-        parts.iter().for_each(|(scope, part)| query.entry(*scope).or_default().push(*part));
-        let mut query = Some(query.into());
-        let flags = self.placement.survey_parts(vec![node], &mut |_| query.take()).await?.remove(&node);
-        let held =
-            flags.map(|flags| Held::from_iter(parts.into_iter().zip(flags).filter_map(|(it, has)| has.then_some(it))));
-        let claimed = match self.site.member().filter(|_| held.is_none()) {
+        let surveyed = newest.images.iter().filter(is_for_site);
+        let surveyed = Vec::from_iter(surveyed.map(|it| (it.scope, &it.repository, it.artifact.digest, &it.parts)));
+        let states = self.placement.images_at(&[node], &surveyed, Reach::Unreported).await?;
+        let is_silent = states.iter().any(|it| it.parts.as_ref().is_err_and(|why| *why != Reason::Withheld));
+        let reachable = site.here || site.may_answer() && !is_silent;
+        let claimed = match self.site.member().filter(|_| !reachable) {
             Some(member) => {
                 let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));
                 member.claimed_by(node, images.collect()).await
@@ -66,8 +59,12 @@ impl Admin {
             None => Vec::new(),
         };
         let out_of_sync = out_of_sync_since(&site, &mesh, now).filter(|_| !site.here);
-        let (view, mut images) = (self.content.placement_view().await, Vec::new());
+        let mut states = states.into_iter();
+        let mut images = Vec::new();
         for (index, image) in newest.images.iter().enumerate() {
+            let state = is_for_site(&image).then(|| states.next()).flatten();
+            let is_reported = state.as_ref().and_then(|it| it.last_known).is_some_and(|it| it.held);
+            let parts = state.map(|it| it.parts);
             let why = if !site.here && !site.is_member() {
                 Some((MissingState::NotForSite, "The site was removed from the mesh.".into()))
             } else if !is_for_site(&image) {
@@ -75,17 +72,14 @@ impl Admin {
                 Some((MissingState::NotForSite, format!("The site was not invited for the project {project}.")))
             } else if let Err(refusal) = self.projects.check_region_of(&node, &image.repository) {
                 Some((MissingState::NotForSite, sentence(&refusal.to_string())))
-            } else if self.projects.check_region(&image.repository).is_err() {
+            } else if is_reported {
+                None
+            } else if parts == Some(Err(Reason::Withheld)) {
                 let reason =
                     "Residency keeps this repository from the site that asks, so the other site does not tell.";
                 Some((MissingState::Unknown, reason.into()))
-            } else if let Some(held) = &held {
-                by_its_answer(
-                    image,
-                    held,
-                    &self.placement.policy_platforms(&view, &node, &image.repository),
-                    out_of_sync,
-                )
+            } else if let Some(Ok(parts)) = parts {
+                by_its_answer(image, parts, out_of_sync)
             } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site)? {
                 None
             } else {
@@ -110,7 +104,7 @@ impl Admin {
             }
         }
         let checked = newest.images.len() as u64;
-        Ok(MissingImages { site: site.site, reachable: held.is_some(), images, checked, more: newest.more })
+        Ok(MissingImages { site: site.site, reachable, images, checked, more: newest.more })
     }
 
     fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
@@ -120,14 +114,8 @@ impl Admin {
 }
 
 /// Returns the reason a responding site lacks an image; `None` if it has all of it.
-fn by_its_answer(
-    image: &TaggedImage,
-    held: &Held,
-    platforms: &BTreeSet<String>,
-    out_of_sync: Option<Timestamp>,
-) -> Option<Why> {
-    let had: Vec<bool> = image.parts.all.iter().map(|part| held.contains(&(image.scope, *part))).collect();
-    Some(match Parts::of(&image.parts, &had, &image.artifact.digest, platforms).lack()? {
+fn by_its_answer(image: &TaggedImage, parts: Parts, out_of_sync: Option<Timestamp>) -> Option<Why> {
+    Some(match parts.lack()? {
         (Lack::Manifest, _) if out_of_sync.is_some_and(|since| since < image.tag.pushed) => {
             let reason = "The site was last in sync before this push, so it has probably not received it.";
             (MissingState::NotReceived, reason.into())

@@ -19,8 +19,11 @@ pub(crate) mod report;
 mod sites;
 #[cfg(test)]
 mod tests;
+mod unserved;
 mod watch;
 mod work;
+
+use std::collections::BTreeMap;
 
 use api_types::node::NodeStatus as Status;
 use api_types::overview::acknowledgements::ClosedSite;
@@ -79,13 +82,17 @@ impl Admin {
         };
         let links = self.site.own_links(&mesh).await;
         let closed = self.model.read(Acknowledgements::read).closed_sites(&mesh, now);
+        let states = self.placement.states();
+        let nodes = states.nodes();
+        let reports: BTreeMap<_, _> =
+            nodes.iter().filter_map(|(node, it)| Some((node.to_string(), it.present()?.health.clone()))).collect();
         let mut found = here::problems(&status, &mesh, now);
         found.extend(sites::problems(&sites::SiteFacts {
             mesh: &mesh,
             status: &status,
             links: &links,
             closed: &closed,
-            reports: &self.placement.reported_health(),
+            reports: &reports,
             now,
         }));
         let mut local = self.service_problems(&mesh.site, &status).await?;
@@ -96,12 +103,15 @@ impl Admin {
         if let Some(own) = self.placement.images_in_use().await? {
             found.extend(in_use::problems(&mesh.site, own.figures, &own.sets));
         }
-        let received = self.placement.in_use_at(&mesh.sites)?;
+        let received = states.in_use_at(&mesh.sites)?;
         // An offline site has a problem of its own.
         for site in mesh.sites.iter().filter(|site| !site.here && site.is_online()) {
             found.extend(
                 received.get(&site.node).into_iter().flat_map(|it| in_use::problems(&site.site, it.figures, &[])),
             );
+        }
+        if status.out_of_mesh.is_none() {
+            found.extend(unserved::problems(&mesh, self.placement.unserved().await));
         }
         let (trust, escrow, intermediate) =
             (self.site.records().trust(), self.site.ca_escrow()?, self.site.certificates().authority());

@@ -7,9 +7,9 @@ use std::time::Duration;
 use api_types::node::NodeStatus;
 use api_types::overview::{MeshProblem, ProblemKind, ProblemSeverity};
 use api_types::sites::{MeshOverview, SiteOverview};
-use placement::NodeHealth;
 use protocol::Timestamp;
 use protocol::presence::{MAX_ERROR, OPEN_PROBLEMS};
+use site_state::NodeHealth;
 use storage::error::InternalError;
 
 use super::acknowledgements::Acknowledgements;
@@ -77,7 +77,7 @@ impl Admin {
         let (last_error, disk) = (self.problem_for_others(&status), &status.disk);
         let (disk_used, problems) =
             (disk.total.saturating_sub(disk.available), self.problem_report.lock().texts.clone());
-        self.placement.report_health(NodeHealth {
+        self.placement.states().report_health(NodeHealth {
             disk_used,
             disk_total: disk.total,
             last_error,

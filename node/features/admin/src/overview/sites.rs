@@ -9,9 +9,9 @@ use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
 use api_types::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
 use api_types::uplink::AllowanceState;
-use placement::NodeHealth;
 use protocol::Timestamp;
 use site::{before, period, some};
+use site_state::NodeHealth;
 
 use super::here;
 use super::problem::{Problem, counted, parse_id};

@@ -363,7 +363,7 @@ fn a_report_replaces_an_older_status_and_hearsay_that_is_no_worse() {
         let shop = SiteOverview { hearsay, ..reporting(|it| it.age = 60) };
         let problems = [("backup@shop".to_owned(), "The target is full.".to_owned())].into();
         let health =
-            placement::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems, changed_ago };
+            site_state::NodeHealth { disk_used, disk_total: 100, last_error: last_error.into(), problems, changed_ago };
         let reports = &[(shop.node.clone(), Some(health))].into();
         let sites = vec![SiteOverview { site: "hub".into(), node: "hub".into(), ..reporting(|_| {}) }, shop];
         let mesh = MeshOverview { takes_part: true, sites, ..MeshOverview::default() };

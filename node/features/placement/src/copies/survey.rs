@@ -12,9 +12,9 @@ use protocol::{Digest, RepositoryName};
 use site::keep::KeepRequest;
 use site::roster::SiteRoster;
 use site::rpc::CallError;
+use site_state::PARTS_ROUND;
 
 use crate::Placement;
-use crate::part_survey::SURVEY;
 use crate::walk::ImageBatch;
 
 /// Sites that are asked at the same time.
@@ -154,7 +154,7 @@ impl<'a> CopySurvey<'a> {
     ) -> Vec<(NodeKey, Vec<Digest>)> {
         questions.retain(|(_, parts)| !parts.is_empty());
         let (placement, departing, mut questions) = (self.placement, self.departing, BTreeMap::from_iter(questions));
-        let survey = SURVEY.call_many(&*placement.clock, questions.keys().copied().collect(), |peer| {
+        let survey = PARTS_ROUND.call_many(&*placement.clock, questions.keys().copied().collect(), |peer| {
             // A departure relies on the answers, so it always asks.
             let reuses = departing.is_none() && (placement.site.is_metered(&peer) || placement.site.is_metered_here());
             Box::pin(parts_at(placement, peer, scope, questions.remove(&peer).unwrap_or_default(), reuses))
@@ -199,7 +199,7 @@ async fn parts_at(
     let earlier = &placement.copies.metered_answers;
     let [mut held, parts] = if reuses { earlier.lock().split(peer, scope, &parts) } else { [Vec::new(), parts] };
     for some in parts.chunks(MAX_ASKED) {
-        let had = placement.parts_at(peer, scope, some).await?;
+        let had = placement.reports.parts_at(peer, scope, some).await?;
         if reuses {
             earlier.lock().record(peer, scope, some, &had, placement.clock.monotonic());
         }

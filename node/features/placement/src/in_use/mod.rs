@@ -2,7 +2,7 @@
 //!
 //! - `sets` stores the reports, and `names` maps their names to repositories.
 //! - `review` compares a set with the disk and the gates, and `fetch` gets the parts that are missing.
-//! - `sites` reads the images in use at other sites from their reports, or asks for them.
+//! - `sites` lists the sites at which images are in use.
 //!
 //! Eviction, pruning and retention all spare one list: the [`KeptVersion`]s of the sets.
 //!
@@ -32,7 +32,6 @@ use tokio::sync::Notify;
 use wiring::Registrations;
 
 use self::review::ReviewedSet;
-pub(crate) use self::sites::{Announced, figures_row};
 use crate::Placement;
 
 /// The interval between routine reviews.
@@ -114,7 +113,6 @@ impl InUse {
 impl Placement {
     pub(crate) fn register_in_use(self: &Arc<Self>, node: &mut Registrations) {
         self.cache.await_images_in_use();
-        self.register_usage(&mut node.protocols);
         node.worker("images in use", self, async |this| this.follow_sets().await);
         node.worker("downloads of images in use", self, async |this| {
             this.site.after_adoption(Box::pin(this.fetch_images_in_use())).await
@@ -174,7 +172,7 @@ impl Placement {
             self.audit.announce(ChangeTopic::Mesh);
         }
         if has_sets || before.is_some() {
-            self.reports.changed.send_replace(());
+            self.reports.signal_change();
         }
     }
 }

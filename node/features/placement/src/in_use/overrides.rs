@@ -6,6 +6,7 @@ use base::workers::report;
 use content::ArtifactError;
 use protocol::record::RecordKind;
 use protocol::{Digest, RepositoryName};
+use site_state::fingerprint;
 use storage::meta::{MetaError, TagVersion};
 
 use super::names::Version;
@@ -18,13 +19,13 @@ const LOOK_BACK: u64 = 1024;
 
 impl Placement {
     pub(super) async fn follow_overrides(&self) {
-        let (mut model, mut commits, mut kept) = (self.model.changes(), self.store.meta().commits(), Vec::new());
+        let (mut model, mut commits, mut last) = (self.model.changes(), self.store.meta().commits(), None);
         let mut cursor = self.store.meta().last_cursor().unwrap_or_default().saturating_sub(LOOK_BACK);
         loop {
             let began = self.clock.monotonic();
             report("rollbacks can't be followed", self.follow_rollbacks(&mut cursor).await);
             self.remove_lapsed_canaries().await;
-            report("tag overrides can't be followed", self.review_overrides(&mut kept).await);
+            report("tag overrides can't be followed", self.review_overrides(&mut last).await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 20).min(REVIEW)).await;
             tokio::select! {
                 Ok(()) = model.changed() => {}
@@ -50,10 +51,17 @@ impl Placement {
         Ok(())
     }
 
-    /// `announced` has the kept versions of the last review.
-    async fn review_overrides(&self, announced: &mut Vec<KeptVersion>) -> Result<(), ArtifactError> {
-        let (reviewed, mut targets) = (self.registry.review_changeovers(None).await, BTreeSet::new());
-        for it in self.registry.changeovers()? {
+    /// `last` has the fingerprint of the last review's outcome.
+    async fn review_overrides(&self, last: &mut Option<u64>) -> Result<(), ArtifactError> {
+        let reviewed = self.registry.review_changeovers().await;
+        let changeovers = self.registry.changeovers()?;
+        // The state of an overridden tag is in the site's report.
+        let outcome = Some(fingerprint(&(&changeovers, reviewed.as_ref().ok())));
+        if std::mem::replace(last, outcome) != outcome {
+            self.reports.signal_change();
+        }
+        let mut targets = BTreeSet::new();
+        for it in changeovers {
             if let Some(version) = it.awaited.map(Version::Digest) {
                 let platforms = self.registry.platforms_here(&it.repository).await?;
                 targets.insert(Target { scope: it.scope, repository: it.repository, version, platforms });
@@ -64,12 +72,7 @@ impl Placement {
             *self.in_use.awaited.lock() = targets;
             self.in_use.fill_queue(&self.in_use.sets());
         }
-        let kept = self.kept_for_overrides()?;
-        // The state of an overridden tag is in the site's report.
-        if std::mem::replace(announced, kept) != *announced || !self.registry.changeovers()?.is_empty() {
-            self.reports.changed.send_replace(());
-        }
-        reviewed
+        reviewed.map(drop)
     }
 
     pub(super) fn kept_for_overrides(&self) -> Result<Vec<KeptVersion>, MetaError> {

@@ -15,7 +15,6 @@ use protocol::{RepositoryName, Timestamp};
 use super::PlanJob;
 use super::tally::{Batch, BitSet, Demand, ImageForm, SiteTally, Tally};
 use crate::ledger::{MAX_DIGESTS_ASKED, MAX_SITES_ASKED};
-use crate::part_survey::TIMEOUT;
 use crate::warnings::PlanWarnings;
 use crate::{Placement, SHOWN_TAGS};
 
@@ -96,7 +95,7 @@ impl Planner<'_> {
     /// Whether the time is over. If so, marks the plan as truncated. The wait for one silent site does not count.
     fn is_late(&mut self) -> bool {
         self.plan.truncated |=
-            self.placement.clock.monotonic() > self.deadline.saturating_add(self.waited.min(TIMEOUT));
+            self.placement.clock.monotonic() > self.deadline.saturating_add(self.waited.min(site_state::PARTS_TIMEOUT));
         self.plan.truncated
     }
 
@@ -283,13 +282,13 @@ impl Planner<'_> {
         let (mut plan, mut warnings) = (std::mem::take(&mut self.plan), std::mem::take(&mut self.warnings));
         let sites: Vec<_> =
             view.sites().iter().zip(&self.tally.sites).filter_map(|(site, it)| Some((site, it.planned()?))).collect();
-        let reports = placement.last_reports(sites.iter().map(|(site, _)| site.key).collect()).await;
         for (site, mut figures) in sites {
             if plan.truncated {
                 (figures.pruned_images, figures.pruned_bytes) = (None, None);
             }
-            let (region, saved_percent) = (site.region().to_owned(), reports.saved_percent(&site.key));
+            let (region, saved_percent) = (site.region().to_owned(), placement.reports.saved_percent(&site.key));
             plan.sites.push(PlannedSite { site: site.name.clone(), region, saved_percent, ..figures });
+            tokio::task::coop::consume_budget().await;
         }
         (plan.images, plan.bytes) = (self.tally.total.images, self.tally.total.bytes);
         plan.missing_bytes = plan.sites.iter().filter_map(|site| site.missing_bytes).fold(0, u64::saturating_add);

@@ -180,7 +180,7 @@ impl Placement {
         let mut distant = self.receivers(&unwanted.scope, &unwanted.repository).await;
         distant.truncate(unwanted.copies.saturating_add(MAX_SPARE));
         distant.retain(|peer| !hints.contains_key(peer) && may_keep(peer) && !self.site.is_metered(peer));
-        peers.extend(self.reachable(distant).await);
+        peers.extend(self.reports.reachable(distant).await);
         peers
     }
 }

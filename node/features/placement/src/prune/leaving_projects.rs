@@ -122,7 +122,7 @@ impl Placement {
         while let Some(mut page) = stored.next_page().await? {
             for site in sites {
                 if !page.is_empty() {
-                    let mut had = self.parts_at(*site, scope, &page).await.unwrap_or_default().into_iter();
+                    let mut had = self.reports.parts_at(*site, scope, &page).await.unwrap_or_default().into_iter();
                     page.retain(|_| had.next() != Some(true));
                 }
             }

@@ -1,5 +1,6 @@
 //! Releases: moving a tag and taking it back, at all sites or at some. `sites` asks each site what it serves.
 
+pub(crate) mod faults;
 mod kind;
 pub(crate) mod program;
 pub(crate) mod sites;

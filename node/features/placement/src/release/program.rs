@@ -30,7 +30,7 @@ impl Placement {
     /// Sets the state of this node's upgrade in its status and its report.
     pub fn report_upgrade(&self, status: UpgradeStatus) {
         if self.upgrade.lock().replace(status.clone()) != Some(status) {
-            self.reports.changed.send_replace(());
+            self.reports.signal_change();
         }
     }
 

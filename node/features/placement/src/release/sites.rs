@@ -1,9 +1,7 @@
 //! The version of a tag that each site serves, by the site's report or its answer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api_types::release::{TagSite, TagSiteState as State, TagSites, UpgradeState, UpgradeStatus};
 use api_types::sites::{SiteOverview, SiteState};
@@ -11,31 +9,17 @@ use auth::policy::{AccessTarget, FleetPermit, Permission, ProjectPermit, Resourc
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
-use protocol::placement::override_at;
+use protocol::placement::{PlacedSite, override_at};
 use protocol::record::ScopeId;
 use protocol::record::governed::TagOverride;
-use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use registry::PullObstacle;
-use serde::{Deserialize, Serialize};
 use site::SiteFilter;
-use site::rpc::{Callers, FanOut, Message, PeerProtocol, PeerProtocols, Route};
+use site_state::standing::{self, TagFacts, TagStanding};
+use site_state::{Known, LocalTags, Reach, ServedTag, Survey, TagQuery};
 
 use super::program::is_program_tag;
 use crate::Placement;
-use crate::reports::Section;
-use crate::rollout::Reach;
-
-const SERVED_TAG: PeerProtocol<(ScopeId, RepositoryName, Tag), ServedTag> = PeerProtocol {
-    head: "served-tag/1",
-    callers: Callers::Members,
-    request: Message::json(2048),
-    reply: Message::json(8192),
-    route: Route::Routine,
-    timeout: Duration::from_secs(5),
-};
-
-const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(15) };
 
 /// The most versions in use that a site names.
 const MAX_IN_USE: usize = 16;
@@ -50,75 +34,43 @@ pub(crate) struct TagVersions<'a> {
     tag: &'a Tag,
     digest: Option<Digest>,
     overrides: Vec<TagOverride>,
+    withdrawn: Vec<Digest>,
 }
 
-/// A tag at one site.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct ServedTag {
-    /// The version that its records call for.
-    expected: Option<Digest>,
-    served: Option<Digest>,
-    stored: bool,
-    /// The reason why it does not serve `expected` from its disk.
-    obstacle: Option<String>,
-    /// Whether that takes more than a download.
-    fails: bool,
-    in_use: Option<Vec<Digest>>,
-    in_use_stale: bool,
-    /// For the program's own tag: whether the site upgrades itself.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    upgrades: bool,
+/// A tag at one site, with the verdict.
+pub(super) struct JudgedTag {
+    pub(super) expected: Option<Digest>,
+    pub(super) override_id: Option<u32>,
+    known: Known<Arc<ServedTag>>,
+    pub(super) standing: TagStanding,
 }
 
-impl ServedTag {
-    /// Whoever may pull reads it, so it has none of a failed version's output.
-    fn of_program(expected: Option<Digest>, status: UpgradeStatus) -> Self {
-        let (UpgradeStatus { version, image: served, state, reason, .. }, is_current) =
-            (status.clone(), status.wanted == expected);
-        let reason = if is_current { reason } else { Some("the upgrade has not begun".into()) };
-        let fails = is_current && matches!(state, UpgradeState::Failed | UpgradeState::Refused);
-        let obstacle = reason.map(|reason| format!("{version} is confirmed; {reason:.1000}"));
-        // Without `stored`, a site that has to change does not count as serving.
-        let stored = is_current && state == UpgradeState::Current;
-        Self { expected, served, stored, obstacle, fails, upgrades: true, ..Self::default() }
-    }
-
-    fn state(&self, expected: Option<Digest>, is_overridden: bool) -> (State, Option<String>) {
-        match self.obstacle.clone() {
-            _ if self.expected != expected => (State::Changing, Some("the change has not reached it yet".into())),
-            obstacle if self.fails => (State::Failing, obstacle),
-            obstacle if self.served != expected || (is_overridden || self.upgrades) && !self.stored => {
-                (State::Changing, obstacle)
-            }
-            obstacle => (State::Serving, obstacle.map(|why| format!("{why}: a pull needs the uplink"))),
-        }
-    }
+/// The program's own tag. Whoever may pull reads it, so it has none of a failed version's output.
+fn served_program(expected: Option<Digest>, status: UpgradeStatus) -> ServedTag {
+    let is_current = status.wanted == expected;
+    let UpgradeStatus { version, image: served, state, reason, .. } = status;
+    let reason = if is_current { reason } else { Some("the upgrade has not begun".into()) };
+    let fails = is_current && matches!(state, UpgradeState::Failed | UpgradeState::Refused);
+    let obstacle = reason.map(|reason| format!("{version} is confirmed; {reason:.1000}"));
+    // Without `stored`, a site that has to change does not count as serving.
+    let stored = is_current && state == UpgradeState::Current;
+    ServedTag { expected, served, stored, obstacle, fails, upgrades: true, ..ServedTag::default() }
 }
 
 impl Placement {
-    pub(crate) fn register_served_tags(self: &Arc<Self>, protocols: &mut PeerProtocols) {
-        protocols.add(&SERVED_TAG, self, async |this, peer, (scope, name, tag)| {
-            let own = this.model.read(|snapshot| snapshot.project_of_repository(&name).map(|it| it.scope));
-            if own != Some(scope)
-                || !this.site.records().present().may_hold(&peer, &scope)
-                || this.projects.check_region_of(&peer, &name).is_err()
-            {
-                return Err(io::ErrorKind::PermissionDenied.into());
-            }
-            this.served_here(&name, &tag).await.map_err(io::Error::other)
-        });
+    pub(crate) async fn served_tag_here(&self, name: &RepositoryName, tag: &Tag) -> Result<ServedTag, ArtifactError> {
+        // What a site reports as served has to outlast a restart, and a later block.
+        if self.registry.override_here(name, tag)?.is_some() {
+            self.registry.review_changeover(name, tag).await.ok();
+        }
+        self.served_after_review(name, tag).await
     }
 
-    async fn served_here(&self, name: &RepositoryName, tag: &Tag) -> Result<ServedTag, ArtifactError> {
+    async fn served_after_review(&self, name: &RepositoryName, tag: &Tag) -> Result<ServedTag, ArtifactError> {
         let registry = &self.registry;
-        // What a site reports as served has to outlast a restart, and a later block.
-        if registry.override_here(name, tag)?.is_some() {
-            registry.review_changeovers(Some(name)).await.ok();
-        }
         let expected = self.expected_version(name, tag)?;
         if is_program_tag(name, tag) {
-            return Ok(self.upgrade_status().map(|it| ServedTag::of_program(expected, it)).unwrap_or_default());
+            return Ok(self.upgrade_status().map(|it| served_program(expected, it)).unwrap_or_default());
         }
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
@@ -135,11 +87,15 @@ impl Placement {
             None => (Some(PullObstacle::Unknown), None),
         };
         let (in_use, stale) = self.running_versions(name).unzip();
+        let stored = served.is_some() && pull.offline.ok() == served;
+        let fails = obstacle.as_ref().is_some_and(|it| {
+            if is_download(it) { !stored && failure.is_some() } else { !matches!(it, PullObstacle::CatchingUp) }
+        });
         Ok(ServedTag {
             expected,
             served,
-            stored: served.is_some() && pull.offline.ok() == served,
-            fails: obstacle.as_ref().is_some_and(|it| !is_download(it) && !matches!(it, PullObstacle::CatchingUp)),
+            stored,
+            fails,
             obstacle: obstacle
                 .map(|it| format!("{:.1000}", failure.map_or_else(|| it.to_string(), |why| format!("{it}: {why}")))),
             in_use: in_use.map(|all| all.into_iter().take(MAX_IN_USE).collect()),
@@ -148,32 +104,26 @@ impl Placement {
         })
     }
 
-    /// The overridden and the newest wanted tags for this site's report, and whether any are left out.
-    #[base::boxed]
-    pub(crate) async fn tag_sections(&self) -> (Vec<Section>, bool) {
+    /// The overridden and the newest wanted tags for this site's report.
+    pub(crate) async fn served_tags_here(&self) -> LocalTags {
+        self.registry.review_changeovers().await.ok();
         let (changeovers, wanted) = (self.registry.changeovers(), self.wanted_tags());
         let mut is_truncated =
             wanted.len() > REPORTED_TAGS || !changeovers.as_ref().is_ok_and(|all| all.len() <= REPORTED_OVERRIDES);
         let mut changeovers = changeovers.unwrap_or_default();
         changeovers.sort_by_key(|it| it.ended.is_some());
         let overridden = changeovers.into_iter().take(REPORTED_OVERRIDES).map(|it| (it.repository, it.tag));
-        let mut sections = Vec::new();
+        let mut tags = Vec::new();
         let wanted = wanted.into_iter().take(REPORTED_TAGS).chain(self.program_tag());
         for (name, tag) in BTreeSet::from_iter(overridden.chain(wanted)) {
             let scope = self.model.read(|snapshot| snapshot.project_of_repository(&name).map(|it| it.scope));
-            match (scope, self.served_here(&name, &tag).await) {
-                (Some(scope), Ok(served)) => sections.push(Section::Tag(scope, name, tag, served)),
+            match (scope, self.served_after_review(&name, &tag).await) {
+                (Some(scope), Ok(served)) => tags.push((scope, name, tag, served)),
                 (None, _) | (_, Err(_)) => is_truncated = true,
             }
             tokio::task::yield_now().await;
         }
-        (sections, is_truncated)
-    }
-
-    /// The states of the sites, by node.
-    pub(crate) async fn site_overviews(&self) -> BTreeMap<NodeKey, SiteOverview> {
-        let sites = self.site.site_states().await.sites.into_iter();
-        sites.filter_map(|it| Some((it.node.parse().ok()?, it))).collect()
+        LocalTags { tags, is_truncated }
     }
 
     pub(crate) fn tag_versions<'a>(
@@ -182,74 +132,65 @@ impl Placement {
         tag: &'a Tag,
     ) -> Result<TagVersions<'a>, ArtifactError> {
         let (digest, overrides) = (self.registry.newest_version(name, tag)?, self.registry.overrides_of(name, tag)?);
-        Ok(TagVersions { name, tag, digest, overrides })
+        let withdrawn = self.store.meta().tag_line(name, tag)?.withdrawn.into_iter().map(|(it, _)| it).collect();
+        Ok(TagVersions { name, tag, digest, overrides, withdrawn })
     }
 
-    /// The tag at each site. Within `reach`, a site is asked unless it has reported on the expected version.
+    /// The tag at each of these sites, in their order.
+    pub(super) async fn judge_tag(
+        &self,
+        (survey, reach): (&Survey<'_>, Reach),
+        scope: ScopeId,
+        current: &TagVersions<'_>,
+        sites: &[PlacedSite],
+    ) -> Result<Vec<JudgedTag>, ArtifactError> {
+        let &TagVersions { name, tag, digest, ref overrides, ref withdrawn } = current;
+        let expected = |site| override_at(overrides, site).map_or(digest, |it| it.digest);
+        let surveyed = Vec::from_iter(sites.iter().map(|site| (site.key, expected(site))));
+        let all = survey.tag(TagQuery { scope, name, tag, sites: &surveyed }, reach).await?;
+        let is_program = is_program_tag(name, tag);
+        let mut judged = Vec::new();
+        for ((site, (_, expected)), known) in sites.iter().zip(surveyed).zip(all) {
+            let override_id = override_at(overrides, site).map(|it| it.id);
+            let facts = TagFacts { expected, is_overridden: override_id.is_some(), is_program, withdrawn };
+            let standing = standing::with_tag(facts, known.last().map(|it| &**it), known.doubt());
+            judged.push(JudgedTag { expected, override_id, known, standing });
+        }
+        Ok(judged)
+    }
+
+    /// The row of each site that may serve a tag.
     pub(crate) async fn served_at_sites(
         &self,
         project: &ProjectEntry,
         current: &TagVersions<'_>,
-        (overviews, reach): (&BTreeMap<NodeKey, SiteOverview>, Reach),
+        (survey, reach): (&Survey<'_>, Reach),
         filter: Option<&SiteFilter>,
     ) -> Result<Vec<TagSite>, ArtifactError> {
-        let &TagVersions { name, tag, digest, ref overrides } = current;
-        let (mut sites, received) = (self.serving_sites(project, name).await, self.received_reports());
+        let mut sites = self.serving_sites(project, current.name).await;
         sites.retain(|site| filter.is_none_or(|it| it.selects(&site.name, &site.labels)));
-        let (mut reported, mut unmanaged, is_program) = (BTreeMap::new(), BTreeSet::new(), is_program_tag(name, tag));
-        for (site, section) in self.reported_sections(&Section::tag_key(project.scope, name, tag))? {
-            let report = received
-                .get(&site)
-                .filter(|it| it.is_current() && overviews.get(&site).is_some_and(|it| it.is_online()));
-            if let Section::Tag(.., served) = section {
-                unmanaged.extend((is_program && !served.upgrades).then_some(site));
-                reported.extend(report.map(|report| (site, (served, report.at))));
-            }
-        }
-        let asked = sites.iter().filter(|site| {
-            let expected = override_at(overrides, site).map_or(digest, |it| it.digest);
-            let known = reported.get(&site.key).map(|(served, _)| served).filter(|it| it.expected == expected);
-            let is_changing = known.is_some_and(|it| !it.fails && (it.served != expected || !it.stored));
-            overviews.get(&site.key).is_some_and(|it| !it.here && reach.asks(it, known.is_some(), is_changing))
-        });
-        let (asked, request) = (asked.map(|site| site.key).collect(), (project.scope, name.clone(), tag.clone()));
-        let mut answers =
-            ROUND.call_many(&*self.clock, asked, |site| self.site.call(&SERVED_TAG, site, &request)).await;
-        answers.insert(self.site.records().present().me(), Ok(self.served_here(name, tag).await?));
-        let rows = sites.into_iter().map(|site| {
-            let (winner, overview) = (override_at(overrides, &site), overviews.get(&site.key).filter(|it| !it.here));
-            let (served, as_of) = reported.remove(&site.key).filter(|_| !answers.contains_key(&site.key)).unzip();
-            let answer = answers.remove(&site.key).or(served.map(Ok));
-            let expected = winner.map_or(digest, |it| it.digest);
-            let answered = answer.as_ref().and_then(|it| it.as_ref().ok());
-            let is_unmanaged = answered.map_or(unmanaged.contains(&site.key), |it| is_program && !it.upgrades);
-            let (state, reason) = match &answer {
-                _ if is_unmanaged => (State::Unmanaged, Some("it does not upgrade itself".into())),
-                Some(Ok(answer)) => answer.state(expected, winner.is_some()),
-                Some(Err(site::rpc::CallError::Unreachable(_))) => (State::Unknown, Some("it did not answer".into())),
-                Some(Err(error)) => (State::Unknown, Some(error.to_string())),
-                None if overview.is_some_and(SiteOverview::may_answer) => {
-                    (State::Unknown, Some("it has not reported on this tag".into()))
-                }
-                None => (State::Offline, Some("it can't be reached, and may serve an earlier version".into())),
-            };
-            let ServedTag { served, stored, in_use, in_use_stale, .. } =
-                answer.and_then(Result::ok).filter(|_| !is_unmanaged).unwrap_or_default();
+        let judged = self.judge_tag((survey, reach), project.scope, current, &sites).await?;
+        let rows = sites.into_iter().zip(judged).map(|(site, JudgedTag { expected, override_id, known, standing })| {
+            let overview = survey.overviews().get(&site.key).filter(|it| !it.here);
+            let last = known.last().filter(|_| standing.state != State::Unmanaged);
+            let present = last.filter(|_| known.doubt().is_none());
             TagSite {
                 region: site.region().to_owned(),
                 site: site.name,
-                state,
+                state: standing.state,
                 site_state: overview.map_or(SiteState::Online, SiteOverview::state),
                 expected,
-                overridden: winner.is_some(),
-                override_id: winner.map(|it| it.id),
-                served,
-                stored,
-                reason,
+                overridden: override_id.is_some(),
+                override_id,
+                served: present.and_then(|it| it.served),
+                last_served: last.filter(|_| present.is_none()).and_then(|it| it.served),
+                withdrawn: standing.withdrawn.is_some(),
+                stored: present.is_some_and(|it| it.stored),
+                reason: standing.reason,
                 last_contact: overview.and_then(|it| it.last_contact),
-                in_use,
-                in_use_stale,
-                as_of,
+                in_use: present.and_then(|it| it.in_use.clone()),
+                in_use_stale: present.is_some_and(|it| it.in_use_stale),
+                as_of: known.as_of(),
             }
         });
         Ok(rows.collect())
@@ -267,7 +208,7 @@ impl Placement {
         let others = view.sites().iter().filter(|site| {
             !listed.contains(&site.name) && filter.is_none_or(|it| it.selects(&site.name, &site.labels))
         });
-        let row = |site: &protocol::placement::PlacedSite| TagSite {
+        let row = |site: &PlacedSite| TagSite {
             site: site.name.clone(),
             region: site.region().to_owned(),
             state: State::Unmanaged,
@@ -276,6 +217,8 @@ impl Placement {
             overridden: false,
             override_id: None,
             served: None,
+            last_served: None,
+            withdrawn: false,
             stored: false,
             reason: Some("it does not carry the project system".into()),
             last_contact: overviews.get(&site.key).and_then(|it| it.last_contact),
@@ -306,10 +249,11 @@ impl Placement {
             return Err(ArtifactError::UnknownArtifact);
         }
         let previous = self.previous_version(name, tag).await?;
-        let known = (&self.site_overviews().await, reach);
-        let mut sites = self.served_at_sites(permit.project(), &current, known, filter).await?;
+        let view = self.content.placement_view().await;
+        let survey = self.states().survey(&view).await;
+        let mut sites = self.served_at_sites(permit.project(), &current, (&survey, reach), filter).await?;
         if is_program_tag(name, tag) && fleet.is_some() {
-            sites.extend(self.sites_without_program(&sites, known.0, filter).await);
+            sites.extend(self.sites_without_program(&sites, survey.overviews(), filter).await);
         }
         sites.iter_mut().filter(|_| release.is_none()).for_each(|site| site.region.clear());
         let (usage, project) = (Permission::new(Resource::Log, Verb::List), AccessTarget::Project(permit.name()));
@@ -317,7 +261,7 @@ impl Placement {
             sites.iter_mut().for_each(|it| (it.in_use, it.in_use_stale) = (None, false));
         }
         let mut named: BTreeSet<_> = overrides.iter().map(|it| it.digest).chain([digest, previous]).flatten().collect();
-        named.extend(sites.iter().flat_map(|it| it.in_use.iter().flatten().chain(&it.served)));
+        named.extend(sites.iter().flat_map(|it| it.in_use.iter().flatten().chain(&it.served).chain(&it.last_served)));
         let versions = self.version_names(name, tag, named)?;
         let overrides = overrides.iter().filter(|_| release.is_some()).map(super::kind::to_response).collect();
         Ok(TagSites {

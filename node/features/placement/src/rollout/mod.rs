@@ -1,6 +1,5 @@
 //! The rollout of an image: the sites at which it belongs, and its state at each.
 
-mod evidence;
 mod survey;
 mod tags;
 
@@ -14,17 +13,20 @@ use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::release::ReleaseKind;
-use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use site::SiteFilter;
+use site_state::Reach;
 
 use crate::Placement;
 use crate::sync::cached::bare_image;
-pub use survey::Reach;
-use survey::{Survey, tally};
+use survey::{Rollouts, tally};
 
 /// Rollouts in a list: by default, and at most.
 const RECENT: usize = 5;
 const MAX_RECENT: usize = 50;
+
+/// The most tags of an image among which its leading one is chosen.
+const MAX_TAGS: usize = 100;
 
 /// Sites that a rollout in a list names.
 const NAMED: usize = 5;
@@ -59,12 +61,14 @@ impl RolloutQuery<'_> {
 }
 
 /// An image with the rules that select it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Release<'a> {
     name: RepositoryName,
     image: PlacedImage,
     rules: Vec<&'a PlacementRule>,
-    /// The time at which its tag was set. An earlier report does not show that a site knows the tag.
+    /// The tag for which the sites are counted. Without one, they count if they store the image.
+    tag: Option<Tag>,
+    /// The time at which that tag was set. An earlier report does not show that a site knows it.
     tagged: Option<Timestamp>,
 }
 
@@ -74,12 +78,12 @@ pub(crate) fn sends(rule: &PlacementRule) -> bool {
 }
 
 impl Placement {
-    /// The rollout of one image.
+    /// The rollout of one image. With `is_release`, one that is named by its digest is counted as in the list of rollouts.
     pub async fn rollout(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
         (name, reference): (&RepositoryName, &Reference),
-        reach: Reach,
+        (reach, is_release): (Reach, bool),
         options: Option<&RolloutOptions>,
     ) -> Result<Rollout, ArtifactError> {
         proven(permit, permission, name)?;
@@ -88,22 +92,21 @@ impl Placement {
         // The name may have passed to another project while this was queued.
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
-        let tagged = match reference {
-            Reference::Tag(tag) => self.registry.valid_versions(name, tag)?.first().map(|(_, at)| *at),
-            Reference::Digest(_) => None,
+        let release = match reference {
+            Reference::Tag(tag) => self.under_tag(release, tag.clone())?,
+            Reference::Digest(digest) if is_release && release.image.digest == *digest => {
+                self.under_leading_tag(release)?
+            }
+            Reference::Digest(_) => release,
         };
-        let release = Release { tagged, ..release };
         if !release.rules.is_empty() {
-            self.refresh_reports().await;
+            self.reports.refresh().await;
         }
-        let survey = Survey::new(self, &view, reach, options.map(|options| &options.permit)).await;
+        let fleet = options.map(|options| &options.permit);
+        let survey = Rollouts::new(self, &view, reach, fleet, &|other| other == name).await?;
         let filter = options.and_then(|it| it.sites.as_ref());
-        let mut rollout = survey.rollout(project, &release, &survey.audience(project, &release, filter)?).await?;
-        if let Reference::Tag(tag) = reference {
-            rollout.tag = Some(tag.to_string());
-            let known = (&survey.overviews, reach);
-            rollout = self.with_overrides(rollout, project, (name, tag), known, filter).await?;
-        }
+        let mut rollout =
+            survey.rollout(project, &release, &survey.audience(project, &release, filter)?, filter).await?;
         // Labels are not for everybody who may pull.
         rollout.sites.iter_mut().filter(|_| options.is_none()).for_each(|site| site.region.clear());
         Ok(tally(rollout, None))
@@ -115,7 +118,7 @@ impl Placement {
         permit: &FleetPermit,
         query: RolloutQuery<'_>,
     ) -> Result<RecentRollouts, ArtifactError> {
-        self.refresh_reports().await;
+        self.reports.refresh().await;
         let (view, limit) = (self.content.placement_view().await, query.limit.unwrap_or(RECENT).clamp(1, MAX_RECENT));
         // After a timeout the previous comparison counts: reading a large repository here would take as long as comparing it.
         self.catch_up().await;
@@ -136,20 +139,23 @@ impl Placement {
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
         }
+        for (_, release) in &mut newest {
+            *release = self.under_leading_tag(release.clone())?;
+        }
         if let Some((name, tag)) = self.program_tag().filter(|(name, _)| query.includes(name))
             && let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())
             && let Some(mut release) = self.find_release(&view, &project, &name, &Reference::Tag(tag.clone())).await?
         {
             release.image.tags = vec![tag.to_string()];
             newest.retain(|(_, it)| it.name != name);
-            newest.push((project, release));
+            newest.push((project, self.under_tag(release, tag)?));
         }
-        let survey = Survey::new(self, &view, Reach::Here, Some(permit)).await;
-        let mut rollouts = survey
-            .rollouts(newest.iter().map(|(project, it)| (&**project, it)).collect(), query.sites, Some(NAMED))
-            .await?;
+        let is_listed = |name: &RepositoryName| newest.iter().any(|(_, it)| it.name == *name);
+        let survey = Rollouts::new(self, &view, Reach::Here, Some(permit), &is_listed).await?;
+        let mut rollouts =
+            survey.rollouts(newest.iter().map(|(project, it)| (&**project, it)).collect(), query.sites, NAMED).await?;
         rollouts.retain(|it| it.targeted);
-        let (overrides, more_overrides) = self.override_rollouts(&survey, query).await?;
+        let (overrides, more_overrides) = self.override_rollouts(&survey.survey, query).await?;
         Ok(RecentRollouts { rollouts, overrides, more_overrides })
     }
 
@@ -164,16 +170,38 @@ impl Placement {
         if view.is_empty() || images.is_empty() {
             return Ok(vec![None; images.len()]);
         }
-        self.refresh_reports().await;
-        let survey = Survey::new(self, &view, Reach::Here, None).await;
+        self.reports.refresh().await;
+        let survey = Rollouts::new(self, &view, Reach::Here, None, &|_| false).await?;
         for (name, digest) in images {
             let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
             let project = project.ok_or(ArtifactError::UnknownRepository)?;
             let releases = self.releases(&view, &project, &name, Some(std::slice::from_ref(&digest))).await?;
             let release = releases.iter().find(|it| it.image.digest == digest);
-            reasons.push(release.and_then(|it| survey.reason_at(&site, &project, it)));
+            reasons.push(match release {
+                Some(release) => survey.reason_at(site, &project, release).await?,
+                None => None,
+            });
         }
         Ok(reasons)
+    }
+
+    /// A release as it counts for one of its tags.
+    fn under_tag<'a>(&self, release: Release<'a>, tag: Tag) -> Result<Release<'a>, ArtifactError> {
+        let tagged = self.registry.valid_versions(&release.name, &tag)?.first().map(|(_, at)| *at);
+        Ok(Release { tag: Some(tag), tagged, ..release })
+    }
+
+    /// A release as it counts for the tag that sites are the most likely to differ on: one with overrides, else the newest.
+    fn under_leading_tag<'a>(&self, release: Release<'a>) -> Result<Release<'a>, ArtifactError> {
+        let mut ranked = Vec::new();
+        for tag in self.store.meta().tags_of(&release.name, &release.image.digest, MAX_TAGS)? {
+            let has_overrides = !self.registry.overrides_of(&release.name, &tag.name)?.is_empty();
+            ranked.push((has_overrides, tag.pushed, Reverse(tag.name)));
+        }
+        match ranked.into_iter().max() {
+            Some((.., Reverse(tag))) => self.under_tag(release, tag),
+            None => Ok(release),
+        }
     }
 
     /// The images of a repository, if any rule sends some of it. `only` is as in [`Placement::inventory_for`].
@@ -199,12 +227,7 @@ impl Placement {
         Ok(images
             .into_iter()
             .zip(selecting)
-            .map(|(image, rules)| Release {
-                name: name.clone(),
-                tagged: project.proxied.is_none().then_some(image.pushed),
-                image,
-                rules,
-            })
+            .map(|(image, rules)| Release { name: name.clone(), tag: None, tagged: None, image, rules })
             .collect())
     }
 
@@ -220,6 +243,7 @@ impl Placement {
             name: name.clone(),
             image: bare_image(digest, pushed),
             rules: Vec::new(),
+            tag: None,
             tagged: None,
         };
         let pushed = self.store.meta().artifact(name, reference)?;

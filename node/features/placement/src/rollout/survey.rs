@@ -1,68 +1,36 @@
-//! Gathers the evidence for rollouts: the sites' states, their reports, and their answers. It lives for one request.
+//! Gathers the facts for rollouts: the sites that count, and the state of the image at each. It lives for one request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::fleet::{RegionRollout, Rollout, RolloutState};
-use api_types::placement::HeldState;
 use api_types::sites::SiteOverview;
 use auth::policy::FleetPermit;
 use content::{ArtifactError, PlacementView, platforms_of};
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use model::{ModelError, ProjectEntry};
-use protocol::Reference;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
+use protocol::{Reference, RepositoryName};
 use registry::{LocalVersion, PullObstacle};
 use site::SiteFilter;
+use site_state::standing::{self, ImageFacts, TagFault};
+use site_state::{ImageDetail, ImageQuery, Known, Reach, SoughtImage, Survey, policy_key};
 
 use super::Release;
-use super::evidence::{Answer, Evidence};
-use crate::Placement;
-use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
-use crate::part_survey::TIMEOUT;
-use crate::reports::ReceivedReports;
+use crate::ledger::PartLedger;
+use crate::release::faults::TagFaults;
 use crate::site_list::natural;
-use crate::sync::last_known::{LastReports, SoughtImage};
+use crate::{Placement, SHOWN_TAGS};
 
-/// Most sites that are asked although they have reported the image as stored.
-const RECHECKED: usize = 64;
-
-/// The sites that a view asks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reach {
-    /// None but this one.
-    Here,
-    /// The unmetered ones whose report lacks the answer.
-    #[default]
-    Unmetered,
-    /// All whose report lacks the answer, or has one that is about to change.
-    Unreported,
-    /// All.
-    All,
-}
-
-impl Reach {
-    pub(crate) fn asks(self, site: &SiteOverview, has_reported: bool, is_changing: bool) -> bool {
-        site.may_answer()
-            && match self {
-                Self::Here => false,
-                Self::Unmetered => !has_reported && !site.metered,
-                Self::Unreported => !has_reported || is_changing,
-                Self::All => true,
-            }
-    }
-}
-
-pub(super) struct Survey<'a> {
+pub(super) struct Rollouts<'a> {
     placement: &'a Placement,
     view: &'a PlacementView,
+    pub(super) survey: Survey<'a>,
     reach: Reach,
     /// Whether the caller may see the names of policies and the texts of errors.
     shows_details: bool,
-    pub(super) overviews: BTreeMap<NodeKey, SiteOverview>,
-    reports: LastReports,
-    received: ReceivedReports,
+    faults: TagFaults,
 }
 
 /// The sites that count for a release. Finding them costs more than judging an image, so releases share them.
@@ -84,7 +52,6 @@ struct Target<'a> {
     /// Its position in [`Audience::forms`].
     form: usize,
     is_allowed: bool,
-    is_reporting: bool,
     /// The reason why no image can arrive.
     obstacle: Option<&'static str>,
 }
@@ -112,6 +79,7 @@ pub(super) fn tally(mut rollout: Rollout, named: Option<usize>) -> Rollout {
         }
     }
     let regions = regions.into_iter().map(|(region, it)| RegionRollout { region: region.into(), ..it }).collect();
+    rollout.withdrawn = rollout.sites.iter().filter(|site| site.withdrawn).count() as u64;
     rollout.sites.retain(|site| named.is_none() || site.state != RolloutState::Stored);
     rollout.sites.sort_by_cached_key(|site| (site.state, natural(&site.site)));
     rollout.sites.truncate(named.unwrap_or(usize::MAX));
@@ -119,16 +87,18 @@ pub(super) fn tally(mut rollout: Rollout, named: Option<usize>) -> Rollout {
     Rollout { total, stored, copying, waiting, failing, offline, unknown, regions, ..rollout }
 }
 
-impl<'a> Survey<'a> {
+impl<'a> Rollouts<'a> {
+    /// `includes` admits the repositories of the releases.
     pub(super) async fn new(
         placement: &'a Placement,
         view: &'a PlacementView,
         reach: Reach,
         fleet: Option<&FleetPermit>,
-    ) -> Self {
-        let reports = placement.known_reports(view).await;
-        let (overviews, received) = (placement.site_overviews().await, placement.received_reports());
-        Self { placement, view, reach, shows_details: fleet.is_some(), overviews, reports, received }
+        includes: &(dyn Fn(&RepositoryName) -> bool + Sync),
+    ) -> Result<Self, ArtifactError> {
+        let survey = placement.states().survey(view).await;
+        let faults = placement.tag_faults(&survey, includes, reach).await?;
+        Ok(Self { placement, view, survey, reach, shows_details: fleet.is_some(), faults })
     }
 
     /// Finds the sites that count for a release.
@@ -142,15 +112,14 @@ impl<'a> Survey<'a> {
         let (mut wanted, residency) = (self.wanted(&placement, release), placement.residency(release.name.path()));
         let allowed = self.view.sites_for(project).filter(|site| residency.forbidding(site.region()).is_none());
         let allowed: BTreeSet<_> = allowed.map(|site| site.key).collect();
-        let names_project = |rule: &&&PlacementRule| {
-            let is_own = self.view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, **rule));
-            !self.placement.projects_named_by(&(is_own.then_some(project.scope), rule.policy().id), rule).is_empty()
+        let sites_of = |rule: &&'s PlacementRule| {
+            self.placement.policy_sites(self.view, policy_key(self.view, project.scope, rule).0, rule)
         };
-        let naming: Vec<_> = release.rules.iter().filter(names_project).collect();
+        let naming = Vec::from_iter(release.rules.iter().map(sites_of));
         let is_left_out = |site: &PlacedSite| {
             !allowed.contains(&site.key)
                 && residency.forbidding(site.region()).is_none()
-                && naming.iter().any(|rule| rule.selects_site(site))
+                && naming.iter().any(|sites| sites.leaves_out(site, project.scope))
         };
         let is_sent = !wanted.is_empty() || self.view.sites().iter().any(is_left_out);
         let policies: BTreeSet<_> = wanted.values().flatten().map(|rule| &rule.policy().name).collect();
@@ -170,17 +139,8 @@ impl<'a> Survey<'a> {
                     (!is_allowed).then_some("it was not invited for the project, or is outside the allowed regions");
                 let form = audience.forms.iter().position(|it| *it == platforms).unwrap_or(audience.forms.len());
                 audience.forms.extend((form == audience.forms.len()).then_some(platforms));
-                let (key, region, is_reporting) = (site.key, site.region(), self.is_reporting(&site.key));
-                audience.targets.push(Target {
-                    key,
-                    site: overview,
-                    region,
-                    rules,
-                    form,
-                    is_allowed,
-                    is_reporting,
-                    obstacle,
-                });
+                let (key, region) = (site.key, site.region());
+                audience.targets.push(Target { key, site: overview, region, rules, form, is_allowed, obstacle });
             }
         }
         if audience.targets.is_empty() && filter.is_some() {
@@ -204,12 +164,12 @@ impl<'a> Survey<'a> {
             && self.view.rules().of_project(project).into_iter().all(covers_alike)
     }
 
-    /// The counted rollouts of some releases. With `named`, each is that of its tag, and lists so many sites that lack it.
+    /// The counted rollouts of some releases. Each lists up to `named` sites that lack it.
     pub(super) async fn rollouts<'s>(
         &'s self,
         releases: Vec<(&'s ProjectEntry, &'s Release<'s>)>,
         filter: Option<&'s SiteFilter>,
-        named: Option<usize>,
+        named: usize,
     ) -> Result<Vec<Rollout>, ArtifactError> {
         let (mut audiences, mut rollouts) = (Vec::<(&Release<'_>, Audience<'_>)>::new(), Vec::new());
         for (project, release) in releases {
@@ -218,12 +178,7 @@ impl<'a> Survey<'a> {
                 audiences.push((release, self.audience(project, release, filter)?));
             }
             let (_, audience) = &audiences[known.unwrap_or(audiences.len() - 1)];
-            let mut rollout = self.rollout(project, release, audience).await?;
-            if let Some(tag) = rollout.tag.as_ref().and_then(|tag| tag.parse().ok()).filter(|_| named.is_some()) {
-                let known = (&self.overviews, self.reach);
-                rollout = self.placement.with_overrides(rollout, project, (&release.name, &tag), known, filter).await?;
-            }
-            rollouts.push(tally(rollout, named.or(Some(0))));
+            rollouts.push(tally(self.rollout(project, release, audience, filter).await?, Some(named)));
             tokio::task::yield_now().await;
         }
         Ok(rollouts)
@@ -235,6 +190,7 @@ impl<'a> Survey<'a> {
         project: &ProjectEntry,
         release: &Release<'_>,
         audience: &Audience<'_>,
+        filter: Option<&SiteFilter>,
     ) -> Result<Rollout, ArtifactError> {
         let Release { name, image, .. } = release;
         if project.proxied.is_none() && release.rules.iter().any(|rule| !rule.policy().platforms.is_empty()) {
@@ -255,49 +211,77 @@ impl<'a> Survey<'a> {
             forms.push(ledger.add(self.placement, (project.scope, name), image.digest, platforms).await?);
         }
         let facts = Vec::from_iter(forms.iter().map(|parts| (ledger.size(parts), ledger.platform_warning(parts))));
-        let sought = SoughtImage::new(name, image);
-        let evidence = |target: &Target<'_>| {
+        let digests = Vec::from_iter(forms.iter().map(|parts| ledger.digests_of(parts)));
+        let sought = SoughtImage::new(project.scope, name, image.digest, image.pushed);
+        let mut queries = Vec::new();
+        for Target { key, rules, form, .. } in audience.targets.iter().filter(|it| it.is_allowed) {
+            queries.push(ImageQuery { site: *key, image: &sought, parts: &digests[*form], rules, is_wanted: true });
+        }
+        let mut all = self.survey.images(&queries, ImageDetail::Progress, self.reach).await?.into_iter();
+        let mut sites = Vec::new();
+        for target in &audience.targets {
+            let known = target.is_allowed.then(|| all.next()).flatten();
             let (size, warning) = facts[target.form];
             let is_behind = target.site.here && self.placement.model.is_behind_on(name);
             let behind = is_behind
                 .then(|| Refusal { kind: RefusalKind::Unchecked, reason: PullObstacle::CatchingUp.to_string() });
-            Evidence {
-                size,
+            let had = known.as_ref().and_then(|it| it.last()?.parts.as_ref());
+            let lacking = had.filter(|had| had.contains(&false) || warning.is_some()).map(|had| {
+                ledger.bytes(forms[target.form].iter().zip(had).filter_map(|(part, has)| (!has).then_some(*part)))
+            });
+            let facts = ImageFacts {
+                is_wanted: !target.rules.is_empty(),
+                tagged: release.tagged,
+                obstacle: target.obstacle.or(warning),
                 refusal: behind.or_else(|| refusals[target.form].clone()),
-                obstacle: target.obstacle.or(warning).map(str::to_owned),
-                is_reporting: target.is_reporting,
-                ..self.reported(&target.key, project, (release, &sought), &target.rules)
-            }
-        };
-        let mut all = Vec::from_iter(audience.targets.iter().map(|target| (target, evidence(target))));
-        // Sites tell nothing about a repository to one outside its regions.
-        if self.placement.projects.check_region(name).is_ok() {
-            self.ask(&ledger, &forms, &mut all).await?;
+                size,
+                lacking,
+                withdrawn: self.withdrawn_at(&target.key, release),
+                shows_details: self.shows_details,
+            };
+            sites.push(standing::with_image(facts, known.as_ref(), &target.site, target.region));
         }
-        Ok(Rollout {
+        let rollout = Rollout {
             repository: name.to_string(),
-            tag: image.tags.first().cloned(),
+            tag: release.tag.as_ref().map(ToString::to_string).or_else(|| image.tags.first().cloned()),
+            tags: image.tags.iter().take(SHOWN_TAGS).cloned().collect(),
             digest: image.digest.to_string(),
             bytes: ledger.size(&ledger.union(&forms)),
             pushed: image.pushed,
             policies: audience.policies.clone(),
             targeted: audience.is_targeted,
-            sites: all.iter().map(|(target, evidence)| evidence.row(&target.site, target.region)).collect(),
+            sites,
             ..Rollout::default()
-        })
+        };
+        let Some(tag) = &release.tag else { return Ok(rollout) };
+        self.placement.with_overrides(rollout, project, (name, tag), (&self.survey, self.reach), filter).await
     }
 
-    fn is_reporting(&self, site: &NodeKey) -> bool {
-        self.received.get(site).is_some_and(|it| it.is_reporting())
+    /// A tag of a release under which a site serves a withdrawn version.
+    fn withdrawn_at(&self, site: &NodeKey, release: &Release<'_>) -> Option<&TagFault> {
+        let is_own = |fault: &TagFault| release.image.tags.iter().any(|tag| tag == fault.tag.as_str());
+        self.faults
+            .get(site)?
+            .iter()
+            .find(|it| it.standing.withdrawn.is_some() && it.name == release.name && is_own(it))
     }
 
     /// The reason why a site that is known to lack an image lacks it; `None` if no rule sends it there.
-    pub(super) fn reason_at(&self, site: &NodeKey, project: &ProjectEntry, release: &Release<'_>) -> Option<String> {
+    pub(super) async fn reason_at(
+        &self,
+        site: NodeKey,
+        project: &ProjectEntry,
+        release: &Release<'_>,
+    ) -> Result<Option<String>, ArtifactError> {
         let wanted = self.wanted(&self.view.for_project(project), release);
-        let sought = SoughtImage::new(&release.name, &release.image);
-        let reported = self.reported(site, project, (release, &sought), wanted.get(site)?);
-        let overview = self.overview(self.view.sites().iter().find(|it| it.key == *site)?);
-        Evidence { answer: Answer::Incomplete(None), ..reported }.row(&overview, "").reason
+        let Some((rules, placed)) = wanted.get(&site).zip(self.view.site(&site)) else { return Ok(None) };
+        let image = SoughtImage::new(project.scope, &release.name, release.image.digest, release.image.pushed);
+        let query = [ImageQuery { site, image: &image, parts: &[], rules, is_wanted: true }];
+        let known = self.survey.images(&query, ImageDetail::Progress, Reach::Here).await?.pop();
+        // The caller has the site's answer, and only the reason comes from the report.
+        let known = Known::Live(known.and_then(|it| it.last().cloned()).unwrap_or_default());
+        let facts = ImageFacts { is_wanted: true, lacking: Some(0), ..ImageFacts::default() };
+        Ok(standing::with_image(facts, Some(&known), &self.overview(placed), "").reason)
     }
 
     /// The sites to which rules send the image, each with those rules.
@@ -327,71 +311,6 @@ impl<'a> Survey<'a> {
             standing: "in".into(),
             ..SiteOverview::default()
         };
-        self.overviews.get(&site.key).map_or_else(|| Cow::Owned(lone()), Cow::Borrowed)
-    }
-
-    /// Rules may want different platforms, so the image is stored only if the reports on all of them say so.
-    fn reported(
-        &self,
-        site: &NodeKey,
-        project: &ProjectEntry,
-        (release, sought): (&Release<'_>, &SoughtImage<'_>),
-        rules: &[&PlacementRule],
-    ) -> Evidence {
-        let reports = rules.iter().map(|rule| self.reports.image(site, (self.view, project.scope, *rule), sought));
-        let telling = reports.min_by_key(|report| {
-            let (is_stored, activity) = report.as_ref().map_or((None, None), |it| (it.is_stored, it.activity));
-            (is_stored == Some(true), is_stored.is_none(), activity.is_none(), activity)
-        });
-        let mut report = telling.flatten();
-        if let Some(report) =
-            report.as_mut().filter(|it| it.is_refused || !it.is_current && Some(it.at) < release.tagged)
-        {
-            report.is_stored = report.is_stored.filter(|is_stored| !is_stored);
-        }
-        if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
-            (report.error, report.pending_bytes) = (None, None);
-        }
-        Evidence { report, is_wanted: !rules.is_empty(), ..Evidence::default() }
-    }
-
-    /// Asks the sites in batches, the doubtful ones first. No batch begins after the time of two answers.
-    async fn ask(
-        &self,
-        ledger: &PartLedger,
-        forms: &[Vec<PartId>],
-        all: &mut [(&Target<'_>, Evidence)],
-    ) -> Result<(), ArtifactError> {
-        let asks = |(target, evidence): &&mut (&Target<'_>, Evidence)| {
-            let site = &target.site;
-            target.is_allowed
-                && (site.here
-                    || self.reach.asks(site, site.is_online() && evidence.has_reported(), evidence.is_changing()))
-        };
-        let (stored, mut asked): (Vec<_>, Vec<_>) = all.iter_mut().filter(asks).partition(|(_, it)| it.is_stored());
-        asked.extend(stored.into_iter().take(RECHECKED));
-        let until = self.placement.clock.monotonic() + 2 * TIMEOUT;
-        for batch in asked.chunks_mut(MAX_SITES_ASKED) {
-            if self.placement.clock.monotonic() >= until {
-                break;
-            }
-            let questions = BTreeMap::from_iter(batch.iter().map(|(target, _)| (target.key, &forms[target.form])));
-            let question = |site: &NodeKey| questions.get(site).map(|parts| (*parts).clone()).unwrap_or_default();
-            let answers = ledger.ask(self.placement, questions.keys().copied().collect(), question).await?;
-            for (target, evidence) in batch {
-                let (parts, held) = (&forms[target.form], answers.get(&target.key));
-                let missing = parts.iter().copied().filter(|part| held.is_none_or(|held| !held.contains(part)));
-                evidence.answer = match ledger.state(parts, held) {
-                    HeldState::Away => Answer::TimedOut,
-                    // This site lacks a manifest, so the question left parts out.
-                    HeldState::Whole if evidence.size.is_none() => Answer::NotAsked,
-                    HeldState::Whole => Answer::Stored,
-                    HeldState::Partly | HeldState::Lacks => {
-                        Answer::Incomplete(evidence.size.map(|_| ledger.bytes(missing)))
-                    }
-                };
-            }
-        }
-        Ok(())
+        self.survey.overviews().get(&site.key).map_or_else(|| Cow::Owned(lone()), Cow::Borrowed)
     }
 }

@@ -6,20 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::fleet::{OverrideRollout, Rollout, RolloutSite, RolloutState as State};
 use api_types::inspect::RepositoryTag;
 use api_types::release::{TagReach, TagSite, TagSiteState, TagStatus};
-use api_types::sites::SiteOverview;
 use auth::policy::{AdminPermit, ProjectPermit};
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
-use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Reference, RepositoryName, Tag, Timestamp};
 use registry::PullObstacle;
 use site::SiteFilter;
+use site_state::{Reach, Survey};
 use storage::error::InternalError;
 
-use super::survey::{Reach, Survey, tally};
+use super::survey::{Rollouts, tally};
 use super::{MAX_RECENT, NAMED, RolloutQuery};
 use crate::Placement;
 use crate::release::program::is_program_tag;
@@ -34,7 +33,7 @@ fn to_row(site: TagSite) -> Option<RolloutSite> {
         TagSiteState::Unknown => State::Unknown,
         TagSiteState::Unmanaged => return None,
     };
-    let TagSite { site, region, site_state, expected, overridden, reason, last_contact, as_of, .. } = site;
+    let TagSite { site, region, site_state, expected, overridden, withdrawn, reason, last_contact, as_of, .. } = site;
     let override_digest = expected.filter(|_| overridden).map(|it| it.to_string());
     let missing_bytes = (state == State::Stored).then_some(0);
     Some(RolloutSite {
@@ -43,6 +42,7 @@ fn to_row(site: TagSite) -> Option<RolloutSite> {
         state,
         site_state,
         override_digest,
+        withdrawn,
         reason,
         last_contact,
         missing_bytes,
@@ -83,7 +83,7 @@ impl Placement {
         mut rollout: Rollout,
         project: &ProjectEntry,
         (name, tag): (&RepositoryName, &Tag),
-        known: (&BTreeMap<NodeKey, SiteOverview>, Reach),
+        known: (&Survey<'_>, Reach),
         filter: Option<&SiteFilter>,
     ) -> Result<Rollout, ArtifactError> {
         if is_program_tag(name, tag) {
@@ -125,7 +125,7 @@ impl Placement {
         let (more, mut rollouts) = (all.len().saturating_sub(MAX_RECENT) as u64, Vec::new());
         for (project, name, tag, it) in all.into_iter().take(MAX_RECENT) {
             let (Some(digest), Ok(own)) = (it.digest, SiteFilter::parse(&it.sites)) else { continue };
-            let (known, filter) = ((&survey.overviews, Reach::Here), query.sites.or(Some(&own)));
+            let (known, filter) = ((survey, Reach::Here), query.sites.or(Some(&own)));
             let mut sites = self.served_at_sites(&project, &self.tag_versions(&name, &tag)?, known, filter).await?;
             sites.retain(|site| site.override_id == Some(it.id));
             if !sites.is_empty() {
@@ -161,13 +161,21 @@ impl Placement {
             let mut releases = self.releases(&view, permit.project(), name, Some(&digests)).await?;
             releases.retain(|it| !it.rules.is_empty() && digests.contains(&it.image.digest));
             if !releases.is_empty() {
-                self.refresh_reports().await;
+                self.reports.refresh().await;
             }
-            let survey = Survey::new(self, &view, Reach::Here, admin.map(|permit| &**permit)).await;
+            let mut tagged = Vec::new();
+            for tag in tags.iter() {
+                let release = releases.iter().find(|it| it.image.digest == tag.digest);
+                if let Some((release, tag)) = release.zip(tag.name.parse().ok()) {
+                    tagged.push(self.under_tag(release.clone(), tag)?);
+                }
+            }
+            let fleet = admin.map(|permit| &**permit);
+            let survey = Rollouts::new(self, &view, Reach::Here, fleet, &|other| other == name).await?;
             let rollouts =
-                survey.rollouts(releases.iter().map(|it| (&**permit.project(), it)).collect(), None, None).await?;
-            for (release, Rollout { stored, total, targeted, .. }) in releases.iter().zip(rollouts) {
-                reach.extend(targeted.then_some((release.image.digest, TagReach { stored, total })));
+                survey.rollouts(tagged.iter().map(|it| (&**permit.project(), it)).collect(), None, 0).await?;
+            for Rollout { tag, stored, total, targeted, .. } in rollouts {
+                reach.extend(tag.filter(|_| targeted).map(|tag| (tag, TagReach { stored, total })));
             }
         }
         let immutable = self.projects.immutable_tags(name);
@@ -188,7 +196,7 @@ impl Placement {
                 immutable: immutable.rule_for(name, &tag.name).is_some(),
                 overrides: overrides.len() as u64,
                 scan_overview: None,
-                reach: reach.get(&tag.digest).copied(),
+                reach: reach.get(&tag.name).copied(),
             });
         }
         Ok(())

@@ -12,22 +12,14 @@ use protocol::release::ReleaseKind;
 use protocol::{Digest, Reference, RepositoryName};
 use registry::PullObstacle;
 use serde_json::json;
+use site_state::{MAX_NAMED, fingerprint};
 
 use super::changes::Recheck;
-use super::last_known::MAX_NAMED;
 use super::work_queue::{Attempts, Missing, Share};
 use super::{NEWEST, PolicyKey};
 use crate::Placement;
 use crate::release::sites::REPORTED_TAGS;
 use crate::rollout::sends;
-
-/// A hash that is the same in all versions.
-pub(crate) fn fingerprint(value: &impl serde::Serialize) -> u64 {
-    blake3::hash(&serde_json::to_vec(value).unwrap_or_default())
-        .as_bytes()
-        .first_chunk()
-        .map_or(0, |word| u64::from_le_bytes(*word))
-}
 
 /// The rules that cover one repository, with their shares under construction.
 type Shares<'a> = Vec<(PolicyKey, &'a PlacementRule, Share)>;

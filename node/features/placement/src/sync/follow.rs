@@ -11,10 +11,10 @@ use content::PlacementView;
 use protocol::identity::NodeKey;
 use protocol::{RepositoryName, Timestamp};
 use site::roster::SiteRoster;
+use site_state::fingerprint;
 use storage::error::InternalError;
 
 use super::changes::{Changes, Recheck};
-use super::compare::fingerprint;
 use super::job::ReplicateJob;
 use super::meter::PolicyMeter;
 use super::status::Published;

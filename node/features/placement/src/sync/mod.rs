@@ -3,10 +3,10 @@
 //! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
 //! changed repository (`compare`). The result goes into the `work_queue`. While a policy has work, a
 //! `job` claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
-//! budget (`meter`). `status` has this site's progress, and `reported` puts that into its report. `last_known` stores
-//! the progress of others, `totals` sums it up, and `sites` asks for it. `cached` adapts all this to proxy caches.
+//! budget (`meter`). `status` has this site's progress, and `reported` puts that into its report. `sites` shows
+//! the progress of all sites, `shortfall` updates their old reports, and `totals` sums it up. `cached` adapts all this to proxy caches.
 //!
-//! Only those reports, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
+//! Only the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
 pub(crate) mod cached;
@@ -15,10 +15,10 @@ mod compare;
 mod follow;
 mod image;
 pub(crate) mod job;
-pub(crate) mod last_known;
 mod meter;
 mod pulled;
 mod reported;
+mod shortfall;
 pub(crate) mod sites;
 mod starts;
 mod status;
@@ -34,19 +34,15 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::report;
-use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName};
+use protocol::{Digest, RepositoryName, Timestamp};
+use site_state::PolicyKey;
 use storage::error::InternalError;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use self::compare::fingerprint;
 use crate::Placement;
 
 /// The schedule of a policy that only starts manually.
 pub const MANUAL: &str = "manual";
-
-/// The scope of a policy (`None`: the whole mesh) and its id.
-pub(crate) type PolicyKey = (Option<ScopeId>, u32);
 
 /// A key that no policy has: their ids begin at 1.
 const NO_POLICY: PolicyKey = (None, 0);
@@ -104,6 +100,11 @@ impl Placement {
         let shares = work_queue.policies.values().flat_map(|work| &work.shares);
         let all: BTreeSet<_> = shares.filter_map(|(name, share)| Some((share.last_release?, name))).collect();
         all.into_iter().rev().map(|(_, name)| name).filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    /// The time of the newest image of a repository that policies send.
+    pub(crate) fn last_release(&self, name: &RepositoryName) -> Option<Timestamp> {
+        self.work_queue().policies.values().filter_map(|work| work.shares.get(name)?.last_release).max()
     }
 
     /// The images of a repository that can be on a first page, as of its last comparison. `None`: any of them.

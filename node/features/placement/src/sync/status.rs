@@ -8,13 +8,10 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::PlacementMode;
 use serde_json::json;
+use site_state::{MAX_LAGGING, fingerprint};
 
-use super::compare::fingerprint;
 use super::work_queue::{Missing, PolicyWork, WorkQueue};
 use crate::Placement;
-
-/// Missing images that a status names.
-pub(super) const MAX_LAGGING: usize = 5;
 
 /// Most bytes of an error in a status.
 const MAX_ERROR: usize = 400;
@@ -192,7 +189,7 @@ impl Placement {
             self.audit.announce(ChangeTopic::Replication);
         }
         if figures != published.figures || serial != published.serial {
-            self.reports.changed.send_replace(());
+            self.reports.signal_change();
         }
         *published = Published { at: now, has_jobs, serial, figures };
     }

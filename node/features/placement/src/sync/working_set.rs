@@ -12,9 +12,9 @@ use model::PlacementRules;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde_json::json;
+use site_state::fingerprint;
 use storage::meta::{ArtifactOrder, ListingRange, MetaError};
 
-use super::fingerprint;
 use crate::Placement;
 use crate::inventory::RepositoryInventory;
 

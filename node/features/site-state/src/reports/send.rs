@@ -15,9 +15,8 @@ use serde_json::json;
 use site::rpc::CallError;
 
 use super::{MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NodeReport, REPORT, Request, Section, repeat_interval};
-use crate::Placement;
 use crate::in_use::Announced;
-use crate::sync::fingerprint;
+use crate::{LocalTags, SiteStates, fingerprint};
 
 /// The delay after a change, so that a short download is reported once: at an ordinary site, and at a metered one.
 const DELAY: Duration = Duration::from_secs(2);
@@ -73,7 +72,29 @@ impl Delivery {
     }
 }
 
-impl Placement {
+/// This site's tags as they were last evaluated. All authorities and views share them.
+#[derive(Debug)]
+pub(super) struct OwnTags {
+    tags: Arc<LocalTags>,
+    /// The count of changes before the evaluation.
+    changes: u64,
+    /// The time from which they are evaluated again without a change.
+    expires: Duration,
+}
+
+impl SiteStates {
+    pub(crate) async fn own_tags(&self) -> Arc<LocalTags> {
+        let mut last = self.state.own_tags.lock().await;
+        let changes = *self.state.changed.borrow();
+        let now = self.clock.monotonic();
+        if let Some(own) = last.as_ref().filter(|it| it.changes == changes && now < it.expires) {
+            return Arc::clone(&own.tags);
+        }
+        let tags = Arc::new(self.local.served_tags().await);
+        *last = Some(OwnTags { tags: Arc::clone(&tags), changes, expires: now + ROUTINE });
+        tags
+    }
+
     /// Runs a delivery for each authority, so that a silent one delays no other.
     pub(super) async fn send_reports(&self) {
         let (mut running, mut served, mut known) = (FuturesUnordered::new(), BTreeSet::new(), None);
@@ -101,7 +122,7 @@ impl Placement {
 
     /// Returns once the site is no authority.
     async fn send_reports_to(&self, site: NodeKey) -> NodeKey {
-        let (mut delivery, mut changes) = (Delivery::default(), self.reports.changed.subscribe());
+        let (mut delivery, mut changes) = (Delivery::default(), self.state.changed.subscribe());
         while self.site.records().present().administers(&site) {
             self.clock.sleep(if self.site.is_metered_here() { METERED_DELAY } else { DELAY }).await;
             changes.mark_unchanged();
@@ -120,22 +141,24 @@ impl Placement {
             None => None,
         };
         let hubs = picture.iter().flat_map(|it| &it.sites).filter(|it| it.role == Some(Role::Hub));
-        let (hubs, health) = (hubs.map(|it| it.key.to_string()).collect(), self.reports.health.lock().clone());
-        let mut node = NodeReport { version: self.confirmed_version(), health, hubs, ..NodeReport::default() };
+        let (hubs, health) = (hubs.map(|it| it.key.to_string()).collect(), self.state.health.lock().clone());
+        let mut node = NodeReport { version: self.local.version(), health, hubs, ..NodeReport::default() };
         node.is_paused = self.site.background_paused_until().is_some();
         let blocks = self.blocks_hash();
-        let Ok(used) = self.digests_in_use(&BTreeSet::new()).await else { return (node, None) };
-        (node.sets, node.has_unplaced) = (self.in_use_figures(), used.contains_key(&None));
-        node.has_unknown = self.has_unknown_in_use();
+        let Ok(used) = self.local.used_images(&BTreeSet::new()).await else { return (node, None) };
+        node.sets = used.figures;
+        node.has_unplaced = used.digests.contains_key(&None);
+        node.has_unknown = used.has_unknown;
         node.blocks = node.sets.map_or(0, |_| blocks);
         let (mut sections, mut room) = (Vec::new(), MAX_IN_USE);
-        for (scope, digests) in used {
+        for (scope, digests) in used.digests {
             let count = if sections.len() < MAX_PARTS / 2 { digests.len().min(MAX_IN_PROJECT).min(room) } else { 0 };
             (node.is_use_truncated, room) = (node.is_use_truncated || count < digests.len(), room - count);
             sections.extend((count > 0).then(|| Section::InUse(scope, digests.into_iter().take(count).collect())));
         }
-        let (tags, is_truncated) = self.tag_sections().await;
-        node.are_tags_truncated = is_truncated;
+        let own = self.own_tags().await;
+        node.are_tags_truncated = own.is_truncated;
+        let tags = own.tags.iter().cloned().map(|(scope, name, tag, served)| Section::Tag(scope, name, tag, served));
         (node, Some(sections.into_iter().chain(tags).collect()))
     }
 
@@ -155,14 +178,14 @@ impl Placement {
         node.health.iter_mut().filter(|_| !roster.holds_all(site)).for_each(|it| it.problems.clear());
         let bodies = Vec::from_iter(sections.iter().flatten().filter(is_shown).map(|it| (fingerprint(it), json!(it))));
         let section_hashes = sections.as_ref().map(|_| bodies.iter().map(|(hash, _)| *hash).collect());
-        let reports = self.policy_reports(site);
+        let reports = self.local.progress_for(site);
         let essences = Vec::from_iter(reports.iter().map(|(essence, ..)| *essence));
         // Every push changes the basis, also one that the policy does not select.
         let hashed = reports.into_iter().take(MAX_PARTS);
         let policies = Vec::from_iter(hashed.map(|(essence, key, it)| (essence ^ it.basis.unwrap_or(0), key, it)));
         let policy_hashes = policies.iter().map(|(hash, ..)| *hash).collect();
         let (counters, urgent) =
-            (self.reports.counters.lock().clone(), fingerprint(&json!([node.urgent_hash(), essences, section_hashes])));
+            (self.state.counters.lock().clone(), fingerprint(&json!([node.urgent_hash(), essences, section_hashes])));
         let all = fingerprint(&json!([urgent, node.hash(), policy_hashes]));
         let contents = Contents { urgent, all, counters: counters.values.iter().fold(0, |a, b| b.wrapping_add(a)) };
         (Request { node, counters, policy_hashes, section_hashes, policies, sections: bodies }, contents)

@@ -18,8 +18,8 @@ use super::{
     Counters, Lacking, MAX_BYTES, MAX_IN_PROJECT, MAX_IN_USE, MAX_PARTS, NODES, NodeHealth, NodeReport, ReceivedReport,
     ReportedAmounts, Request, SECTIONS, Section, repeat_interval,
 };
-use crate::Placement;
 use crate::in_use::figures_row;
+use crate::{ReportStore, SiteStates};
 
 /// The parts of one site's report that are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,16 +34,26 @@ local_table!(INDEXES: Index = "report.index.", JSON, Discard);
 /// The most amounts that wait for the next sample of the series.
 const MAX_AMOUNTS: usize = 10_000;
 
+/// The keys of sections, each with its new value, or `None` if it has gone.
+type Changes = Vec<(String, Option<Section>)>;
+
+fn rows_of(site: NodeKey, changes: &Changes) -> Vec<LocalRow> {
+    let row = |(key, section): &(String, Option<Section>)| match section {
+        Some(section) => SECTIONS.row(format!("{key}{site}"), section),
+        None => SECTIONS.removal(format!("{key}{site}")),
+    };
+    changes.iter().map(row).collect()
+}
+
 impl Index {
-    /// Enters the sections that a site may report, and returns their rows with the hashes that are still lacking. Other
+    /// Enters the sections that a site may report, and returns the changes with the hashes that are still lacking. Other
     /// sections are removed only once none is lacking, since a lacking one may replace them.
     fn merge(
         &mut self,
-        site: NodeKey,
         (hashes, sections): (&BTreeSet<u64>, Vec<(u64, Value)>),
         may_report: impl Fn(&Section) -> bool,
-    ) -> (Vec<LocalRow>, Lacking) {
-        let mut rows = Vec::new();
+    ) -> (Changes, Lacking) {
+        let mut changes = Vec::new();
         for (hash, value) in sections.into_iter().filter(|(hash, _)| hashes.contains(hash)) {
             let section = Section::deserialize(&value).ok();
             let (digests, is_bounded) = match &section {
@@ -55,16 +65,16 @@ impl Index {
             let others = || self.sections.iter().filter(|(other, _)| **other != key).map(|(_, (_, digests))| digests);
             let has_room = others().count() < 2 * MAX_PARTS && others().sum::<usize>() + digests <= 2 * MAX_IN_USE;
             if has_room && section.as_ref().is_none_or(|it| is_bounded && may_report(it)) {
-                rows.extend(section.map(|section| SECTIONS.row(format!("{key}{site}"), &section)));
+                changes.extend(section.map(|section| (key.clone(), Some(section))));
                 self.sections.insert(key, (hash, digests));
             }
         }
         let lacking = hashes - &self.sections.values().map(|(hash, _)| *hash).collect();
         if lacking.is_empty() {
             let gone = self.sections.extract_if(.., |_, (hash, _)| !hashes.contains(hash));
-            rows.extend(gone.map(|(key, _)| SECTIONS.removal(format!("{key}{site}"))));
+            changes.extend(gone.map(|(key, _)| (key, None)));
         }
-        (rows, lacking)
+        (changes, lacking)
     }
 }
 
@@ -83,7 +93,7 @@ fn amounts(now: &Counters, before: Option<&Counters>, ago: Duration) -> Option<R
     values.iter().any(|value| *value > 0).then_some((values, time))
 }
 
-impl Placement {
+impl SiteStates {
     /// A refusal is a reply too, so that the site need not wait before it sends newer contents.
     pub(super) async fn receive_report(&self, site: NodeKey, request: Request) -> io::Result<Lacking> {
         let all = request.policy_hashes.iter().chain(request.section_hashes.iter().flatten());
@@ -91,7 +101,7 @@ impl Placement {
         if !self.site.administers() {
             return Ok(refusal);
         }
-        let _turn = self.reports.turns[usize::from(site.0[0]) % self.reports.turns.len()].lock().await;
+        let _turn = self.state.turns[usize::from(site.0[0]) % self.state.turns.len()].lock().await;
         Ok(self.store_report(site, request).await.unwrap_or_else(|error| {
             tracing::debug!(%error, "the report of another site could not be stored");
             refusal
@@ -107,16 +117,17 @@ impl Placement {
         index.policies.extend(self.store_policy_reports(site, policies).await);
         index.policies.retain(|hash| policy_hashes.contains(hash));
         let may_report = |it: &Section| it.scope().is_none_or(|scope| roster.may_hold(&site, &scope));
-        let merged = section_hashes.map(|hashes| index.merge(site, (&hashes, sections), may_report));
+        let merged = section_hashes.map(|hashes| index.merge((&hashes, sections), may_report));
         let is_complete = merged.as_ref().is_some_and(|(_, lacking)| lacking.is_empty());
         let figures = merged.is_some().then(|| figures_row(meta, site, node.sets, at)).flatten();
-        let (mut rows, mut lacking) = merged.unwrap_or_default();
+        let (changes, mut lacking) = merged.unwrap_or_default();
+        let mut rows = rows_of(site, &changes);
         lacking.extend(&policy_hashes - &index.policies);
         rows.extend(figures.into_iter().chain((index != stored).then(|| INDEXES.row(site, &index))));
 
         let (before, now) = (self.with_received(|all| all.get(&site).cloned()), self.clock.monotonic());
         let last = before.as_ref().and_then(|it| it.arrived.as_ref());
-        let ago = now.saturating_sub(last.map_or(self.reports.started, |(at, _)| *at));
+        let ago = now.saturating_sub(last.map_or(self.state.started, |(at, _)| *at));
         let amounts = amounts(&counters, last.map(|(_, counters)| counters), ago);
         let hash = |node: &NodeReport| node.health.as_ref().map(NodeHealth::urgent_hash);
         let hashes = before.as_ref().and_then(|it| hash(&it.node)).zip(hash(&node));
@@ -131,9 +142,10 @@ impl Placement {
         if is_news {
             rows.push(NODES.row(site, &report));
             meta.put_locals(rows).await?;
+            self.index_tags(site, changes).await;
         }
         self.with_received(|all| all.insert(site, Arc::new(report)));
-        let mut waiting = self.reports.amounts.lock();
+        let mut waiting = self.state.amounts.lock();
         if waiting.len() < MAX_AMOUNTS {
             waiting.extend(amounts);
         }
@@ -142,7 +154,9 @@ impl Placement {
         }
         Ok(lacking)
     }
+}
 
+impl ReportStore {
     /// Marks a site's report as overdue, until its next one.
     async fn expire_report(&self, site: NodeKey) -> Result<(), MetaError> {
         let row = self.with_received(|all| {
@@ -159,12 +173,16 @@ impl Placement {
     /// Expires the reports whose repeats have stopped, and removes those of sites that have left the mesh.
     pub(super) async fn review_reports(&self) -> Result<(), MetaError> {
         let (meta, roster, now) = (self.store.meta(), self.site.records().present(), self.clock.monotonic());
-        for (site, report) in self.received_reports() {
-            let age = now.saturating_sub(report.arrived.as_ref().map_or(self.reports.started, |(at, _)| *at));
+        let all = if self.collects_reports() { self.with_received(|all| all.clone()) } else { BTreeMap::new() };
+        for (site, report) in all {
+            let age = now.saturating_sub(report.arrived.as_ref().map_or(self.state.started, |(at, _)| *at));
             if roster.place(&site).is_none() {
                 let keys = INDEXES.get(meta, &site.to_string())?.unwrap_or_default().sections.into_keys();
-                let sections = keys.map(|key| SECTIONS.removal(format!("{key}{site}")));
-                meta.put_locals(sections.chain([INDEXES.removal(site), NODES.removal(site)]).collect()).await?;
+                let changes = keys.map(|key| (key, None)).collect();
+                let mut rows = rows_of(site, &changes);
+                rows.extend([INDEXES.removal(site), NODES.removal(site)]);
+                meta.put_locals(rows).await?;
+                self.index_tags(site, changes).await;
                 self.with_received(|all| all.remove(&site));
             } else if age
                 > 3 * repeat_interval(roster.count(), self.site.is_metered_here() || self.site.is_metered(&site))
@@ -203,7 +221,7 @@ mod tests {
             (vec![], vec![], vec![], vec![]),
         ] {
             let may_report = |it: &Section| it.scope() != Some(ScopeId([9; 32]));
-            let (_, found) = index.merge(NodeKey([0; 32]), (&hashes.iter().copied().collect(), sections), may_report);
+            let (_, found) = index.merge((&hashes.iter().copied().collect(), sections), may_report);
             let kept = BTreeSet::from_iter(index.sections.values().map(|(hash, _)| *hash));
             assert_eq!((Vec::from_iter(found), Vec::from_iter(kept)), (lacking, stored), "{hashes:?}");
         }

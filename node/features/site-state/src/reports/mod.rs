@@ -6,7 +6,7 @@
 //!
 //! State: local values for each site, and the node reports in memory, so that a repeated one costs no write.
 
-pub(crate) mod polls;
+mod polls;
 mod receive;
 mod send;
 
@@ -19,6 +19,7 @@ use base::cost::Mutex;
 use protocol::identity::NodeKey;
 use protocol::presence::MAX_ERROR;
 use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -27,10 +28,8 @@ use storage::local_table;
 use tokio::sync::{Notify, watch};
 use wiring::Registrations;
 
-use crate::Placement;
-use crate::release::sites::ServedTag;
-use crate::sync::sites::{MAX_VERSION, Report};
-use crate::sync::{PolicyKey, fingerprint};
+use crate::tags::TagIndex;
+use crate::{PolicyKey, PolicyReport, ReportStore, ServedTag, SiteStates, fingerprint};
 
 const REPORT: PeerProtocol<Request, Lacking> = PeerProtocol {
     head: "report/1",
@@ -55,8 +54,8 @@ const MAX_BYTES: usize = 16 * 1024;
 pub(crate) const REPEAT: Duration = Duration::from_secs(600);
 pub(crate) const REPEAT_METERED: Duration = Duration::from_secs(12 * 3600);
 
-/// The time that a change takes to arrive by a metered site's status.
-const STATUS_DELAY: Duration = Duration::from_secs(120);
+/// The most bytes of a site's version.
+const MAX_VERSION: usize = 64;
 
 /// The hashes of the parts that an authority has not stored.
 type Lacking = BTreeSet<u64>;
@@ -68,7 +67,7 @@ struct Request {
     /// The hashes of all policies, and of all sections. `None`: the sections can't be read, and the earlier ones stay.
     policy_hashes: BTreeSet<u64>,
     section_hashes: Option<BTreeSet<u64>>,
-    policies: Vec<(u64, PolicyKey, Report)>,
+    policies: Vec<(u64, PolicyKey, PolicyReport)>,
     /// Each is a [`Section`], unless it comes from a newer version.
     sections: Vec<(u64, Value)>,
 }
@@ -174,21 +173,27 @@ impl Section {
     }
 
     /// The start of its rows, which end with the node.
-    fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         match self {
             Self::InUse(scope, _) => Self::in_use_key(*scope),
             Self::Tag(scope, name, tag, _) => Self::tag_key(*scope, name, tag),
         }
     }
 
+    /// The node at the end of a row's key.
+    pub(crate) fn site_of(key: &str) -> Option<NodeKey> {
+        key.rsplit(' ').next()?.parse().ok()
+    }
+
     pub(crate) const IN_USE: &str = "use ";
+    pub(crate) const TAG: &str = "tag ";
 
     pub(crate) fn in_use_key(scope: Option<ScopeId>) -> String {
         format!("{}{} ", Self::IN_USE, scope.map_or_else(|| "-".into(), |it| it.to_string()))
     }
 
     pub(crate) fn tag_key(scope: ScopeId, name: &RepositoryName, tag: &Tag) -> String {
-        format!("tag {scope} {name}:{tag} ")
+        format!("{}{scope} {name}:{tag} ", Self::TAG)
     }
 }
 
@@ -206,7 +211,7 @@ pub(crate) struct ReceivedReport {
     arrived: Option<(Duration, Counters)>,
     /// The monotonic time at which its health last changed.
     #[serde(skip)]
-    health_changed: Option<Duration>,
+    pub(crate) health_changed: Option<Duration>,
 }
 
 impl ReceivedReport {
@@ -215,7 +220,7 @@ impl ReceivedReport {
         !self.is_overdue && !self.node.is_paused
     }
 
-    /// Whether the sections then stand for its answer.
+    /// Whether the report is complete and fresh.
     pub(crate) const fn is_current(&self) -> bool {
         self.is_complete && self.is_reporting()
     }
@@ -224,7 +229,7 @@ impl ReceivedReport {
 pub(crate) type ReceivedReports = BTreeMap<NodeKey, Arc<ReceivedReport>>;
 
 local_table!(NODES: ReceivedReport = "report.node.", JSON, Discard);
-local_table!(SECTIONS: Section = "report.section.", JSON, Fail);
+local_table!(pub(crate) SECTIONS: Section = "report.section.", JSON, Fail);
 
 /// The amounts that a site has counted, and the time in which it did.
 pub type ReportedAmounts = (Vec<u64>, Duration);
@@ -232,12 +237,15 @@ pub type ReportedAmounts = (Vec<u64>, Duration);
 #[derive(Debug)]
 pub(crate) struct ReportsState {
     started: Duration,
-    /// Signals that this site's report may have changed.
-    pub(crate) changed: watch::Sender<()>,
+    /// Counts the events that may have changed this site's report.
+    changed: watch::Sender<u64>,
+    own_tags: tokio::sync::Mutex<Option<send::OwnTags>>,
     health: Mutex<Option<NodeHealth>>,
     counters: Mutex<Counters>,
     /// `None` until the stored ones have been read.
     received: Mutex<Option<ReceivedReports>>,
+    /// `None` until the stored ones have been read.
+    pub(crate) tags: tokio::sync::Mutex<Option<TagIndex>>,
     amounts: Mutex<Vec<ReportedAmounts>>,
     /// One is held while a site's report is stored.
     turns: [tokio::sync::Mutex<()>; 32],
@@ -248,8 +256,8 @@ pub(crate) struct ReportsState {
 
 impl ReportsState {
     pub(crate) fn new(started: Duration) -> Self {
-        let (changed, health, counters, received, amounts, turns, poll, polled) = Default::default();
-        Self { started, changed, health, counters, received, amounts, turns, poll, polled }
+        let (changed, own_tags, health, counters, received, tags, amounts, turns, poll, polled) = Default::default();
+        Self { started, changed, own_tags, health, counters, received, tags, amounts, turns, poll, polled }
     }
 }
 
@@ -258,37 +266,33 @@ fn repeat_interval(sites: usize, is_metered: bool) -> Duration {
     if is_metered { REPEAT_METERED } else { REPEAT }.max(Duration::from_secs(sites as u64))
 }
 
-impl Placement {
+impl SiteStates {
     pub(crate) fn register_reports(self: &Arc<Self>, node: &mut Registrations) {
         node.protocols.add(&REPORT, self, async |this, peer, request| this.receive_report(peer, request).await);
         node.worker("delivery of reports", self, async |this| this.send_reports().await);
         node.worker("reports of sites", self, async |this| this.poll_sites().await);
     }
+}
+
+impl ReportStore {
+    /// Has this site's report made anew, and sent if it differs.
+    pub fn signal_change(&self) {
+        self.state.changed.send_modify(|count| *count += 1);
+    }
 
     /// Sets the disk and the problems in this site's report.
     pub fn report_health(&self, health: NodeHealth) {
         let hash = health.urgent_hash();
-        if self.reports.health.lock().replace(health).is_none_or(|before| before.urgent_hash() != hash) {
-            self.reports.changed.send_replace(());
+        if self.state.health.lock().replace(health).is_none_or(|before| before.urgent_hash() != hash) {
+            self.signal_change();
         }
     }
 
     /// Sets the counters in this site's report, and takes the amounts that other sites have reported since the last call.
     pub fn exchange_amounts(&self, values: Vec<u64>) -> Vec<ReportedAmounts> {
-        let uptime = self.clock.monotonic().saturating_sub(self.reports.started);
-        *self.reports.counters.lock() = Counters { uptime, values };
-        std::mem::take(&mut self.reports.amounts.lock())
-    }
-
-    /// The disk and the problems of the sites that send their changes, by node.
-    pub fn reported_health(&self) -> BTreeMap<String, Option<NodeHealth>> {
-        let current = self.received_reports().into_iter().filter(|(_, it)| it.is_reporting());
-        let health = |it: &ReceivedReport| {
-            let ago = it.health_changed.map(|at| self.clock.monotonic().saturating_sub(at));
-            let changed_ago = ago.filter(|ago| *ago < STATUS_DELAY).map(|ago| ago.as_secs());
-            Some(NodeHealth { changed_ago, ..it.node.health.clone()? })
-        };
-        current.map(|(site, it)| (site.to_string(), health(&it))).collect()
+        let uptime = self.clock.monotonic().saturating_sub(self.state.started);
+        *self.state.counters.lock() = Counters { uptime, values };
+        std::mem::take(&mut self.state.amounts.lock())
     }
 
     fn with_received<T>(&self, read: impl FnOnce(&mut ReceivedReports) -> T) -> T {
@@ -300,20 +304,29 @@ impl Placement {
                 |it: ReceivedReport| Arc::new(ReceivedReport { is_overdue: it.is_overdue || is_healed, ..it });
             rows.filter_map(|(site, report)| Some((site.parse().ok()?, checked(report)))).collect()
         };
-        read(self.reports.received.lock().get_or_insert_with(stored))
+        read(self.state.received.lock().get_or_insert_with(stored))
     }
 
-    /// The last report of each other site. Only the leader of an authority has any.
+    /// Whether other sites report to this node, which is so only at the leader of an authority.
+    pub(crate) fn collects_reports(&self) -> bool {
+        !self.store.meta().is_follower() && self.site.administers()
+    }
+
+    /// The last report of each other member.
     pub(crate) fn received_reports(&self) -> ReceivedReports {
-        if self.store.meta().is_follower() || !self.site.administers() {
+        if !self.collects_reports() {
             return ReceivedReports::new();
         }
-        self.with_received(|all| all.clone())
+        let roster = self.site.records().present();
+        let mut all = self.with_received(|all| all.clone());
+        // The report of a removed site is stored until the next review.
+        all.retain(|site, _| roster.place(site).is_some());
+        all
     }
 
     /// The stored sections whose keys begin with `start`, each with its site.
     pub(crate) fn reported_sections(&self, start: &str) -> Result<Vec<(NodeKey, Section)>, storage::meta::MetaError> {
         let rows = SECTIONS.list(self.store.meta(), start)?.into_iter();
-        Ok(rows.filter_map(|(key, section)| Some((key.rsplit(' ').next()?.parse().ok()?, section))).collect())
+        Ok(rows.filter_map(|(key, section)| Some((Section::site_of(&key)?, section))).collect())
     }
 }

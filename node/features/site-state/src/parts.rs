@@ -1,4 +1,4 @@
-//! Asks sites which parts of images they store, for the images that their reports don't cover.
+//! Asks sites which parts of images they store. No report stands in for these answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +12,22 @@ use protocol::record::ScopeId;
 use site::rpc::{CallError, CallFuture, FanOut, Route};
 use storage::meta::MetaError;
 
-use crate::Placement;
+use crate::ReportStore;
 
 /// The timeout for one site, including the time to reach it.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
+pub const PARTS_TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
+/// The limits of a round of such requests.
+pub const PARTS_ROUND: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
 
 /// The parts that a site is asked for, by project. Sites that get the same one share it.
-pub(crate) type PartQuery = Arc<BTreeMap<ScopeId, Vec<Digest>>>;
+pub type PartQuery = Arc<BTreeMap<ScopeId, Vec<Digest>>>;
 
-impl Placement {
+impl ReportStore {
     /// Asks this site and the reachable ones among `sites`, until `query` returns `None`. Returns a flag
     /// for each part of a site's query, in its order. A site that is offline, silent or not asked has none.
     #[base::boxed]
-    pub async fn survey_parts(
+    pub async fn live_parts(
         &self,
         sites: Vec<NodeKey>,
         query: &mut (dyn FnMut(&NodeKey) -> Option<PartQuery> + Send),
@@ -41,7 +42,8 @@ impl Placement {
         let mut sites = self.reachable(sites).await;
         let mut queries = BTreeMap::from_iter(sites.iter().map_while(|site| Some((*site, query(site)?))));
         sites.truncate(queries.len());
-        let survey = SURVEY.call_many(&*self.clock, sites, |site| {
+        self.requests.inc_by(sites.len() as u64);
+        let survey = PARTS_ROUND.call_many(&*self.clock, sites, |site| {
             let query = queries.remove(&site).unwrap_or_default();
             let call = async move {
                 let mut flags = Vec::new();
@@ -50,7 +52,7 @@ impl Placement {
                 }
                 Ok(flags)
             };
-            Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+            Box::pin(async move { self.clock.within(PARTS_TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
         });
         // If too many lists are waiting already, the other sites count as silent.
         let others = without_slot(survey).await.unwrap_or_default();
@@ -59,12 +61,7 @@ impl Placement {
     }
 
     /// Returns for each part whether a site has it.
-    pub(crate) fn parts_at<'a>(
-        &'a self,
-        peer: NodeKey,
-        scope: ScopeId,
-        parts: &'a [Digest],
-    ) -> CallFuture<'a, Vec<bool>> {
+    pub fn parts_at<'a>(&'a self, peer: NodeKey, scope: ScopeId, parts: &'a [Digest]) -> CallFuture<'a, Vec<bool>> {
         let call = Box::pin(async move {
             let (link, mut had) = (self.site.link_to(peer.into(), Route::Routine).await?, Vec::new());
             for few in parts.chunks(MAX_ASKED) {
@@ -72,6 +69,6 @@ impl Placement {
             }
             Ok(had)
         });
-        Box::pin(async move { self.clock.within(TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+        Box::pin(async move { self.clock.within(PARTS_TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
     }
 }

@@ -1,18 +1,88 @@
-//! Decides the state of an image at one site from all that is known of it. No I/O.
+//! The standing of a site with an image.
 //!
 //! An image counts as stored only on the site's own word: its answer, or else its last report. A refused image
-//! does not count at all.
+//! does not count at all, nor does one under whose tag the site serves a withdrawn version.
 
 use api_types::fleet::{RolloutSite, RolloutState as State};
 use api_types::replication_status::ReplicationState;
 use api_types::sites::{SiteOverview, SiteState};
 use gates::{Refusal, RefusalKind};
+use protocol::Timestamp;
 
-use crate::sync::last_known::{ImageReport, is_moving};
+use super::TagFault;
+use crate::{ImageReport, ImageState, Known, Reason};
+
+/// The facts about one image at one site, apart from the site's own word.
+#[derive(Clone, Debug, Default)]
+pub struct ImageFacts<'a> {
+    /// Whether a policy sends the image there.
+    pub is_wanted: bool,
+    /// The time at which the tag that counts was set. An earlier report does not show that the site knows it.
+    pub tagged: Option<Timestamp>,
+    /// The reason why it can never arrive.
+    pub obstacle: Option<&'a str>,
+    /// The block or gate that refuses it.
+    pub refusal: Option<Refusal>,
+    /// `None` if this site lacks a manifest, so that the query left parts out.
+    pub size: Option<u64>,
+    /// For an answer that lacks parts or a platform: the bytes of the missing parts.
+    pub lacking: Option<u64>,
+    /// A tag of the image under which the site serves a withdrawn version.
+    pub withdrawn: Option<&'a TagFault>,
+    /// Whether the caller may see the texts of errors.
+    pub shows_details: bool,
+}
+
+/// Decides on a site for one image. `known` is `None` for a site that may not hold it.
+pub fn with_image(
+    facts: ImageFacts<'_>,
+    known: Option<&Known<ImageState>>,
+    site: &SiteOverview,
+    region: &str,
+) -> RolloutSite {
+    let doubt = known.map_or(Some(Reason::NotAsked), Known::doubt);
+    let answer = match (known, facts.lacking) {
+        (Some(Known::Live(_)), Some(bytes)) => Answer::Incomplete(facts.size.map(|_| bytes)),
+        (Some(Known::Live(_)), None) if facts.size.is_some() => Answer::Stored,
+        _ if doubt == Some(Reason::NoAnswer) => Answer::TimedOut,
+        _ => Answer::NotAsked,
+    };
+    let mut report = known.and_then(Known::last).and_then(|it| it.report.clone());
+    if let Some(report) = report.as_mut().filter(|it| it.is_refused || !it.is_current && Some(it.at) < facts.tagged) {
+        report.is_stored = report.is_stored.filter(|is_stored| !is_stored);
+    }
+    if let Some(report) = report.as_mut().filter(|_| !facts.shows_details) {
+        report.error = None;
+        report.pending_bytes = None;
+    }
+    let evidence = Evidence {
+        answer,
+        report,
+        is_reporting: matches!(doubt, None | Some(Reason::Unreported)),
+        is_withheld: doubt == Some(Reason::Withheld),
+        is_wanted: facts.is_wanted,
+        obstacle: facts.obstacle.map(str::to_owned),
+        refusal: facts.refusal,
+        size: facts.size,
+    };
+    let mut row = evidence.row(site, region);
+    if let Some(fault) = facts.withdrawn {
+        row.withdrawn = true;
+        if matches!(row.state, State::Stored | State::Offline | State::Unknown) {
+            if row.state == State::Stored {
+                row.state = if site.may_answer() { State::Waiting } else { State::Offline };
+            }
+            row.reason = Some(fault.to_string());
+        } else {
+            row.reason = row.reason.map(|reason| format!("{reason}; {fault}"));
+        }
+    }
+    row
+}
 
 /// A site's answer to the question for the parts of an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Answer {
+enum Answer {
     #[default]
     NotAsked,
     TimedOut,
@@ -23,36 +93,29 @@ pub(super) enum Answer {
 
 /// The facts about one image at one site.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Evidence {
-    pub(super) answer: Answer,
-    pub(super) report: Option<ImageReport>,
+struct Evidence {
+    answer: Answer,
+    report: Option<ImageReport>,
     /// Whether the site sends a report when its progress changes.
-    pub(super) is_reporting: bool,
+    is_reporting: bool,
+    /// Whether residency keeps its answer from this site.
+    is_withheld: bool,
     /// Whether a policy sends the image there.
-    pub(super) is_wanted: bool,
+    is_wanted: bool,
     /// The reason why it can never arrive.
-    pub(super) obstacle: Option<String>,
-    pub(super) refusal: Option<Refusal>,
-    pub(super) size: Option<u64>,
+    obstacle: Option<String>,
+    refusal: Option<Refusal>,
+    size: Option<u64>,
 }
 
 impl Evidence {
-    pub(super) fn is_stored(&self) -> bool {
+    fn is_stored(&self) -> bool {
         match self.answer {
             _ if self.refusal.is_some() => false,
             Answer::Stored => true,
             Answer::Incomplete(_) => false,
             Answer::NotAsked | Answer::TimedOut => self.report.as_ref().is_some_and(|it| it.is_stored == Some(true)),
         }
-    }
-
-    /// Whether the site's report tells that it stores the image, or why it does not.
-    pub(super) fn has_reported(&self) -> bool {
-        self.is_reporting && self.report.as_ref().is_some_and(|it| it.is_stored == Some(true) || it.activity.is_some())
-    }
-
-    pub(super) fn is_changing(&self) -> bool {
-        self.report.as_ref().and_then(|it| it.activity).is_some_and(is_moving)
     }
 
     /// Whether the site's last report is known to lack the image.
@@ -76,6 +139,7 @@ impl Evidence {
                 let was_stopped = site.absence.as_ref().is_some_and(|absence| absence.shut_down);
                 (State::Offline, if was_stopped { "its node was shut down" } else { "it can't be reached" })
             }
+            None if self.is_withheld => (State::Unknown, "residency keeps its answer from this site"),
             _ if self.answer == Answer::TimedOut => (State::Unknown, "it did not answer"),
             _ if !has_answered && site.metered && !has_news => (State::Unknown, "it is metered, and was not asked"),
             Some((state, error)) if state.is_failure() => (State::Failing, error.unwrap_or(state.words())),
@@ -105,7 +169,7 @@ impl Evidence {
         bytes.filter(|bytes| *bytes > 0)
     }
 
-    pub(super) fn row(&self, site: &SiteOverview, region: &str) -> RolloutSite {
+    fn row(&self, site: &SiteOverview, region: &str) -> RolloutSite {
         let (state, reason) = (!self.is_stored()).then(|| self.shortfall(site)).unzip();
         let (state, report) = (state.unwrap_or(State::Stored), self.report.as_ref());
         let may_not_know = !site.may_answer() && self.refusal.as_ref().is_some_and(|it| it.kind == RefusalKind::Final);
@@ -116,6 +180,7 @@ impl Evidence {
             state,
             site_state: site.state(),
             override_digest: None,
+            withdrawn: false,
             reason: reason.map(|reason| format!("{reason}{doubt}")),
             last_contact: site.last_contact,
             missing_bytes: self.missing_bytes(state),
