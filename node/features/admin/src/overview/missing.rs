@@ -65,6 +65,8 @@ impl Admin {
             let state = is_for_site(&image).then(|| states.next()).flatten();
             let is_reported = state.as_ref().and_then(|it| it.last_known).is_some_and(|it| it.held);
             let parts = state.map(|it| it.parts);
+            // A site announces an index once it has any one platform of it.
+            let is_announced = claimed.get(index) == Some(&true) && !image.parts.has_platforms();
             let why = if !site.here && !site.is_member() {
                 Some((MissingState::NotForSite, "The site was removed from the mesh.".into()))
             } else if !is_for_site(&image) {
@@ -80,7 +82,7 @@ impl Admin {
                 Some((MissingState::Unknown, reason.into()))
             } else if let Some(Ok(parts)) = parts {
                 by_its_answer(image, parts, out_of_sync)
-            } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site)? {
+            } else if is_announced || self.was_pushed_at(image, &site)? {
                 None
             } else {
                 Some(without_answer(image.tag.pushed, &site, now))
