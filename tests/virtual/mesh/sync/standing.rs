@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tests::mesh::cli;
+use virtual_fleet::{Line, Machine, advance};
 
 use super::*;
 
@@ -40,7 +41,8 @@ fn released(more: &[&str]) -> ([TestNode; 3], [PushedImage; 2]) {
     run(&hub, "replication policy create releases --project library --to tier=store");
     let versions = ["v1", "v2"].map(|tag| {
         let version = image(&hub.admin(), APP, tag, MIB / 4);
-        run(&hub, &format!("tag move {APP}:prod --to {tag}"));
+        let command = if tag == "v1" { format!("add {APP}:v1 prod") } else { format!("move {APP}:prod --to {tag}") };
+        run(&hub, &format!("tag {command}"));
         until_reported(&hub, &version, 2);
         version
     });
@@ -136,7 +138,7 @@ fn a_policy_fails_at_a_site_without_its_project_and_skips_one_that_it_excludes()
 fn a_blocked_version_is_a_problem_only_under_a_tag_that_sites_are_meant_to_serve() {
     let ([hub, _near, _far], [old, current]) = released(&[]);
     run(&hub, &format!("artifact block {} --reason test", old.digest));
-    virtual_fleet::advance(Duration::from_secs(70));
+    advance(Duration::from_secs(70));
     assert_eq!(unserved(&hub), [""; 0]);
     run(&hub, &format!("artifact block {} --reason test", current.digest));
     wait::until("the problems", SOON, || (unserved(&hub).len() >= 2).then_some(()));
@@ -146,9 +148,9 @@ fn a_blocked_version_is_a_problem_only_under_a_tag_that_sites_are_meant_to_serve
 
 #[virtual_fleet::test]
 fn home_and_the_grid_send_nothing_to_a_site() {
-    let ([hub, near, _far], _) = released(&["--label", "metered=true"]);
+    let ([hub, mut near, _far], _) = released(&["--label", "metered=true"]);
     // A site without a report, or with an old one, is the one that a view is tempted to ask.
-    let newcomer = join(&hub, "new", &["--label", "tier=store"]);
+    let mut newcomer = join(&hub, "new", &["--label", "tier=store"]);
     newcomer.pause();
     near.pause();
     image(&hub.admin(), APP, "v3", MIB / 4);
@@ -161,4 +163,24 @@ fn home_and_the_grid_send_nothing_to_a_site() {
     near.resume();
     get(&hub, &format!("{PROD}?metered=true"));
     assert!(metric(&hub, "site_state_requests_total") >= before + 2, "the counter counts");
+}
+
+#[virtual_fleet::test]
+#[ignore = "a measurement: it takes an hour of virtual time"]
+fn a_metered_shop_rests_within_its_monthly_bytes() {
+    let office = Machine::new(Line::default());
+    let hub = TestNode::with(office.setup(None));
+    let store = Machine::new(Line { only_dials_out: true, ..Line::default() });
+    let shop = TestNode::with(store.setup(Some(invite(&hub, "shop", &["--label", "metered=true"]))));
+    image(&hub.admin(), APP, "v1", MIB / 4);
+    run(&hub, "replication policy create all --to shop");
+    run(&hub, &format!("tag move {APP}:v1 --to v1 --at shop --hold --wait"));
+    advance(Duration::from_secs(300));
+    let counters = || [metric(&shop, "uplink_bytes_total"), metric(&hub, "site_state_requests_total")];
+    let [bytes, requests] = counters();
+    advance(Duration::from_secs(3600));
+    let [later_bytes, later_requests] = counters();
+    let month = (later_bytes - bytes) * 24 * 30;
+    println!("an idle month takes {month} bytes");
+    assert!(month > 0 && month <= 23_000_000 && later_requests == requests, "{month} bytes");
 }

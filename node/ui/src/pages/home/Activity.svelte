@@ -61,7 +61,11 @@
 
 <div class="row spread">
   <h2>
-    {fleet ? t.activityOf(history.data?.sites ?? 1, sites.length) : name && !site ? t.activityAt(name) : t.activity}
+    {fleet
+      ? t.activityOf(history.data?.sites ?? 1, history.data?.all_sites ?? sites.length)
+      : name && !site
+        ? t.activityAt(name)
+        : t.activity}
   </h2>
   <div class="row">
     {#if sites.length > 1}

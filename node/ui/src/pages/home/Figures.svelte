@@ -9,9 +9,14 @@
   import common from '@text/frame';
   import t from '@text/home';
   import mesh from '@text/mesh';
-  import type { Site } from '../mesh/sites';
+  import { REPLICATION_TONES, STANDINGS, type Site } from '../mesh/sites';
 
-  let { sites, node }: { sites: Site[]; node: Pick<Api['NodeStatus'], 'counts' | 'disk'> } = $props();
+  interface Props {
+    sites: Site[];
+    standings?: Api['StandingCounts'];
+    node: Pick<Api['NodeStatus'], 'counts' | 'disk'>;
+  }
+  let { sites, standings, node }: Props = $props();
 
   const summary = resource(() => body(api.GET('/mesh/summary')), { topics: ['images'] });
   const upstreams = resource(() => body(api.GET('/mesh/upstreams')), { topics: ['node'] });
@@ -21,14 +26,20 @@
 
   const isMesh = $derived(sites.length > 1);
   const states = $derived(sites.map(({ state }) => state));
-  const progress = $derived(sites.map(({ replication }) => replication.state).filter((state) => state !== 'none'));
+  const notUpToDate = $derived(
+    STANDINGS.toReversed()
+      .flatMap((it) =>
+        it !== 'complete' && standings?.[it] ? t.inState(standings[it], mesh.replicationStates[it]) : [],
+      )
+      .join(', '),
+  );
   const versions = $derived(sites.flatMap(({ version }) => version ?? []));
   const tightest = $derived(
     upstreams.data
       ?.flatMap(({ name, rate_limit }) => (rate_limit ? { name, ...rate_limit } : []))
       .sort((a, b) => a.remaining - b.remaining)[0],
   );
-  const period = $derived(isMesh && day.data ? t.lastDayAt(day.data.sites ?? 1, sites.length) : t.lastDay);
+  const period = $derived(isMesh && day.data ? t.lastDayAt(day.data.sites ?? 1, day.data.all_sites ?? 1) : t.lastDay);
 
   const share = (all: string[], good: string, total = all.length) =>
     t.ofAll(count(all.filter((it) => it === good).length), count(total));
@@ -52,10 +63,10 @@
   {#if isMesh}
     <Figure
       label={t.upToDate}
-      tone={progress.length ? toneOf(progress, 'complete', 'failing') : undefined}
-      value={progress.length ? share(progress, 'complete') : common.none}
-      note={progress.length ? rest(progress, 'complete', mesh.replicationStates) || t.noneBehind : t.noPolicy}
-      href={progress.length ? link('/mesh', { sort: 'replication' }) : link('/replication', { tab: 'policies' })}
+      tone={standings?.total ? REPLICATION_TONES[standings.state] : undefined}
+      value={standings?.total ? t.ofAll(count(standings.complete), count(standings.total)) : common.none}
+      note={standings?.total ? notUpToDate || t.noneBehind : t.noPolicy}
+      href={standings?.total ? link('/mesh', { sort: 'replication' }) : link('/replication', { tab: 'policies' })}
     />
     {const newest = $derived([...new Set(versions)].sort(byName).at(-1) ?? common.unknown)}
     <Figure

@@ -6,7 +6,7 @@
   import { Load, Page } from '@/parts';
   import t from '@text/home';
   import SiteMap from '../mesh/map/SiteMap.svelte';
-  import { judged, watchProblems, watchSites } from '../mesh/sites';
+  import { judged, watchProblems, watchSiteList } from '../mesh/sites';
   import ReleaseGrid from '../replication/rollouts/ReleaseGrid.svelte';
   import CriticalImages from './CriticalImages.svelte';
   import Figures from './Figures.svelte';
@@ -14,9 +14,9 @@
   import PushLines from './PushLines.svelte';
 
   const problems = watchProblems();
-  const list = watchSites();
+  const list = watchSiteList();
   const status = resource(() => body(api.GET('/mesh/node/status')), { topics: ['images', 'node'] });
-  const sites = $derived(list.data?.filter(({ state }) => state !== 'removed') ?? []);
+  const sites = $derived(list.data?.sites.filter(({ state }) => state !== 'removed') ?? []);
   const isMesh = $derived(sites.length > 1);
   const isNew = $derived(
     session.isAdmin && !!status.data && !status.data.counts.manifests && !status.data.counts.blobs,
@@ -41,7 +41,7 @@
   <Load from={list}>
     <Load from={status}>
       {#snippet children(node)}
-        <Figures {sites} {node} />
+        <Figures {sites} {node} standings={list.data?.replication} />
       {/snippet}
     </Load>
     {#if isMesh && (problems.data || problems.error)}<SiteMap sites={judged(sites, problems.data)} />{/if}

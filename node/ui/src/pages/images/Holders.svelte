@@ -6,7 +6,7 @@
   import { siteLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Empty, Load, LocalTable, Status, type Tone } from '@/parts';
+  import { Card, Empty, Load, LocalTable, Status, Time, type Tone } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
   import { ARTIFACT, artifactPath } from './image';
@@ -24,7 +24,7 @@
   );
 </script>
 
-<Card title={t.holders} lead={found.data && t.holdersLead(found.data.complete.length, found.data.sites.length)}>
+<Card title={t.holders} lead={found.data && t.holdersLead(found.data.stored ?? 0, found.data.sites.length)}>
   {#snippet actions()}<button class="small" onclick={found.reload}>{t.askAgain}</button>{/snippet}
   <Load from={found}>
     {#snippet children({ sites })}
@@ -38,12 +38,17 @@
         searched={({ site }) => site}
         sortBy={{ site: ({ site }) => site, state: ({ state }) => state }}
       >
-        {#snippet row({ site, state, seen, reason })}
+        {#snippet row({ site, state, seen, reason, last_known })}
           <td>
             {#if session.isAdmin}<a href={siteLink(site)}>{site}</a>{:else}{site}{/if}
             {#if site === session.info?.site}<span class="muted">({common.thisSite})</span>{/if}
           </td>
-          <td><Status tone={entry(TONES, state) ?? 'neutral'}>{entry(t.states, state) ?? state}</Status></td>
+          <td>
+            {#if last_known?.held}
+              <Status tone={TONES.whole}>{t.states.whole}</Status>
+              <div class="muted small">{t.lastReport} <Time at={last_known.as_of} /></div>
+            {:else}<Status tone={entry(TONES, state) ?? 'neutral'}>{entry(t.states, state) ?? state}</Status>{/if}
+          </td>
           <td>
             {messageOf(reason ?? '')}
             {#if seen != null}<div class="muted small">{t.lastSeen(duration(seen))}</div>{/if}

@@ -7,7 +7,7 @@
   import { REPLICATION_TONES, type Site } from './sites';
 
   let { site }: { site: Site } = $props();
-  const { state: progress, missing_images: images, missing_bytes: size } = $derived(site.replication);
+  const { state: progress, missing_images: images, missing_bytes: size, withdrawn } = $derived(site.replication);
 </script>
 
 {#if progress === 'none'}
@@ -15,6 +15,7 @@
 {:else}
   <Status tone={REPLICATION_TONES[progress]}>{t.replicationStates[progress]}</Status>
 {/if}
+{#if withdrawn}<div class="small">{t.withdrawn}</div>{/if}
 {#if images}
   <div class="small">
     <a href={siteLink(site.site, { tab: 'missing' })}>{t.missing(images, size ? bytes(size) : '')}</a>

@@ -1,7 +1,7 @@
 // The list of sites with their problems, and its filter.
 import { api, body, type Api } from '@/api/client';
 import { byName } from '@/frame/format';
-import { resource } from '@/frame/resource.svelte';
+import { resource, type Freshness } from '@/frame/resource.svelte';
 import { address } from '@/frame/router.svelte';
 import type { Tone } from '@/parts';
 import { labelWords, wordsOf } from './labels';
@@ -11,7 +11,10 @@ export type Site = Omit<Api['ListedSite'], 'blamed'>;
 
 export const loadSites = async (selector?: string): Promise<Site[]> =>
   (await body(api.GET('/mesh/site-list', { params: { query: { site: selector } } }))).sites;
-export const watchSites = () => resource(() => loadSites(), { topics: ['mesh', 'replication'], every: 5_000 });
+const SITES: Freshness = { topics: ['mesh', 'replication'], every: 5_000 };
+export const watchSites = () => resource(() => loadSites(), SITES);
+/** The sites with the counts of their standings. */
+export const watchSiteList = () => resource(() => body(api.GET('/mesh/site-list')), SITES);
 export const watchLinks = () => resource(() => body(api.GET('/mesh/links')), { topics: ['mesh'], every: 5_000 });
 export const watchProblems = () =>
   resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
@@ -44,6 +47,8 @@ export const REPLICATION_TONES = {
   complete: 'good',
   none: 'neutral',
 } as const;
+/** The standings that the node counts, in the order of a bar. */
+export const STANDINGS = ['complete', 'unknown', 'behind', 'failing'] as const;
 
 export interface JudgedSite extends Site {
   /** The worst of its state and its problems. */

@@ -4,8 +4,10 @@
   import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { Card, Empty, Load, LocalTable, Shares, Status } from '@/parts';
+  import mesh from '@text/mesh';
   import t from '@text/replication';
-  import { badness, loadStatus, policyLink, PROGRESS, STATE_TONES } from './policies';
+  import { REPLICATION_TONES, STANDINGS } from '../mesh/sites';
+  import { loadStatus, policyLink, PROGRESS } from './policies';
   import PolicyDialog from './PolicyDialog.svelte';
 
   let { project }: { project?: string } = $props();
@@ -26,35 +28,40 @@
         key={({ id }) => id}
         searched={({ name, project }) => `${name} ${project ?? ''}`}
       >
-        {#snippet row({ id, name, project, sites })}
-          {const byState = $derived(
-            Map.groupBy(
-              sites.toSorted((a, b) => badness(b.state) - badness(a.state)),
-              ({ state }) => state!,
-            ),
-          )}
-          {const worst = $derived([...byState.keys()].at(-1))}
-          {const isSettled = $derived(worst === 'complete' || worst === 'disabled')}
+        {#snippet row({ id, name, project, sites, summary })}
+          {const { state: worst, complete, total } = $derived(summary!)}
+          {const isSettled = $derived(worst === 'complete' || worst === 'none')}
+          {const worstSites = $derived(sites.filter(({ standing }) => standing === worst))}
           <td><a href={policyLink(id)}>{name}</a></td>
           <td>
             {#if project}<a href={projectLink(project)}>{project}</a>{:else}{t.allProjects}{/if}
           </td>
           <td>
-            <Status tone={worst ? STATE_TONES[worst] : 'warning'}>
-              {!worst ? t.policies.noSites : isSettled ? t.states[worst] : t.policies.incomplete}
+            <Status tone={sites.length ? REPLICATION_TONES[worst] : 'warning'}>
+              {#if !sites.length}{t.policies.noSites}
+              {:else if isSettled}{t.states[worst === 'none' ? 'disabled' : 'complete']}
+              {:else}{t.policies.incomplete}{/if}
             </Status>
-            {#if worst && !isSettled}
+            {#if !isSettled}
+              {const [first] = $derived(worstSites)}
+              {const alike = $derived(
+                worstSites.filter((it) => it.state === first.state && it.withdrawn === first.withdrawn),
+              )}
               <div class="muted small">
-                {t.states[worst]}: {someOf(
-                  byState.get(worst)!.map(({ site }) => site!),
+                {first.withdrawn
+                  ? mesh.withdrawn
+                  : first.state === 'complete'
+                    ? mesh.replicationStates[worst]
+                    : t.states[first.state!]}: {someOf(
+                  alike.map(({ site }) => site!),
                   3,
                 )}
               </div>
             {/if}
           </td>
           <td>
-            {t.of(count(byState.get('complete')?.length ?? 0), count(sites.length))}
-            <Shares shares={[...byState].map(([state, { length }]) => [STATE_TONES[state], length])} />
+            {t.of(count(complete), count(total))}
+            <Shares shares={STANDINGS.map((standing) => [REPLICATION_TONES[standing], summary![standing]])} />
           </td>
           <td class="end">{bytes(sites.reduce((sum, site) => sum + (site.pending_bytes ?? 0), 0))}</td>
         {/snippet}

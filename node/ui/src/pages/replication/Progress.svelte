@@ -6,9 +6,10 @@
   import { artifactLink, ifAdmin, siteLink } from '@/frame/links';
   import { Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
+  import mesh from '@text/mesh';
   import words from '@text/replication';
   import { shortened } from '../security/security';
-  import { badness, hasAnswered, hasFigures, imageName, STATE_TONES } from './policies';
+  import { byStanding, hasAnswered, hasFigures, imageName, toneOf } from './policies';
 
   let { policies }: { policies: Api['PolicyStatus'][] } = $props();
 
@@ -16,7 +17,7 @@
   const rows = $derived(
     policies
       .flatMap((policy) => policy.sites.map((at) => ({ policy, at: at as Required<Api['PolicyAtSite']> })))
-      .sort((one, other) => badness(one.at.state) - badness(other.at.state)),
+      .sort((one, other) => byStanding(one.at, other.at)),
   );
 </script>
 
@@ -27,7 +28,9 @@
       {#if at.region}<div class="muted small">{at.region}</div>{/if}
     </td>
     <td>
-      <Status tone={STATE_TONES[at.state]}>{words.states[at.state]}</Status>
+      <Status tone={toneOf(at)}>{words.states[at.state]}</Status>
+      {#if at.withdrawn}<div class="small">{mesh.withdrawn}</div>
+      {:else if at.standing === 'complete' && !hasAnswered(at)}<div class="muted small">{t.completeThen}</div>{/if}
       {#if at.until}<div class="muted small">{t.continues} <Time at={at.until} /></div>{/if}
       {#if at.as_of}<div class="muted small">{t.lastReport} <Time at={at.as_of} /></div>{/if}
       {#if at.eta_seconds}<div class="muted small">{t.eta(duration(at.eta_seconds))}</div>{/if}

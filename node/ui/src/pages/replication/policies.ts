@@ -4,35 +4,16 @@ import { shortDigest } from '@/frame/format';
 import type { Freshness } from '@/frame/resource.svelte';
 import { link } from '@/frame/router.svelte';
 import type { Tone } from '@/parts';
+import { REPLICATION_TONES } from '../mesh/sites';
 
-type State = Api['ReplicationState'];
+type SiteProgress = Api['PolicyAtSite'];
 
-/** The worst first. */
-export const STATE_TONES = {
-  failing: 'error',
-  no_source: 'error',
-  disk_full: 'error',
-  unreadable: 'error',
-  budget_used: 'warning',
-  no_platform: 'warning',
-  refused: 'warning',
-  stopped: 'warning',
-  old_version: 'warning',
-  away: 'warning',
-  silent: 'warning',
-  copying: 'info',
-  queued: 'info',
-  waiting_for_region: 'info',
-  waiting_for_window: 'info',
-  waiting_for_schedule: 'info',
-  catching_up: 'info',
-  not_asked: 'neutral',
-  disabled: 'neutral',
-  complete: 'good',
-} as const satisfies Record<State, Tone>;
+/** The colour of the node's verdict on a site. */
+export const toneOf = ({ standing }: SiteProgress) => REPLICATION_TONES[standing ?? 'unknown'];
 
-/** The place of a state in that order. */
-export const badness = (state: State = 'silent') => Object.keys(STATE_TONES).indexOf(state);
+/** The worst come first. */
+export const byStanding = (one: SiteProgress, other: SiteProgress) => rank(one) - rank(other);
+const rank = ({ standing }: SiteProgress) => Object.keys(REPLICATION_TONES).indexOf(standing ?? 'unknown');
 
 /** Whether the site told its figures just now. */
 export const hasAnswered = ({ state = 'silent' }: Api['PolicyAtSite']) =>

@@ -229,6 +229,7 @@ export default {
     why: 'Reason',
     states: { whole: 'Stored', partly: 'Partly stored', lacks: 'Not stored', away: 'Unknown' },
     lastSeen: (time: string) => `Last contact ${time} ago.`,
+    lastReport: 'Last report',
     noSites: 'No site has answered.',
     origins: 'Sources of the last pull',
     originsLead: 'A site downloads each layer once. Later pulls are served from its own disk.',

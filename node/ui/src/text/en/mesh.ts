@@ -15,6 +15,7 @@ export default {
     none: 'No policy',
   },
   missing: (images: number, size: string) => `${counted(images, 'image')} missing${size && `, ${size}`}`,
+  withdrawn: 'Serves a withdrawn version',
   atLastContact: 'At the last contact',
   closed: 'Closed',
   closedUntil: (time: string) => `Closed until ${time}`,

@@ -23,6 +23,8 @@ export default {
   },
   inState: (version: string, state: string) => `${version}, ${state.toLowerCase()}`,
   expected: (version: string) => `should serve ${version}`,
+  lastServed: (version: string) => `${version}, by its last report`,
+  withdrawn: 'Withdrawn',
   overridden: 'Override',
   needsUplink: 'Not stored: a pull needs the uplink',
   lastContact: 'Last contact',

@@ -61,6 +61,7 @@ export default {
   },
   progress: {
     title: 'Progress at the sites',
+    completeThen: 'Up to date by its last report',
     held: 'Images stored',
     lag: 'Lag',
     budget: 'This month',

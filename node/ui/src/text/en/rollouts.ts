@@ -31,6 +31,7 @@ export default {
     unknown: 'Unknown',
   },
   inState: (number: number, state: string) => `${number} ${state.toLowerCase()}`,
+  withdrawn: (number: number) => `${number} on a withdrawn version`,
   byPolicies: (names: string[]) => `By the ${names.length > 1 ? 'policies' : 'policy'} ${names.join(', ')}.`,
   byOverride: 'By an override of the tag.',
   untargeted: 'No policy sends this image to sites. Each fetches it at its first pull.',

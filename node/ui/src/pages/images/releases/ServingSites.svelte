@@ -13,7 +13,8 @@
 
   const name = (digest?: string | null) => (digest ? versionName(found, digest) : '');
   const rank = ({ state }: Api['TagSite']) => Object.keys(TONES).indexOf(state);
-  const group = ({ state, overridden }: Api['TagSite']) => (state === 'failing' ? 0 : overridden ? 1 : 2);
+  const group = ({ state, overridden, withdrawn }: Api['TagSite']) =>
+    state === 'failing' || withdrawn ? 0 : overridden ? 1 : 2;
   const rows = $derived(
     found.sites.toSorted((a, b) => group(a) - group(b) || rank(a) - rank(b) || byName(a.site, b.site)),
   );
@@ -38,6 +39,8 @@
     site,
     state,
     served,
+    last_served,
+    withdrawn,
     expected,
     overridden,
     stored,
@@ -54,8 +57,12 @@
       <div class="row">
         {#if served}
           <a href={artifactLink(found.repository, served)} title={served}>{name(served)}</a>
+        {:else if last_served}{t.lastServed(name(last_served))}
         {:else}{state === 'failing' ? t.nothing : t.unknown}{/if}
-        {#if expected && expected !== served}<span class="muted small">{t.expected(name(expected))}</span>{/if}
+        {#if withdrawn}<Badge tone="warning">{t.withdrawn}</Badge>{/if}
+        {#if expected && expected !== (served ?? last_served)}<span class="muted small">
+            {t.expected(name(expected))}
+          </span>{/if}
         {#if overridden}<Badge tone="info">{t.overridden}</Badge>{/if}
       </div>
     </td>

@@ -11,7 +11,9 @@
   const MAX_NAMED = 3;
   const ORDER: Tone[] = ['good', 'info', 'warning', 'neutral', 'error'];
 
-  function groupOf({ served, state }: Api['TagSite']): { label: string; tone: Tone } {
+  function groupOf({ served, last_served, withdrawn, state }: Api['TagSite']): { label: string; tone: Tone } {
+    if (withdrawn)
+      return { label: t.inState(versionName(found, (served ?? last_served)!), t.withdrawn), tone: 'warning' };
     if (!served)
       return state === 'failing' ? { label: t.nothing, tone: 'error' } : { label: t.unknown, tone: 'neutral' };
     const label = versionName(found, served);

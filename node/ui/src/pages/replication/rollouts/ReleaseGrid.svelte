@@ -63,11 +63,13 @@
 </script>
 
 {#snippet cells(row: Row)}
-  {const { repository, tag, digest, pushed } = $derived(row.rollout)}
+  {const { repository, tag, tags, digest, pushed } = $derived(row.rollout)}
+  {const others = $derived(tags?.filter((it) => it !== tag) ?? [])}
   <td class="release">
     <a href={ifAdmin(row.at ? releaseLink(repository, tag!) : artifactLink(repository, digest))}>
       {imageName(repository, tag, digest)}
     </a>
+    {#each others as other (other)}<Badge>{other}</Badge>{' '}{/each}
     {#if row.at}<Badge tone={row.hold ? 'neutral' : 'info'}>{releases.kinds[row.hold ? 'hold' : 'canary']}</Badge>{/if}
     <div class="muted small">
       {#if row.at}

@@ -16,6 +16,7 @@
     {#each rest as state (state)}
       <span class="small" data-tone={TONES[state]}>{t.inState(rollout[state], t.states[state])}</span>
     {/each}
+    {#if rollout.withdrawn}<span class="small" data-tone="warning">{t.withdrawn(rollout.withdrawn)}</span>{/if}
   </div>
   <Shares shares={STATES.map((state) => [TONES[state], rollout[state]])} />
 </div>
