@@ -10,7 +10,7 @@ const figure = (page: Page) => page.getByRole('link', { name: /^Sites up to date
 
 test('all pages agree on a shop that is offline, withdrawn, left out or revoked', async ({ page, nodes }) => {
   const office = await nodes.first();
-  const shops = [];
+  const shops: (typeof office)[] = [];
   for (const number of [1, 2, 3]) shops.push(await nodes.join(office, `shop-${number}`, { labels: { tier: 'store' } }));
   await office.api('POST', '/mesh/policies', { name: 'releases', sites: ['tier=store'], scope: 'g' });
   const visit = (path: string) => page.goto(`${office.url}/ui${path}`);
