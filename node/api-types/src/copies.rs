@@ -4,6 +4,7 @@ use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::JsonSchema;
+use crate::fingerprint::Fingerprint;
 use crate::overview::ProblemSeverity;
 use crate::overview::rules::Finding;
 
@@ -120,6 +121,11 @@ pub struct LastCopies {
     /// Whether to run the job `hand-over` even without last copies: it has other sites read theirs, and keeps up `push_copies`.
     #[serde(default)]
     pub verifies_copies: bool,
+    /// The public key of the site's node.
+    #[serde(default)]
+    pub node: String,
+    #[serde(default)]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// An image with a part that only the departing site has.

@@ -19,6 +19,7 @@ pub mod deleted;
 pub mod diagnostics;
 pub mod errors;
 pub mod findings;
+pub mod fingerprint;
 pub mod fleet;
 pub mod history;
 pub mod https;

@@ -7,6 +7,7 @@ use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::JsonSchema;
+use crate::fingerprint::Fingerprint;
 
 /// A site to invite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -226,6 +227,9 @@ pub struct RemoveSiteReq {
     /// Retire the site even if it has the last copy of an image, or can't be asked. Otherwise that is refused with 409.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// That of the list of last copies, or for a compromised site that of the preview.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// The reason why a site is removed.
@@ -299,6 +303,9 @@ pub struct RemovalPreview {
     pub returns: AffectedItems,
     /// Warnings to check before going on.
     pub warnings: Vec<String>,
+    /// Covers the machine and the times, and not the lists: a thief who goes on writing must not delay a revocation.
+    #[serde(default)]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// Sites, projects, tags and images, in that order.
@@ -337,6 +344,9 @@ pub struct LeaveReq {
     /// Leave even if this site has the last copy of an image. Otherwise that is refused with 409.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// That of the list of last copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// The confirmation that this site has left the mesh.

@@ -142,6 +142,9 @@ pub struct MeshProblem {
     pub advice: String,
     /// A command that helps.
     pub command: Option<String>,
+    /// Only in the history: the public key of the site's node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
 }
 
 /// The severity of a problem.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::fingerprint::Fingerprint;
 use crate::{Ignored, JsonSchema, Time};
 
 /// A number of bytes, or a text with a unit.
@@ -71,6 +72,8 @@ pub struct PolicyReq {
     /// `g` for the whole mesh, `p` for the project `project_id`.
     pub scope: Option<String>,
     pub project_id: Option<i64>,
+    /// That of the plan.
+    pub fingerprint: Option<Fingerprint>,
     pub id: Option<Ignored>,
     pub selects: Option<Ignored>,
     pub places: Option<Ignored>,
@@ -159,6 +162,9 @@ pub struct PolicyPlan {
     pub job: Option<String>,
     /// Warnings about probable mistakes, in sentences.
     pub warnings: Vec<String>,
+    /// Covers the policy, and the images that sites would prune. Only an authority gives one, for a whole plan of one policy.
+    #[serde(default)]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// One site in a plan.

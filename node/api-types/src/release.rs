@@ -6,6 +6,7 @@ use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::content::NativeReportSummary;
+use crate::fingerprint::Fingerprint;
 use crate::sites::SiteState;
 use crate::{Ignored, JsonSchema, Time};
 
@@ -56,6 +57,9 @@ pub struct TagMoveReq {
     /// the tag's own version orders a hold.
     pub hold: Option<bool>,
     pub dry_run: Option<bool>,
+    /// That of the dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// Takes a tag back.
@@ -67,6 +71,9 @@ pub struct TagRollbackReq {
     /// Ends the override with this selector instead. It needs `release:create`, and for a hold a system administrator.
     pub at: Option<String>,
     pub dry_run: Option<bool>,
+    /// That of the dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// The result of a move or a rollback.
@@ -91,6 +98,8 @@ pub struct TagChange {
     /// The other canaries, which go on.
     #[serde(default)]
     pub canaries: Vec<RunningCanary>,
+    #[serde(default)]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 /// A canary that a change leaves as it is.

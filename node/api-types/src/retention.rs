@@ -6,6 +6,7 @@ use protocol::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::fingerprint::Fingerprint;
 use crate::{Ignored, JsonSchema, Time};
 
 /// The choices in Harbor's forms for a retention rule.
@@ -109,6 +110,9 @@ pub struct HarborSelector {
 #[serde(default, deny_unknown_fields)]
 pub struct RetentionRunReq {
     pub dry_run: Option<bool>,
+    /// That of the preview. The run then deletes only the images that it listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<Fingerprint>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -191,4 +195,7 @@ pub struct RetentionPreview {
     pub verdicts: Vec<RetentionVerdict>,
     /// Whether more images follow.
     pub more: bool,
+    /// Covers all images that would be deleted, also those that are not listed.
+    #[serde(default)]
+    pub fingerprint: Option<Fingerprint>,
 }

@@ -133,6 +133,22 @@ pub struct SiteOverview {
     pub hearsay: Option<SiteHearsay>,
     /// Set while the site is not known to be online.
     pub absence: Option<SiteAbsence>,
+    /// Set once the site has left, or was removed or revoked.
+    #[serde(default)]
+    pub removal: Option<SiteRemoval>,
+}
+
+/// How and when a site ceased to be a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteRemoval {
+    /// In milliseconds since 1970; null if it went with the authority that had admitted it.
+    #[schemars(with = "Option<u64>")]
+    pub at: Option<Timestamp>,
+    /// Whether it was revoked as stolen. Otherwise it left or was removed, and its records stay valid.
+    pub revoked: bool,
+    /// For a revoked site: the time of the theft, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub compromised_since: Option<Timestamp>,
 }
 
 /// Reports of other sites about a site whose own status does not reach this one.
@@ -182,7 +198,7 @@ pub enum SiteState {
     Unknown,
     /// Its grant has expired.
     Expired,
-    /// It has left, or was removed or revoked.
+    /// It has left, or was removed or revoked. The site's `removal` says which.
     Removed,
 }
 

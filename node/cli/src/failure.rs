@@ -32,6 +32,8 @@ pub enum Code {
     Refused,
     /// The response does not look like a node's.
     Unexpected,
+    /// The outcome differs from the preview that was confirmed.
+    PreviewChanged,
     /// The node could not serve.
     Serve,
     /// The index could not be rebuilt.
@@ -46,7 +48,7 @@ pub enum Code {
 
 impl Code {
     /// All codes.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Config,
         Self::Usage,
         Self::Unconfirmed,
@@ -59,6 +61,7 @@ impl Code {
         Self::Conflict,
         Self::Refused,
         Self::Unexpected,
+        Self::PreviewChanged,
         Self::Serve,
         Self::Rebuild,
         Self::Backup,
@@ -83,6 +86,7 @@ impl Code {
             Self::Conflict => ("E2006", "conflict: the object already exists or was changed meanwhile", Exit::Conflict),
             Self::Refused => ("E2007", "the node refused the request, or failed", Exit::Failure),
             Self::Unexpected => ("E2008", "the server's answer is not that of a Portolan node", Exit::Failure),
+            Self::PreviewChanged => ("E2009", "the outcome has changed since the preview", Exit::Conflict),
             Self::Serve => ("E3001", "the node could not serve", Exit::Failure),
             Self::Rebuild => ("E3002", "the index could not be rebuilt", Exit::Failure),
             Self::Backup => ("E3003", "a back-up could not be taken or restored", Exit::Failure),

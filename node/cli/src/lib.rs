@@ -13,6 +13,7 @@ mod certificate;
 mod changes;
 mod completions;
 mod config;
+mod confirmed;
 mod connection;
 mod content;
 mod deleted;

@@ -1,6 +1,7 @@
 //! The failure for a node's error response. The status decides the exit code, and the cause decides the hint.
 
 use api_types::errors::ErrorBody;
+use api_types::fingerprint::{PREVIEW_CHANGED, PreviewChanged};
 use serde_json::Value;
 
 use crate::connection::Answer;
@@ -19,6 +20,9 @@ pub(crate) fn failure(answer: &Answer, has_login: bool, site: Option<&str>) -> F
         return Failure::new(code, format!("the node answered {}", answer.status))
             .next("check the address, and any proxy in front of the node");
     };
+    if first.code == PREVIEW_CHANGED {
+        return Failure::new(Code::PreviewChanged, PreviewChanged.to_string());
+    }
     // A second line could pass for this program's own advice.
     let body = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
     if let Some(hint) = body["errors"][0]["detail"]["hint"].as_str().filter(|hint| is_harmless(hint)) {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::Received;
 use api_types::release::{PROGRAM_REPOSITORY, PROGRAM_TAG, RunningCanary, TagChange, TagSite, TagSiteState, TagSites};
+use api_types::{Received, request_body};
 use base::config::Period;
 use clap::{Args, Subcommand};
 use http::{Method, StatusCode};
@@ -121,13 +121,13 @@ impl Release {
                 if let Some(to) = to {
                     body["to"] = to.as_str().into();
                 }
-                if at.is_none()
-                    && !change.dry_run
-                    && let Some(at) = change.meant_canary(session, body.clone())?
-                {
-                    body = json!({ "at": at });
+                if at.is_some() || change.dry_run {
+                    return change.run(session, "rollback", &body);
                 }
-                change.run(session, "rollback", &body)
+                session.until_confirmed(|session| {
+                    let meant = change.meant_rollback(session, &body)?;
+                    change.run(session, "rollback", &meant)
+                })
             }
             Self::Sites { name } => {
                 let all = session.connection()?.read::<TagSites>(&path(name, "sites?metered=true&reported=true")?)?;
@@ -138,12 +138,19 @@ impl Release {
 }
 
 impl Change {
-    /// During a canary, asks whether a rollback means it, and returns its selector. A script can't be asked, so it
-    /// has to name the version for the whole tag.
-    fn meant_canary(&self, session: &mut Session<'_>, mut body: Value) -> Result<Option<String>, Failure> {
+    /// During a canary, asks whether a rollback means it, and returns the request for the choice. A script can't be
+    /// asked, so it has to name the version for the whole tag.
+    fn meant_rollback(&self, session: &mut Session<'_>, body: &Value) -> Result<Value, Failure> {
         let name = &self.name;
-        body["dry_run"] = true.into();
-        let plan: Received<TagChange> = session.connection()?.send_for(&path(name, "rollback")?, &body, ANSWER)?;
+        let node = session.connection()?;
+        let preview = |mut request: Value| -> Result<(Received<TagChange>, Value), Failure> {
+            request["dry_run"] = true.into();
+            let plan: Received<TagChange> = node.send_for(&path(name, "rollback")?, &request, ANSWER)?;
+            request["dry_run"] = false.into();
+            request["fingerprint"] = json!(plan.fingerprint);
+            Ok((plan, request_body(&request)))
+        };
+        let (plan, whole_tag) = preview(body.clone())?;
         let can_ask = !session.global.yes && std::io::stdin().is_terminal();
         if let Some(canary) = plan.canaries.first().filter(|_| !can_ask && body["to"].is_null()) {
             return Err(self.ambiguous_rollback(&plan, canary));
@@ -153,14 +160,19 @@ impl Change {
             session.terminal.warn(&line(&warning));
         }
         if plan.canaries.is_empty() || !can_ask {
-            return Ok(None);
+            return Ok(body.clone());
         }
         let [from, to] = [plan.from, plan.to].map(|it| version(&plan.versions, it));
-        let own = plan.canaries.iter().filter(|it| it.at.is_some());
-        let mut choices =
-            Vec::from_iter(own.map(|it| (format!("End the canary of {} at {}", it.version, it.sites), it.at.clone())));
+        let mut choices = Vec::new();
+        for canary in plan.canaries.iter().filter(|it| it.at.is_some()) {
+            let text = format!("End the canary of {} at {}", canary.version, canary.sites);
+            match preview(json!({ "at": canary.at })) {
+                Ok((_, request)) => choices.push((text, request)),
+                Err(failure) => session.terminal.warn(&format!("{}: {}", line(&text), failure.cause)),
+            }
+        }
         let others = count(plan.sites.len() as u64, "other site", "other sites");
-        choices.push((format!("Move {name} from {from} back to {to} at {others}"), None));
+        choices.push((format!("Move {name} from {from} back to {to} at {others}"), whole_tag));
         session.terminal.choose(choices)
     }
 

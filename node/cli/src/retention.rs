@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api_types::Received;
 use api_types::jobs::JobSchedule;
 use api_types::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
+use api_types::{Received, request_body};
 use base::backoff::Backoff;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use http::{Method, StatusCode};
@@ -188,13 +188,19 @@ fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str
         let cause = "retention jobs are paused at this site";
         return Err(Failure::new(Code::Conflict, cause).next("portolan job resume retention"));
     }
-    if !session.global.yes {
-        let totals = preview(node, project, "limit=0")?.totals;
-        warn(session, &totals);
-        session.sure(&format!("Delete {} from {project}?", summary(&totals)))?;
-    }
-    let before = latest(node, runs)?.first().map_or(0, |run| run.id);
-    node.send(runs, &json!({ "dry_run": false }))?;
+    let before = session.until_confirmed(|session| {
+        let mut request = json!({ "dry_run": false });
+        if !session.global.yes {
+            let RetentionPreview { totals, fingerprint, .. } = preview(node, project, "limit=0")?;
+            warn(session, &totals);
+            session.sure(&format!("Delete {} from {project}?", summary(&totals)))?;
+            request["fingerprint"] = json!(fingerprint);
+        }
+        let before = latest(node, runs)?.first().map_or(0, |run| run.id);
+        // The node evaluates all images again before it answers.
+        let answer = node.ask(Method::POST, runs, request_body(&request).to_string().into(), ANSWER)?;
+        if answer.status.is_success() { Ok(before) } else { Err(node.refusal(&answer)) }
+    })?;
     let poll = Backoff::millis(50, 1000);
     let mut pause = poll.first;
     let run = loop {

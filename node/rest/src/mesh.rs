@@ -147,7 +147,8 @@ pub(super) async fn deny_site(req: &mut ApiRequest<'_>) -> Result<Response, Erro
 }
 
 pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let RemoveSiteReq { site, how, since, preview, force } = req.read::<RemoveSiteReq>().await?;
+    let RemoveSiteReq { site, how, since, preview, force, fingerprint } = req.read::<RemoveSiteReq>().await?;
+    let confirmed = fingerprint.as_ref();
     let (call, permit) = (req.call, req.administrator()?);
     if preview {
         return ApiRequest::json(&RemovalAnswer::Preview(
@@ -158,9 +159,12 @@ pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error
         RemovalReason::Retired if since.is_some() => {
             return Err(error::bad_request("since goes with how = compromised: a retired site's records all stay"));
         }
-        RemovalReason::Retired => call.services().admin.retire_site(permit, &site, force, &call.id).await?,
+        RemovalReason::Retired => call.services().admin.retire_site(permit, &site, force, confirmed, &call.id).await?,
         RemovalReason::Compromised => {
-            call.services().admin.end_site(permit, &site, SiteEndReason::Compromised { since }, &call.id).await?
+            call.services()
+                .admin
+                .end_site(permit, &site, SiteEndReason::Compromised { since }, confirmed, &call.id)
+                .await?
         }
     };
     ApiRequest::json(&RemovalAnswer::Removed(removed))
@@ -179,9 +183,9 @@ pub(super) async fn suspend_site(req: &mut ApiRequest<'_>) -> Result<Response, E
 }
 
 pub(super) async fn leave_mesh(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let LeaveReq { force } = req.read().await?;
+    let LeaveReq { force, fingerprint } = req.read().await?;
     let (call, permit) = (req.call, req.administrator()?);
-    let by = call.services().placement.leave_mesh(permit, force, &call.id).await?;
+    let by = call.services().placement.leave_mesh(permit, force, fingerprint.as_ref(), &call.id).await?;
     ApiRequest::json(&LeaveReceipt { by })
 }
 

@@ -34,11 +34,11 @@ fn tag(req: &ApiRequest<'_>) -> Result<Tag, Error> {
 }
 
 async fn move_tag(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let TagMoveReq { to, at, hold, dry_run } = req.read().await?;
+    let TagMoveReq { to, at, hold, dry_run, fingerprint } = req.read().await?;
     if hold == Some(true) && at.is_none() {
         return Err(error::bad_request("a hold needs the selector `at`"));
     }
-    change(req, TagRollbackReq { to: Some(to), at, dry_run }, false, hold).await
+    change(req, TagRollbackReq { to: Some(to), at, dry_run, fingerprint }, false, hold).await
 }
 
 async fn roll_back(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
@@ -59,8 +59,19 @@ async fn change(
     let to = options.to.map(|to| to.parse::<Reference>()).transpose();
     let to = to.map_err(|_| error::bad_request("the new version must be a tag or a digest, without the repository"))?;
     let (at, dry_run, release) = (options.at, options.dry_run == Some(true), req.permit_of_path(RELEASE).ok());
-    let command =
-        TagCommand { name: repository(req)?, tag: tag(req)?, to, is_rollback, hold, at, dry_run, release, admin };
+    let confirmed = options.fingerprint;
+    let command = TagCommand {
+        name: repository(req)?,
+        tag: tag(req)?,
+        to,
+        is_rollback,
+        hold,
+        at,
+        dry_run,
+        confirmed,
+        release,
+        admin,
+    };
     ApiRequest::json(&services.placement.change_tag(&services.artifacts, req.project()?, &command, &req.call.id).await?)
 }
 

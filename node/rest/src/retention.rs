@@ -126,9 +126,14 @@ async fn remove(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     permit(req, Update)?;
-    let RetentionRunReq { dry_run } = req.read().await?;
+    let RetentionRunReq { dry_run, fingerprint } = req.read().await?;
     let permit = permit(req, Update)?;
-    let run = req.call.services().lifecycle.start_retention(&permit, dry_run == Some(true), &req.call.id).await?;
+    let run = req
+        .call
+        .services()
+        .lifecycle
+        .start_retention(&permit, dry_run == Some(true), fingerprint, &req.call.id)
+        .await?;
     Ok(req.created(&format!("{PREFIX}/retentions/{}/executions/{run}", permit.project().settings.id)))
 }
 

@@ -16,7 +16,7 @@ mod versions;
 pub(crate) use order::latest;
 #[cfg(test)]
 pub(crate) use order::one_count;
-pub use overrides::override_at;
+pub use overrides::{bind_names, named_sites, override_at, with_names};
 pub use project::{Assignment, PlacementDecision, ProjectPlacement, Residency};
 pub use rank::CopyRank;
 pub use rule::{ImageMismatch, PlacedImage, PlacementRule, PolicySyntaxError};

@@ -61,7 +61,15 @@ impl SiteTerms {
     }
 
     pub(super) fn selects(&self, site: &PlacedSite) -> bool {
+        self.selects_among(site, &BTreeMap::new())
+    }
+
+    /// The same, where a name in `nodes` means that machine, whatever it is called now.
+    pub(super) fn selects_among(&self, site: &PlacedSite, nodes: &BTreeMap<String, NodeKey>) -> bool {
         self.0.iter().all(|Term { label, pattern, is_negated }| {
+            if let Some(node) = nodes.get(pattern).filter(|_| label.is_none()) {
+                return *node == site.key;
+            }
             let value = label.as_ref().map_or(Some(&site.name), |label| site.labels.get(label));
             value.is_some_and(|value| matches(pattern, value)) != *is_negated
         })

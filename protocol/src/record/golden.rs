@@ -591,6 +591,7 @@ fn of_security() -> Vec<Row> {
                 tag: "t".into(),
                 digest,
                 sites: "s".into(),
+                nodes: [].into(),
                 priority: 3,
                 hold: true,
                 created,
@@ -598,6 +599,7 @@ fn of_security() -> Vec<Row> {
             },
             "02 01 07 04 02 'n 07 02 'r 09 02 't 0b 23 01 21 01 dd*32 0d 02 's 0f 01 03 10 01 01 12 01 05 14 02 ac 02",
         ),
+        row(54, TagOverride { nodes: [("s".into(), NODE)].into(), ..TagOverride::default() }, "16 23 01 's aa*32"),
         row(
             33,
             entry,

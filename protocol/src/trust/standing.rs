@@ -279,6 +279,13 @@ impl MeshTrust {
         self.nodes.get(node).is_some_and(|standing| standing.endings.values().any(|end| end.compromise().is_some()))
     }
 
+    /// The time of the first revocation of a node that counts, by the clock of its author.
+    #[must_use]
+    pub fn ended_at(&self, node: &NodeKey) -> Option<Timestamp> {
+        let of_node = self.endings(node).filter(|(_, ending)| matches!(ending.target, Target::Node(_)));
+        of_node.map(|(_, ending)| ending.written).min()
+    }
+
     /// Returns the access of a connecting node. `flagged` means that it wrote two different records at one position and
     /// has not begun a new incarnation since.
     #[must_use]

@@ -162,8 +162,8 @@ impl Replace {
         let site = self.site.clone();
         super::last_copies::warn_of_loss(session, &site)?;
         session.sure(&format!(
-            "Permanently remove {site} from the mesh, and invite a new machine in its place? If the old machine was \
-             stolen, run `portolan mesh revoke` first."
+            "Permanently remove {site} from the mesh, and invite a new machine in its place? Holds and canaries for \
+             its name end. If the old machine was stolen, run `portolan mesh revoke` first."
         ))?;
         print_token(
             session,

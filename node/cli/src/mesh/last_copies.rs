@@ -1,6 +1,7 @@
 //! The steps before `mesh leave` and `mesh remove`: list the last copies of the site, ask, and hand them over.
 
 use api_types::copies::{HandOverReport, LastCopies, LastCopiesReq};
+use api_types::fingerprint::{Fingerprint, PreviewChanged};
 use api_types::jobs::{JobRequest, JobState};
 use clap::Args;
 use serde_json::json;
@@ -33,20 +34,30 @@ pub(crate) struct LastCopyFlags {
 
 impl LastCopyFlags {
     /// Checks a site (`None`: this one), asks `question` and hands its last copies over. Then it calls `depart` with the
-    /// request's `force`. The node checks again by itself.
+    /// request's `force` and fingerprint. The node checks again by itself.
     pub(super) fn before(
         &self,
         session: &mut Session<'_>,
         site: Option<&str>,
         question: &str,
-        depart: impl FnOnce(&mut Session<'_>, bool) -> Result<Exit, Failure>,
+        depart: impl Fn(&mut Session<'_>, bool, Option<Fingerprint>) -> Result<Exit, Failure>,
+    ) -> Result<Exit, Failure> {
+        session.until_confirmed(|session| self.ask_and_depart(session, site, question, &depart))
+    }
+
+    fn ask_and_depart(
+        &self,
+        session: &mut Session<'_>,
+        site: Option<&str>,
+        question: &str,
+        depart: impl FnOnce(&mut Session<'_>, bool, Option<Fingerprint>) -> Result<Exit, Failure>,
     ) -> Result<Exit, Failure> {
         let request = LastCopiesReq { site: site.map(str::to_owned) };
         let found = match session.connection()?.call::<LastCopies>(&format!("{API}/mesh/last-copies"), &request, LONG) {
             Ok(found) => found,
             Err(failure) if self.force => {
                 session.sure(&format!("{question} It could not be checked for last copies."))?;
-                let exit = depart(session, true)?;
+                let exit = depart(session, true, None)?;
                 session.terminal.warn(&format!("the site was not checked for last copies: {}", failure.cause));
                 return Ok(exit);
             }
@@ -67,11 +78,17 @@ impl LastCopyFlags {
         session.sure(&format!("{question}{first}"))?;
         if hands_over || found.verifies_copies && !self.no_hand_over {
             let shown = std::mem::take(&mut found.dependents);
+            let node = std::mem::take(&mut found.node);
             found = hand_over(session, &found.checked_by, site)?;
+            // The hand-over changes the outcome, as the question said. It must not change the machine.
+            if found.node != node {
+                return Err(Failure::new(Code::PreviewChanged, PreviewChanged.to_string()));
+            }
             found.dependents.iter().filter(|it| !shown.contains(it)).for_each(|it| session.terminal.warn(&line(it)));
             self.accept(&found)?;
         }
-        let exit = depart(session, self.force)?;
+        let fingerprint = session.confirmed(found.fingerprint.as_ref());
+        let exit = depart(session, self.force, fingerprint)?;
         found.refusal.iter().chain(&problems(&found)).for_each(|loss| session.terminal.warn(&line(loss)));
         Ok(exit)
     }

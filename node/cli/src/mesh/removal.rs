@@ -20,9 +20,9 @@ const SHOWN: usize = 20;
 
 pub(super) fn remove(session: &mut Session<'_>, site: &str, last_copies: &LastCopyFlags) -> Result<Exit, Failure> {
     let question = format!("Permanently remove {site} from the mesh? To return, it needs a new invitation.");
-    last_copies.before(session, Some(site), &question, |session, force| {
+    last_copies.before(session, Some(site), &question, |session, force, fingerprint| {
         let how = RemovalReason::Retired;
-        end(session, &RemoveSiteReq { site: site.into(), how, since: None, preview: false, force })
+        end(session, &RemoveSiteReq { site: site.into(), how, since: None, preview: false, force, fingerprint })
     })
 }
 
@@ -32,8 +32,19 @@ pub(super) fn revoke(
     since: Option<&str>,
     dry_run: bool,
 ) -> Result<Exit, Failure> {
-    let (how, since) = (RemovalReason::Compromised, super::since::read(session, since)?);
-    let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview, force: false };
+    let since = super::since::read(session, since)?;
+    session.until_confirmed(|session| ask_and_revoke(session, site, since, dry_run))
+}
+
+fn ask_and_revoke(
+    session: &mut Session<'_>,
+    site: &str,
+    since: Option<Timestamp>,
+    dry_run: bool,
+) -> Result<Exit, Failure> {
+    let how = RemovalReason::Compromised;
+    let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview, force: false, fingerprint: None };
+    let mut fingerprint = None;
     let mut action = format!("Permanently remove {site} from the mesh");
     match session.connection()?.call::<RemovalPreview>(&format!("{API}/mesh/endings"), &request(true), LONG) {
         // Only here: the check waits for the site, and a revocation must not.
@@ -43,6 +54,7 @@ pub(super) fn revoke(
         }
         Ok(preview) => {
             announce(session, site, &preview);
+            fingerprint = session.confirmed(preview.fingerprint.as_ref());
             if preview.earlier_since.is_some() {
                 let verb = if preview.earlier_since == preview.since { "Repeat" } else { "Correct" };
                 action = format!("{verb} the revocation of {site}");
@@ -54,7 +66,7 @@ pub(super) fn revoke(
     }
     let which = if since.is_some() { "had not arrived by that time" } else { "did not arrive in time" };
     session.sure(&format!("{action}, and discard its records that {which}? The time can be corrected later."))?;
-    let exit = end(session, &request(false))?;
+    let exit = end(session, &RemoveSiteReq { fingerprint, ..request(false) })?;
     super::last_copies::warn_of_loss(session, site)?;
     Ok(exit)
 }
@@ -68,9 +80,9 @@ pub(super) fn suspend(session: &mut Session<'_>, site: &str) -> Result<Exit, Fai
 
 pub(super) fn leave(session: &mut Session<'_>, last_copies: &LastCopyFlags) -> Result<Exit, Failure> {
     let question = "Permanently remove this site from its mesh? The node keeps serving its content.";
-    last_copies.before(session, None, question, |session, force| {
+    last_copies.before(session, None, question, |session, force, fingerprint| {
         let path = format!("{API}/mesh/departure");
-        let answer = session.connection()?.call::<LeaveReceipt>(&path, &LeaveReq { force }, LONG)?;
+        let answer = session.connection()?.call::<LeaveReceipt>(&path, &LeaveReq { force, fingerprint }, LONG)?;
         session.done(&format!("this site has left its mesh; confirmed by {}", line(&answer.by)), &answer.json)
     })
 }

@@ -105,6 +105,10 @@ impl Sites {
 }
 
 fn state(site: &SiteOverview) -> String {
+    if let Some(removal) = site.removal.filter(|removal| removal.revoked) {
+        let theft = removal.compromised_since.map(|since| format!(", stolen {}", moment(since)));
+        return format!("revoked{}", theft.unwrap_or_default());
+    }
     let state = match site.last_contact.filter(|_| site.state() == SiteState::Offline) {
         Some(since) => format!("offline since {}", moment(since)),
         None => word_of(&site.state()),

@@ -142,6 +142,9 @@ pub enum ModelError {
     /// Concurrent changes won every attempt.
     #[error("another change was made at the same time: try again")]
     Contended,
+    /// The caller has confirmed another outcome.
+    #[error(transparent)]
+    PreviewChanged(#[from] api_types::fingerprint::PreviewChanged),
     /// The caller has used up its quota of ids.
     #[error("you have created {} objects today: try again tomorrow, or ask an administrator", id_shares::IDS_A_DAY)]
     IdShareUsed,

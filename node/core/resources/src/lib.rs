@@ -15,6 +15,7 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 
 use api_types::JsonSchema;
+use api_types::fingerprint::Fingerprint;
 use audit::AuditTrail;
 use model::{Model, ModelError, ModelSnapshot, ModelTransaction, StoredItem, TextRules, check_pattern};
 use protocol::Timestamp;
@@ -162,6 +163,20 @@ pub trait GovernedResource: Sized + 'static {
         _change: &mut Self::Change,
     ) -> impl Future<Output = ()> + Send {
         ready(())
+    }
+
+    /// The fingerprint of the preview that a change confirms.
+    fn confirmed(_change: &Self::Change) -> Option<&Fingerprint> {
+        None
+    }
+
+    /// The fingerprint that a preview of saving this item would have now. It is asked only if a change confirms one.
+    fn fingerprint(
+        _service: &Self::Service,
+        _scope: Option<ScopeId>,
+        _item: Self::Item,
+    ) -> impl Future<Output = Result<Option<Fingerprint>, ModelError>> + Send {
+        ready(Ok(None))
     }
 
     /// Writes dependent changes when the item's record is written, in the same transaction.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_types::fingerprint::PreviewChanged;
 use auth::Actor;
 use auth::policy::{
     AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, recheck_admin_permit, recheck_permit, rights,
@@ -249,6 +250,15 @@ impl Resources {
         // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
         let seen = self.model.read(|snapshot| K::Item::get(snapshot, scope, id?));
         K::before_save(service, seen.as_ref(), &mut change).await;
+        // Another site forwards the change to an authority, which compares it.
+        if let Some(confirmed) = K::confirmed(&change).filter(|_| self.model.may_govern()) {
+            self.model.read(|snapshot| permit.check_changes::<K>(snapshot))?;
+            let old = self.model.read(|snapshot| id.map(|id| existing::<K>(snapshot, scope, id)).transpose())?;
+            let mut new = old.unwrap_or_default();
+            K::apply(&change, &mut new)?;
+            let present = K::fingerprint(service, scope, new).await?;
+            present.ok_or(PreviewChanged).and_then(|it| it.check(Some(confirmed))).map_err(ModelError::from)?;
+        }
         let stored = match &seen {
             Some(seen) => secret_of::<K>(&self.store, seen).map_err(ModelError::from)?,
             None => None,

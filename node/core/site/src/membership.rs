@@ -132,6 +132,9 @@ pub enum MeshError {
     /// A site may have the last copy of an image.
     #[error("{0}")]
     LastCopies(String),
+    /// The caller has confirmed another outcome.
+    #[error(transparent)]
+    PreviewChanged(#[from] api_types::fingerprint::PreviewChanged),
     /// Another site was not reached, or did not answer.
     #[error("{0}")]
     Unreached(String),
@@ -197,6 +200,8 @@ pub struct Site {
     checking_farewell: tokio::sync::Mutex<()>,
     /// Held while records are set aside or restored, and by a reader that must see each of them once.
     moving_records: tokio::sync::Mutex<()>,
+    /// The last contact with each site since this node started. Presence forgets a site when it is removed.
+    last_contacts: Mutex<BTreeMap<NodeKey, protocol::Timestamp>>,
     /// Triggers an immediate check of its own grant.
     look: Notify,
     /// The counts of invalid secrets, by address.
@@ -247,6 +252,7 @@ impl Site {
             adopting: Mutex::default(),
             checking_farewell: tokio::sync::Mutex::default(),
             moving_records: tokio::sync::Mutex::default(),
+            last_contacts: Mutex::default(),
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),

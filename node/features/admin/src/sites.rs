@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::fleet::{CarriedProjects, SiteProjectsReq};
 use api_types::membership::{
     ApproveBatch, MachineApproval, PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate,
@@ -55,7 +56,7 @@ impl Admin {
         let site = asked.site.clone();
         let (invite, lost) = self.site.replacement(asked).await?;
         if lost.is_some() {
-            self.end_site(permit, &site, SiteEndReason::Retired, request).await?;
+            self.end_site(permit, &site, SiteEndReason::Retired, None, request).await?;
         }
         self.site.withdraw_invitation(&invite.site).await?;
         self.invite(permit, invite, request).await
@@ -149,6 +150,7 @@ impl Admin {
         permit: &AdminPermit,
         site: &str,
         ending: SiteEndReason,
+        confirmed: Option<&Fingerprint>,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
         if matches!(ending, SiteEndReason::Retired)
@@ -158,9 +160,10 @@ impl Admin {
             // Its last changes can't be sent later. The list names it as lacking in any case.
             self.fetch_audit_of(node).await.ok();
         }
-        let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
+        let ended = self.site.end(site, ending, confirmed, self.audit.act(permit.actor(), request)).await?;
         self.artifacts.refresh_accounts();
         self.undo_forwarded(&mut UndoProgress::default()).await?;
+        self.placement.update_overrides().await;
         let had = self.scopes_of(&ended.node);
         let trust = self.store.meta().trust();
         let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
@@ -262,7 +265,12 @@ impl Admin {
         request: &Arc<str>,
     ) -> Result<Vec<String>, MeshError> {
         let before = self.site.records().trust();
+        // A failure with overrides must not keep out the root's revocation of a site.
+        if let Err(error) = self.placement.prepare_renames(None).await {
+            tracing::warn!(%error, "tag overrides can't be tied to their sites");
+        }
         let said = self.site.receive_root(signed).await?;
+        self.placement.update_overrides().await;
         self.site.log_root_edits(&before, self.audit.act(permit.actor(), request)).await?;
         self.audit.log_site_change(permit, "root", json!({ "said": said }), request);
         Ok(said)
@@ -275,11 +283,12 @@ impl Admin {
         permit: &AdminPermit,
         site: &str,
         force: bool,
+        confirmed: Option<&Fingerprint>,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
         let _turn = self.placement.lock_departures().await;
-        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
-        let removed = self.end_site(permit, site, SiteEndReason::Retired, request).await?;
+        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force, confirmed).await?;
+        let removed = self.end_site(permit, site, SiteEndReason::Retired, None, request).await?;
         if force {
             self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
         }

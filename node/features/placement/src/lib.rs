@@ -150,6 +150,7 @@ impl Placement {
             this.site.after_adoption(Box::pin(this.follow_placement())).await
         });
         node.worker("tags of proxy caches", self, async |this| this.follow_cached_tags().await);
+        node.worker("overrides of changed sites", self, async |this| this.follow_site_changes().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
         node.worker("leaving projects", self, async |this| {

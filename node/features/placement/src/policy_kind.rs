@@ -5,6 +5,7 @@ mod fields;
 
 use std::collections::BTreeSet;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::placement::{PolicyInfo, PolicyReq, TypedAmount};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot};
@@ -177,6 +178,18 @@ impl GovernedResource for PolicyKind {
     type Update = PolicyReq;
     type Change = PolicyChange;
     type Answer = PolicyInfo;
+
+    fn confirmed(change: &PolicyChange) -> Option<&Fingerprint> {
+        change.request.fingerprint.as_ref()
+    }
+
+    async fn fingerprint(
+        placement: &Placement,
+        scope: Option<ScopeId>,
+        policy: PlacementPolicy,
+    ) -> Result<Option<Fingerprint>, ModelError> {
+        placement.plan_fingerprint(scope, policy).await
+    }
 
     fn apply(
         PolicyChange { request: change, creates_preheat }: &PolicyChange,

@@ -97,7 +97,7 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
             request.as_object().unwrap().iter().filter(|(_, schema)| !schema.to_string().contains("deprecated"));
         let mut keys: Vec<_> = obeyed.map(|(key, _)| key.as_str()).collect();
         // `targets` is Harbor's form of other fields of a webhook.
-        keys.retain(|key| !["id", "name", "project_id", "targets"].contains(key));
+        keys.retain(|key| !["id", "name", "project_id", "targets", "fingerprint"].contains(key));
         // Only a directory's `scope` is a setting. Elsewhere it says where an item lives.
         keys.retain(|key| *key != "scope" || spec.record == RecordKind::LDAP_DIRECTORY);
         if spec.record == RecordKind::REPLICATION_RULE {

@@ -2,6 +2,7 @@
 //!
 //! Matches here are exhaustive, so a new error does not compile until its response is chosen.
 
+use api_types::fingerprint::PREVIEW_CHANGED;
 use std::time::Duration;
 
 use auth::AuthError;
@@ -363,6 +364,7 @@ impl From<ModelError> for Error {
                 Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message)
             }
             ModelError::Contended => Self::too_many(1, message),
+            ModelError::PreviewChanged(_) => Self::new(StatusCode::CONFLICT, PREVIEW_CHANGED, message),
             ModelError::IdShareUsed => Self::too_many(3600, message),
             ModelError::Meta(error) => error.into(),
         }
@@ -415,6 +417,7 @@ impl From<MeshError> for Error {
             MeshError::NotAllowed | MeshError::Suspended | MeshError::NotBelow(_) | MeshError::NotSuspended(_) => {
                 (StatusCode::FORBIDDEN, "FORBIDDEN")
             }
+            MeshError::PreviewChanged(_) => (StatusCode::CONFLICT, PREVIEW_CHANGED),
             MeshError::NoEndpoint => (StatusCode::PRECONDITION_FAILED, "PRECONDITION"),
             MeshError::Unreached(_) => (StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE"),
         };

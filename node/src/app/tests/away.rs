@@ -28,7 +28,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     })
     .await;
     assert_eq!(online().await, 2);
-    first.node.handles.site.end("shop", SiteEndReason::Retired, act(&first.env)).await.unwrap();
+    first.node.handles.site.end("shop", SiteEndReason::Retired, None, act(&first.env)).await.unwrap();
     eventually("the shop says that it is out", async || {
         site::taken_out(&shop.node.handles.site.shown().await).is_some()
     })

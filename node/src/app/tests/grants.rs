@@ -376,7 +376,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         .node
         .handles
         .site
-        .end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.env))
+        .end("shop", SiteEndReason::Compromised { since: Some(stolen) }, None, act(&first.env))
         .await
         .unwrap();
     let trust = first.node.handles.store.meta().trust();
@@ -441,7 +441,7 @@ async fn who_may_say_what_of_whom() {
     hub.sees(&founder).await;
     let act = || act(&hub.env);
     // The hub is below the first site, and has no authority over it.
-    let ended = hub.node.handles.site.end(&founder, SiteEndReason::Retired, act()).await;
+    let ended = hub.node.handles.site.end(&founder, SiteEndReason::Retired, None, act()).await;
     assert!(matches!(ended, Err(MeshError::NotBelow(_))), "{ended:?}");
     assert!(matches!(hub.node.handles.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
     // The root makes it a sibling of the first site.
@@ -455,7 +455,7 @@ async fn who_may_say_what_of_whom() {
     // suspend the other and ask the root about it; otherwise a thief who acts first could never be stopped.
     hub.node.handles.site.suspend(&founder, act()).await.unwrap();
     eventually("the suspension", async || !first.node.handles.site.may_issue()).await;
-    let refused = first.node.handles.site.end("hub", SiteEndReason::Retired, act()).await;
+    let refused = first.node.handles.site.end("hub", SiteEndReason::Retired, None, act()).await;
     assert!(matches!(refused, Err(MeshError::Suspended)), "{refused:?}");
     first.node.handles.site.suspend("hub", act()).await.unwrap();
     first.node.handles.site.request(RootAct::Revoke { since: Some(Timestamp(0)) }, "hub", act()).await.unwrap();

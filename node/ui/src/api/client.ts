@@ -14,6 +14,7 @@ export class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,
+    readonly code?: string,
   ) {
     super(message);
   }
@@ -50,17 +51,17 @@ export async function send(request: Request): Promise<Response> {
   });
   csrfToken = response.headers.get(CSRF) ?? csrfToken;
   if (response.status === 401) observers.unauthorized();
-  if (!response.ok) throw new ApiError(response.status, await reason(response));
+  if (!response.ok) throw await refusal(response);
   if (changes) observers.changed();
   const warning = /^299 - "(.+)"$/.exec(response.headers.get('Warning') ?? '');
   if (changes && warning) observers.warned(warning[1]);
   return response;
 }
 
-async function reason(response: Response): Promise<string> {
+async function refusal(response: Response): Promise<ApiError> {
   const answer = await response.json().catch(() => undefined);
-  const message: unknown = answer?.errors?.[0]?.message;
-  return typeof message === 'string' ? message : t.status(response.status);
+  const { message, code } = answer?.errors?.[0] ?? {};
+  return new ApiError(response.status, typeof message === 'string' ? message : t.status(response.status), code);
 }
 
 /** Puts values into the variables of a path. The slashes of a repository are encoded twice, as in Harbor. */

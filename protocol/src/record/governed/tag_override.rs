@@ -1,7 +1,10 @@
 //! Tags that differ by site, as records hold them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::identity::NodeKey;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 use crate::{Digest, Timestamp};
@@ -21,6 +24,9 @@ pub struct TagOverride {
     pub digest: Option<Digest>,
     /// Selectors, separated by commas.
     pub sites: String,
+    /// The machines that the exact names in `sites` stand for. A name without an entry means any site of that name.
+    #[serde(skip)]
+    pub nodes: BTreeMap<String, NodeKey>,
     /// See [`crate::placement::override_at`].
     pub priority: u32,
     /// Whether it stays when the whole tag is moved to its version, or back from it.
@@ -43,6 +49,7 @@ layout!(TagOverride {
     8 => hold, level 4, optional;
     9 => created, level 4, optional;
     10 => updated, level 4, optional;
+    11 => nodes, level 2, optional;
 });
 
 impl KindValue for TagOverride {

@@ -126,7 +126,6 @@ fn a_site_changes_over_once_it_has_the_version_and_keeps_the_one_before() {
     assert_eq!(tags(hub, APP), ["latest", "v0", "v1", "v3"]);
     prune(shop);
     assert!(stores(shop, &all[0].layers[0]));
-    refused(hub, "mesh rename shop kiosk", "tag override");
     sites.cut();
     sites.shop.kill9();
     sites.shop.restart();

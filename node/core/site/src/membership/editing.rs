@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::Renewal;
 use protocol::trust::{Grant, MeshTrust};
@@ -111,6 +112,16 @@ impl Site {
         });
         let (kind, operation, name) = (GovernedKind::Site, Operation::Update, old.site.clone());
         EventDetail::Governed(Box::new(GovernedChange { kind, operation, name, project: None, before, after }))
+    }
+
+    /// Returns the node of a site, unless the name is invalid or taken, or this site is no authority.
+    pub fn check_rename(&self, site: &str, name: &str) -> Result<NodeKey, MeshError> {
+        self.issues()?;
+        let node = self.node_of(&self.records.trust(), site)?;
+        if name != self.name_of(&node) && self.reserved_names()?.contains(name) {
+            return Err(MeshError::Taken(name.into()));
+        }
+        check(name, &Labels::new(), &[], false).map(|()| node)
     }
 
     /// Applies an edit to a grant, and validates the result.

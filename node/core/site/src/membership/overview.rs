@@ -5,7 +5,7 @@ mod contacts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_types::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
+use api_types::sites::{MeshOverview, SiteOverview, SiteRemoval, SiteReport, SiteState};
 use mesh::link::LinkTransport;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
@@ -265,6 +265,11 @@ impl Site {
             metered: place.as_ref().is_some_and(|place| place.is_metered),
             hearsay: seen.and_then(absence::hearsay),
             absence: None,
+            removal: (standing == "ended").then(|| SiteRemoval {
+                at: trust.ended_at(&node),
+                revoked: trust.is_compromised(&node),
+                compromised_since: trust.compromised_since(&node),
+            }),
         };
         if shown.is_offline() {
             shown.absence = Some(seen.map(|seen| absence::explained(seen, now)).unwrap_or_default());
@@ -272,6 +277,7 @@ impl Site {
         let last_seen = if here || link.is_some() { Some(0) } else { shown.last_seen };
         let lost = shown.absence.as_ref().and_then(|absence| absence.since);
         shown.last_contact = lost.or(last_seen.map(|seconds| before(now, Duration::from_secs(seconds))));
+        self.remember_contact(node, &mut shown);
         shown.lag = match shown.state() {
             SiteState::Online => seen.filter(|_| shown.hearsay.is_none()).and_then(lag),
             SiteState::Offline | SiteState::Expired => shown.last_contact.map(|at| now.since(at).as_secs()),
@@ -308,6 +314,7 @@ mod tests {
             metered: false,
             hearsay: None,
             absence: None,
+            removal: None,
         }
     }
 

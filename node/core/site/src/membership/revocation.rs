@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::membership::{AdmittedSite, RemovedSite};
 use protocol::Timestamp;
 use protocol::cut::is_cut;
@@ -55,11 +56,22 @@ impl Site {
         if may { Ok(node) } else { Err(self.not_below(&trust, &node)) }
     }
 
-    /// Revokes a site.
-    pub async fn end(&self, site: &str, ending: SiteEndReason, act: AuditContext) -> Result<RemovedSite, MeshError> {
+    /// Revokes a site. `confirmed` is the fingerprint of a revocation's preview.
+    pub async fn end(
+        &self,
+        site: &str,
+        ending: SiteEndReason,
+        confirmed: Option<&Fingerprint>,
+        act: AuditContext,
+    ) -> Result<RemovedSite, MeshError> {
+        // The last contact can't be read once the site is gone.
+        self.watched_states().await;
         let _turn = self.turn.lock().await;
         let node = self.removable(site)?;
         let trust = self.records.trust();
+        if let SiteEndReason::Compromised { since } = ending {
+            fingerprint(&trust, &node, since).check(confirmed)?;
+        }
         let under = under(&trust, &node);
         let stolen_since = |trust: &MeshTrust| {
             trust.compromised_since(&node).filter(|_| ending != SiteEndReason::Retired).map(|at| at.0)
@@ -287,6 +299,11 @@ impl Site {
         let is_suspended = self.records.trust().is_suspended(&node);
         if is_suspended { Ok(()) } else { Err(MeshError::NotSuspended(site.into())) }
     }
+}
+
+/// The fingerprint of a revocation. It has nothing that the thief can change, who could otherwise delay it for ever.
+pub(super) fn fingerprint(trust: &MeshTrust, node: &NodeKey, since: Option<Timestamp>) -> Fingerprint {
+    Fingerprint::of(&("revocation", node.to_string(), since, trust.compromised_since(node)))
 }
 
 /// The time at which a node was first admitted.

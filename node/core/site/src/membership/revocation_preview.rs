@@ -13,7 +13,7 @@ use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VoidReason};
 use protocol::view::{MemoryViewStore, Topic, View, ViewStore as _};
 
 use super::arrivals::Seen;
-use super::revocation::{VerdictSigner, joined, same_name, under};
+use super::revocation::{VerdictSigner, fingerprint, joined, same_name, under};
 use super::{MeshError, Site, names};
 
 /// Most items named in each list.
@@ -129,6 +129,7 @@ impl Site {
             stays_deleted: bounded(lists.stays_deleted),
             returns: bounded(lists.returns),
             warnings,
+            fingerprint: Some(fingerprint(&before, &node, since)),
         })
     }
 

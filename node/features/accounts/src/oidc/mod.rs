@@ -98,6 +98,7 @@ impl From<ModelError> for OidcError {
             | ModelError::Refused(_)
             | ModelError::Full(_)
             | ModelError::IdShareUsed
+            | ModelError::PreviewChanged(_)
             | ModelError::InUse(_) => Self::Refused(error.to_string()),
         }
     }

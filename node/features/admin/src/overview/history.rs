@@ -72,6 +72,15 @@ impl Recorder {
     ) -> Vec<LocalRow> {
         found.problems.retain(|problem| problem.severity != ProblemSeverity::Notice);
         found.problems.iter_mut().for_each(|problem| problem.acknowledged = None);
+        let members = found.mesh.sites.iter().filter(|site| site.is_member());
+        let nodes = BTreeMap::from_iter(members.map(|site| (&site.site, &site.node)));
+        let node_of = |problem: &MeshProblem| nodes.get(problem.site.as_ref()?).copied();
+        // A problem ends with its machine, also if the next one of that name has the same.
+        for (id, problem) in &self.open {
+            if problem.node.as_ref().zip(node_of(problem)).is_some_and(|(old, new)| old != new) {
+                self.watch.forget(id);
+            }
+        }
         self.watch.observe(&found, &[], now);
         self.watch.events(&found.problems, now);
         let mut rows = Vec::new();
@@ -82,7 +91,8 @@ impl Recorder {
         }
         for (id, problem) in &self.watch.announced {
             if !self.open.contains_key(id) {
-                let problem = MeshProblem { since: problem.since.or(Some(before(at, OPEN_AFTER))), ..problem.clone() };
+                let since = problem.since.or(Some(before(at, OPEN_AFTER)));
+                let problem = MeshProblem { since, node: node_of(problem).cloned(), ..problem.clone() };
                 rows.push(OPEN.row(id, &problem));
                 self.open.insert(id.clone(), problem);
             }
@@ -175,6 +185,19 @@ impl Admin {
         Ok(())
     }
 
+    /// All names that these nodes have had, each with the start of its node's history. The problems that 0.6.0 has
+    /// recorded have only a name.
+    fn names_in_history(&self, nodes: &BTreeSet<&String>) -> Result<BTreeMap<String, Timestamp>, InternalError> {
+        let trust = self.site.records().trust();
+        let mut names = BTreeMap::new();
+        for node in nodes {
+            let Some((key, row)) = node.parse().ok().zip(SITES.get(self.store.meta(), node)?) else { continue };
+            let grants = trust.grants_of(&key).filter_map(|id| trust.grant(&id));
+            names.extend(grants.map(|grant| (grant.site.clone(), row.since)));
+        }
+        Ok(names)
+    }
+
     /// The newest `limit` ended problems. With a filter, only those of its sites, and their availability.
     #[base::boxed]
     pub async fn problem_history(
@@ -193,10 +216,16 @@ impl Admin {
         let mut selected = if filter.is_some() { self.site.shown().await.sites } else { Vec::new() };
         selected
             .retain(|it| it.is_member() && filter.as_ref().is_some_and(|filter| filter.selects(&it.site, &it.labels)));
-        let names = BTreeSet::from_iter(selected.iter().map(|it| &it.site));
-        let is_selected = |it: &MeshProblem| filter.is_none() || it.site.as_ref().is_some_and(|it| names.contains(it));
+        let nodes = BTreeSet::from_iter(selected.iter().map(|it| &it.node));
+        let names = self.names_in_history(&nodes)?;
+        let is_selected = |it: &EndedProblem| match (&it.problem.node, &it.problem.site) {
+            _ if filter.is_none() => true,
+            (Some(node), _) => nodes.contains(node),
+            (None, Some(name)) => names.get(name).is_some_and(|since| *since <= it.ended),
+            (None, None) => false,
+        };
         let mut problems = Vec::from_iter(ENDED.list(meta, "")?.into_iter().map(|(_, it)| it));
-        problems.retain(|it| it.ended >= oldest && is_selected(&it.problem));
+        problems.retain(|it| it.ended >= oldest && is_selected(it));
         problems.sort_by_key(|it| std::cmp::Reverse(it.ended));
         let more = problems.len().saturating_sub(limit) as u64;
         problems.truncate(limit);

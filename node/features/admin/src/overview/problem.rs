@@ -40,6 +40,7 @@ impl Problem {
                 cause: None,
                 advice,
                 command: None,
+                node: None,
             },
             String::new(),
         )

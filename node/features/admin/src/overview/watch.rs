@@ -73,6 +73,12 @@ impl Watch {
         self.present = present;
     }
 
+    /// Drops a problem without an event. If it is still present, it begins anew.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.announced.remove(id);
+        self.present.remove(id);
+    }
+
     fn is_resolved(&self, id: &str, now: Duration) -> bool {
         self.gone.get(id).is_some_and(|due| *due <= now)
     }

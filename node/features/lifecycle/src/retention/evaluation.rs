@@ -20,6 +20,7 @@ use resources::show_date;
 use storage::error::InternalError;
 use storage::meta::{ListingRange, TagVersion};
 
+use super::confirmation::Deletions;
 use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
 use crate::Lifecycle;
@@ -455,12 +456,14 @@ impl Lifecycle {
         let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
         survey.read_conflicts().await?;
         let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
+        let mut deletions = Deletions::default();
         for name in survey.repositories().await? {
             if query.repository.is_some_and(|only| only != name.as_str()) {
                 continue;
             }
             let verdicts = survey.evaluate(&name).await?;
             survey.count(&verdicts);
+            deletions.add(&verdicts);
             for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
                 if skip > 0 {
                     skip -= 1;
@@ -472,6 +475,7 @@ impl Lifecycle {
             }
         }
         survey.finish(true);
+        preview.fingerprint = Some(deletions.fingerprint(&survey));
         Ok(RetentionPreview { totals: survey.totals, ..preview })
     }
 }

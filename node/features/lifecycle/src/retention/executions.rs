@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
 use api_types::retention::{RetentionExecution, RetentionTask, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
@@ -15,6 +16,8 @@ use storage::audit::{AuditEvent, AuditResource};
 use storage::local_table;
 use storage::meta::{MetaError, Operation};
 
+use super::confirmation::Deletions;
+use super::evaluation::RetentionSurvey;
 use super::job::RetentionJob;
 use super::{RetentionError, permitted};
 use crate::Lifecycle;
@@ -156,10 +159,12 @@ impl Lifecycle {
     /// # Errors
     /// `JobError::Conflict` while another run of the project is in progress, and at a site that can't delete its
     /// images.
+    #[base::boxed]
     pub async fn start_retention(
         &self,
         permit: &ProjectPermit,
         dry_run: bool,
+        confirmed: Option<Fingerprint>,
         request: &Arc<str>,
     ) -> Result<u64, RetentionError> {
         let project = permitted(permit, Resource::TagRetention, Verb::Update)?;
@@ -168,8 +173,13 @@ impl Lifecycle {
         if let Some(why) = obstacle.or_else(|| self.is_retention_busy(project).then(busy)) {
             return Err(JobError::Conflict(why).into());
         }
-        let (kind, parameters) =
-            (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
+        if let Some(confirmed) = &confirmed {
+            let survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
+            Deletions::confirm(survey, confirmed).await?;
+        }
+        let mut run = RetentionJob::of(project, dry_run);
+        run.fingerprint = confirmed;
+        let (kind, parameters) = (RetentionJob::RULES.name.to_owned(), parameters_of(&run));
         let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.audit.act(permit.actor(), request));
         let job = self.jobs.start(wanted, act).await?;
         self.record_retention(permit, request, &job, "run");

@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::retention::{RetentionTotals, RetentionVerdict};
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
@@ -14,6 +16,7 @@ use serde_json::json;
 use storage::meta::{ExpireImages, ExpiredImage};
 
 use super::RetentionError;
+use super::confirmation::Deletions;
 use super::evaluation::RetentionSurvey;
 use super::executions::RunReport;
 use crate::Lifecycle;
@@ -33,11 +36,14 @@ pub(crate) struct RetentionJob {
     /// The project's scope, because its name can pass to another project. An administrator's job has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     scope: Option<String>,
+    /// That of the preview which was confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fingerprint: Option<Fingerprint>,
 }
 
 impl RetentionJob {
     pub(super) fn of(project: &ProjectEntry, dry_run: bool) -> Self {
-        Self { project: project.name.clone(), dry_run, scope: Some(project.scope.to_string()) }
+        Self { project: project.name.clone(), dry_run, scope: Some(project.scope.to_string()), fingerprint: None }
     }
 
     async fn run_all(
@@ -50,6 +56,11 @@ impl RetentionJob {
         if self.dry_run {
             survey.read_conflicts().await?;
         }
+        let mut confirmed = None;
+        if let Some(fingerprint) = &self.fingerprint {
+            let preview = RetentionSurvey::new(lifecycle, Arc::clone(&survey.project), lifecycle.clock.now());
+            confirmed = Some(Deletions::confirm(preview, fingerprint).await?);
+        }
         let repositories = survey.repositories().await?;
         for (done, name) in repositories.iter().enumerate() {
             if job.should_stop() {
@@ -58,6 +69,9 @@ impl RetentionJob {
             job.progress(done as u64, Some(repositories.len() as u64), "repositories");
             let began = lifecycle.clock.now();
             let mut verdicts = survey.evaluate(name).await?;
+            if let Some(confirmed) = &confirmed {
+                confirmed.spare_others(&mut verdicts);
+            }
             let outcome = if self.dry_run { Ok(()) } else { delete(lifecycle, job, survey, name, &mut verdicts).await };
             survey.count(&verdicts);
             report.add(name, (began, lifecycle.clock.now()), &verdicts, outcome.is_ok());

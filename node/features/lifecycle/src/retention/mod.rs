@@ -1,6 +1,7 @@
 //! Retention: runs that delete the images which no rule keeps. The rules are a governed kind, and the decision is
 //! [`protocol::retention`]. Harbor's form of these rules, and of immutability rules, is here too.
 
+mod confirmation;
 pub(crate) mod evaluation;
 mod executions;
 pub(crate) mod harbor_form;

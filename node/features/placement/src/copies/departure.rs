@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use api_types::copies::{LastCopies, LastCopy, first_of};
+use api_types::fingerprint::Fingerprint;
 use auth::policy::AdminPermit;
 use content::ArtifactError;
 use jobs::JobHandle;
@@ -75,9 +76,18 @@ impl DepartureCheck {
         }
     }
 
+    /// Covers the machine, and all that the mesh would lose with it.
+    fn fingerprint(&self) -> Fingerprint {
+        let LastCopies { node, reachable, total, dependents, .. } = &self.summary;
+        let mut fingerprint = Fingerprint::of(&("departure", node, reachable, total, dependents));
+        self.images.iter().for_each(|image| fingerprint.add(&(&image.repository, image.shown.digest)));
+        fingerprint
+    }
+
     pub(super) fn report(self) -> LastCopies {
+        let fingerprint = Some(self.fingerprint());
         let images = self.images.into_iter().take(MAX_LISTED).map(|image| image.shown).collect();
-        let report = LastCopies { images, ..self.summary };
+        let report = LastCopies { images, fingerprint, ..self.summary };
         LastCopies { refusal: refusal(&report), ..report }
     }
 }
@@ -112,9 +122,15 @@ impl Placement {
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
     /// to have no last copy.
-    pub async fn leave_mesh(&self, permit: &AdminPermit, force: bool, request: &Arc<str>) -> Result<String, MeshError> {
+    pub async fn leave_mesh(
+        &self,
+        permit: &AdminPermit,
+        force: bool,
+        confirmed: Option<&Fingerprint>,
+        request: &Arc<str>,
+    ) -> Result<String, MeshError> {
         let (act, me) = (self.audit.act(permit.actor(), request), self.store.meta().author());
-        let by = self.site.leave(act, || self.allow_departure(me, force)).await?;
+        let by = self.site.leave(act, || self.allow_departure(me, force, confirmed)).await?;
         if force {
             self.audit.log_site_change(permit, &self.site.name(), json!({ "forced": true }), request);
         }
@@ -129,12 +145,23 @@ impl Placement {
         }
     }
 
-    /// Refuses the departure of a site that holds a last copy, unless it is forced.
-    pub async fn allow_departure(&self, node: NodeKey, force: bool) -> Result<(), MeshError> {
+    /// Refuses the departure of a site that holds a last copy, unless it is forced. Force does not cover a loss other
+    /// than the `confirmed` one.
+    pub async fn allow_departure(
+        &self,
+        node: NodeKey,
+        force: bool,
+        confirmed: Option<&Fingerprint>,
+    ) -> Result<(), MeshError> {
+        if force && confirmed.is_none() {
+            return Ok(());
+        }
+        let check = self.check_departure(node, None).await?;
+        check.fingerprint().check(confirmed)?;
         if force {
             return Ok(());
         }
-        let mut found = self.check_departure(node, None).await?.report();
+        let mut found = check.report();
         if found.refusal.is_none() && found.verifies_copies && self.read_other_copies(node).await? {
             found = self.check_departure(node, None).await?.report();
         }
@@ -153,6 +180,7 @@ impl Placement {
         let (site, checked_by) = (self.site.name_of(&node), self.site.name());
         let summary = LastCopies {
             site,
+            node: node.to_string(),
             checked_by,
             reachable: true,
             dependents: self.dependents_of(node),

@@ -2,7 +2,8 @@
 
 use model::{ModelSnapshot, StoredItem};
 use protocol::identity::NodeKey;
-use protocol::record::governed::{PullGate, ReplicationRule, ScannerAdapter, Webhook};
+use protocol::placement::named_sites;
+use protocol::record::governed::{PullGate, ReplicationRule, ScannerAdapter, TagOverride, Webhook};
 use protocol::record::value::TagMode;
 use protocol::roster::Roster as _;
 
@@ -38,6 +39,14 @@ impl Placement {
                 if matches!(&project.settings.mode, TagMode::Home(home) if *home == site) {
                     found.push(format!("{site} is the tag_home{of}: without it, pushes of tags fail"));
                 }
+                let is_meant = |(name, bound): (&str, Option<NodeKey>)| bound.map_or(name == site, |it| it == node);
+                let overrides =
+                    TagOverride::all(snapshot, scope).into_iter().filter(|it| named_sites(it).any(is_meant));
+                found.extend(overrides.map(|it| {
+                    let kind = if it.hold { "hold" } else { "canary" };
+                    let tag = format!("{}/{}:{}", project.name, it.repository, it.tag);
+                    format!("the {kind} of {tag} ends for {site}: a new machine of that name does not get it")
+                }));
                 let copies = projects::push_copies(&project.settings);
                 let left = unmetered.iter().filter(|key| roster.may_hold(key, &project.scope)).take(copies).count();
                 if copies > 1 && left < copies && roster.may_hold(&node, &project.scope) {

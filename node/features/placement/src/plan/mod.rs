@@ -7,6 +7,7 @@ mod tally;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::jobs::JobRequest;
 use api_types::placement::{PolicyPlan, PolicyPlanReq, PolicyReq};
 use auth::policy::AdminPermit;
@@ -18,7 +19,7 @@ use protocol::record::governed::PlacementPolicy;
 use protocol::record::{RecordKind, ScopeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use storage::meta::AuditContext;
+use storage::meta::{AuditContext, MetaError};
 
 use crate::Placement;
 use crate::policy_kind::PolicyKind;
@@ -37,6 +38,9 @@ pub(super) struct PlanJob {
     scope: Option<ScopeId>,
     policy: Option<PlacementPolicy>,
     offline: bool,
+    /// Whether only the fingerprint is needed.
+    #[serde(skip)]
+    only_pruning: bool,
 }
 
 impl JobKind for PlanJob {
@@ -81,7 +85,7 @@ impl Placement {
         background: Option<AuditContext>,
     ) -> Result<impl Future<Output = Result<PolicyPlan, ArtifactError>> + Send + use<>, ModelError> {
         let (this, (scope, policy)) = (self.clone(), self.policy_to_plan(permit, request)?.unzip());
-        let job = PlanJob { scope: scope.flatten(), policy, offline: request.offline };
+        let job = PlanJob { scope: scope.flatten(), policy, offline: request.offline, only_pruning: false };
         Ok(async move {
             let mut plan =
                 job.compute(&this, if background.is_some() { BEFORE_JOB } else { IN_REQUEST }, &drop).await?;
@@ -98,6 +102,21 @@ impl Placement {
             }
             Ok(plan)
         })
+    }
+
+    /// The fingerprint that the plan of a policy has now. No site is asked.
+    pub(crate) async fn plan_fingerprint(
+        &self,
+        scope: Option<ScopeId>,
+        policy: PlacementPolicy,
+    ) -> Result<Option<Fingerprint>, ModelError> {
+        crate::check_policy(&policy)?;
+        let this = self.clone();
+        let job = PlanJob { scope, policy: Some(policy), offline: true, only_pruning: true };
+        let compute = move || async move { job.compute(&this, Duration::MAX, &drop).await };
+        let plan = self.scope.drive("compare a plan", compute).await;
+        let plan = plan.map_err(|error| MetaError::Engine(error.to_string()))?;
+        Ok(plan.map_err(|error| MetaError::Engine(error.to_string()))?.fingerprint)
     }
 
     /// The plan of one of the last jobs since this node started.

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::placement::{PlannedImage, PlannedSite, PolicyPlan};
 use content::{ArtifactError, PlacementView};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule, ProjectPlacement};
 use protocol::record::governed::PlacementPolicy;
-use protocol::{RepositoryName, Timestamp};
+use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::PlanJob;
 use super::tally::{Batch, BitSet, Demand, ImageForm, SiteTally, Tally};
@@ -46,6 +47,9 @@ struct Planner<'a> {
     estimated: usize,
     warnings: PlanWarnings,
     plan: PolicyPlan,
+    only_pruning: bool,
+    /// The policy, and each image so far with the sites that would prune it.
+    fingerprint: Fingerprint,
 }
 
 impl PlanJob {
@@ -82,6 +86,8 @@ impl PlanJob {
             estimated: 0,
             warnings,
             plan: PolicyPlan::default(),
+            only_pruning: self.only_pruning,
+            fingerprint: Fingerprint::of(&(self.scope, &self.policy)),
         };
         planner.walk().await?;
         Ok(planner.finish(self.offline).await)
@@ -126,7 +132,7 @@ impl Planner<'_> {
         let placement = self.view.for_project(project);
         names.retain(|name| placement.rules_of(name.path()).any(|rule| self.is_about(rule)));
         for name in &names {
-            if !self.is_late() {
+            if !self.only_pruning && !self.is_late() {
                 self.add_wanted(project, &placement, name).await?;
             }
         }
@@ -239,7 +245,12 @@ impl Planner<'_> {
             for site in pruning.values().filter(|site| wanted.iter().all(|(_, sites)| !sites.contains(**site))) {
                 is_unwanted = sites.insert(*site);
             }
-            if is_unwanted && !self.is_late() {
+            if is_unwanted {
+                let keys = pruning.iter().filter(|(_, site)| sites.contains(**site)).map(|(key, _)| key);
+                let keys = Digest::sha256(&Vec::from_iter(keys.flat_map(|key| key.0)));
+                self.fingerprint.add(&(name, images[at].digest, keys));
+            }
+            if is_unwanted && !self.only_pruning && !self.is_late() {
                 let parts =
                     self.batch.ledger.add(service, (project.scope, name), images[at].digest, &BTreeSet::new()).await?;
                 self.add_image(vec![ImageForm { parts, sites, demand: Demand::Unwanted }]).await?;
@@ -304,6 +315,9 @@ impl Planner<'_> {
             }
         }
         plan.warnings = warnings.finish(&plan, self.estimated, offline);
+        // The authority that saves the policy may know projects that another site does not.
+        let is_comparable = self.only.is_some() && !plan.truncated && placement.model.may_govern();
+        plan.fingerprint = is_comparable.then_some(self.fingerprint);
         plan
     }
 }

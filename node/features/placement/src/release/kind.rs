@@ -6,6 +6,7 @@ use api_types::release::{TagOverrideInfo, TagOverrideReq};
 use auth::policy::Resource;
 use gates::EvidenceSource;
 use model::{ModelError, ModelSnapshot, StoredItem as _, TextRules};
+use protocol::placement::{PlacedSite, bind_names};
 use protocol::record::governed::TagOverride;
 use protocol::record::{RecordKind, ScopeId};
 use protocol::selection::attachment_subject;
@@ -23,6 +24,20 @@ use crate::Placement;
 #[derive(Debug)]
 pub struct TagOverrideKind;
 
+/// A change of an override.
+#[derive(Debug)]
+pub struct TagOverrideChange {
+    request: TagOverrideReq,
+    /// The sites of the mesh, if the request has a new selector.
+    members: Vec<PlacedSite>,
+}
+
+impl From<TagOverrideReq> for TagOverrideChange {
+    fn from(request: TagOverrideReq) -> Self {
+        Self { request, members: Vec::new() }
+    }
+}
+
 pub(super) fn parse_selector(text: &str) -> Result<SiteFilter, ModelError> {
     TextRules::name("the selector", 1024).check(text)?;
     SiteFilter::parse(text).map_err(|why| invalid(why.to_string()))
@@ -34,7 +49,7 @@ pub(super) fn is_same_selector(one: &str, other: &str) -> bool {
 }
 
 pub(super) fn to_response(item: &TagOverride) -> TagOverrideInfo {
-    let TagOverride { id, name, repository, tag, digest, sites, priority, hold, created, updated } = item.clone();
+    let TagOverride { id, name, repository, tag, digest, sites, priority, hold, created, updated, .. } = item.clone();
     let (digest, [creation_time, update_time]) =
         (digest.map(|it| it.to_string()).unwrap_or_default(), [created, updated].map(api_types::time));
     TagOverrideInfo { id, name, repository, tag, digest, sites, priority, hold, creation_time, update_time }
@@ -92,10 +107,17 @@ impl GovernedResource for TagOverrideKind {
     type Item = TagOverride;
     type Create = TagOverrideReq;
     type Update = TagOverrideReq;
-    type Change = TagOverrideReq;
+    type Change = TagOverrideChange;
     type Answer = TagOverrideInfo;
 
-    fn apply(change: &TagOverrideReq, item: &mut TagOverride) -> Result<(), ModelError> {
+    async fn before_save(placement: &Placement, old: Option<&TagOverride>, change: &mut TagOverrideChange) {
+        if change.request.sites.as_ref().is_some_and(|sites| old.is_none_or(|old| old.sites != *sites)) {
+            change.members = placement.content.placement_view().await.sites().to_vec();
+        }
+    }
+
+    fn apply(change: &TagOverrideChange, item: &mut TagOverride) -> Result<(), ModelError> {
+        let TagOverrideChange { request: change, members } = change;
         assign(&mut item.name, &change.name);
         assign(&mut item.repository, &change.repository);
         assign(&mut item.tag, &change.tag);
@@ -107,7 +129,9 @@ impl GovernedResource for TagOverrideKind {
         item.digest = Some(digest.or(item.digest).ok_or_else(|| invalid("a tag override needs a digest"))?);
         item.tag.parse::<Tag>().map_err(|why| invalid(format!("tag: {why}")))?;
         check_short_name("an override's name", &item.name)?;
-        parse_selector(&item.sites).map(drop)
+        parse_selector(&item.sites)?;
+        bind_names(item, members);
+        Ok(())
     }
 
     fn check(context: &ItemContext<'_>, _: Option<&TagOverride>, new: &TagOverride) -> Result<(), ModelError> {

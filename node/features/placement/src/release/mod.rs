@@ -1,12 +1,15 @@
 //! Releases: moving a tag and taking it back, at all sites or at some. `sites` asks each site what it serves.
 
+mod confirmation;
 mod kind;
 pub(crate) mod program;
+mod site_changes;
 pub(crate) mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::fingerprint::Fingerprint;
 use api_types::release::{RunningCanary, TagChange};
 use artifacts::{Artifacts, TagWrite};
 use auth::policy::{AdminPermit, Permission, ProjectPermit, Resource, Verb, recheck_admin_permit, recheck_permit};
@@ -15,7 +18,7 @@ use content::{ArtifactError, proven};
 use gates::{EvidenceSource, RefusalKind};
 use model::permission::RELEASE;
 use model::{ModelError, ModelTransaction, StoredItem as _};
-use protocol::placement::{PlacedSite, override_at};
+use protocol::placement::{PlacedSite, bind_names, override_at};
 use protocol::record::ScopeId;
 use protocol::record::governed::TagOverride;
 use protocol::release::ReleaseKind;
@@ -45,6 +48,8 @@ pub struct TagCommand {
     pub at: Option<String>,
     /// Whether nothing is written.
     pub dry_run: bool,
+    /// The fingerprint of the dry run that the caller has confirmed.
+    pub confirmed: Option<Fingerprint>,
     /// The right to change canaries.
     pub release: Option<ProjectPermit>,
     /// The right to change holds.
@@ -110,6 +115,9 @@ impl Placement {
         }
         let mut overrides = self.registry.overrides_of(name, tag)?;
         let mut plan = self.plan_tag(command, &overrides).await?;
+        if let Some(saved) = &mut plan.saved {
+            bind_names(saved, self.content.placement_view().await.sites());
+        }
         if at.is_some() {
             // The sites may be under overrides with other selectors.
             let mut versions = sites.iter().filter_map(|site| override_at(&overrides, site)?.digest);
@@ -124,12 +132,15 @@ impl Placement {
             return Err(ModelError::NotHere.into());
         }
         let (mut pending, remarks) = (false, self.remarks(command, scope, &plan, &sites).await?);
-        if let Some(to) = plan.to.filter(|_| at.is_none() && plan.to != plan.from) {
+        let moves_to = plan.to.filter(|_| at.is_none() && plan.to != plan.from);
+        if let Some(to) = moves_to {
             pending = self.gates.would_hold(name, &to).await?;
-            if !command.dry_run {
-                let how = if command.is_rollback { TagWrite::Rollback } else { TagWrite::Move };
-                artifacts.set_tag(permit, name, to, (tag.clone(), how), request).await?;
-            }
+        }
+        let fingerprint = plan.fingerprint(command, &overrides, &sites, pending);
+        fingerprint.check(command.confirmed.as_ref()).map_err(ModelError::from)?;
+        if let Some(to) = moves_to.filter(|_| !command.dry_run) {
+            let how = if command.is_rollback { TagWrite::Rollback } else { TagWrite::Move };
+            artifacts.set_tag(permit, name, to, (tag.clone(), how), request).await?;
         }
         plan.ended.retain(|_| !pending);
         let writes = !command.dry_run && self.model.may_govern() && (plan.saved.is_some() || !plan.ended.is_empty());
@@ -193,6 +204,7 @@ impl Placement {
             pending,
             notes,
             canaries,
+            fingerprint: Some(fingerprint),
         })
     }
 

@@ -34,7 +34,7 @@ async fn one_of_two_machines_gets_an_approval_and_its_revocation_closes_the_othe
 
     let preview = site.revocation_preview("shop-1", None, VerdictSigner::ThisSite).await.unwrap();
     assert!(preview.warnings.concat().contains("approvals of shop-2 are closed"), "{preview:?}");
-    site.end("shop-1", SiteEndReason::Compromised { since: None }, act(&first.env)).await.unwrap();
+    site.end("shop-1", SiteEndReason::Compromised { since: None }, None, act(&first.env)).await.unwrap();
     assert_eq!(join("SN 2").await, None);
     assert_eq!(site.approve_all("shops", &machines, good_for).await.unwrap().skipped, ["shop-1"]);
     assert_eq!(join("SN 2").await.as_deref(), Some("shop-2"));

@@ -3,7 +3,8 @@
   import X from '@lucide/svelte/icons/x';
   import { untrack } from 'svelte';
   import { api } from '@/api/client';
-  import { notify } from '@/frame/feedback.svelte';
+  import { listChanges, withListChanges } from '@/frame/changes';
+  import { attempt, notify } from '@/frame/feedback.svelte';
   import { Check, Field, FormDialog } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
@@ -22,17 +23,16 @@
 
   /** Harbor's type for a group that comes from no directory. */
   const PLAIN_GROUP = 2;
-  /** The group as the node has it. A new one is kept here, so that a second try does not create it again. */
-  let stored = untrack(() => group && { id: group.id, name: group.group_name });
+  const stored = untrack(() => group && { id: group.id, name: group.group_name });
   const before = untrack(() => group?.usernames ?? []);
   const origin = untrack(() => group ?? mapped);
-  let storedLink = { source: origin?.source ?? 'local', source_group: origin?.source_group ?? '' };
+  const storedLink = { source: origin?.source ?? 'local', source_group: origin?.source_group ?? '' };
   const link = $state({ ...storedLink });
   const isLocal = $derived(link.source === 'local');
   // Of a distinguished name, the first value is offered.
   let name = $state(stored?.name ?? storedLink.source_group.replace(/^\w+=([^,]+),.*/, '$1'));
   let members = $state(before);
-  let wasViewer = untrack(() => !!group?.fleet_viewer);
+  const wasViewer = untrack(() => !!group?.fleet_viewer);
   let isViewer = $state(wasViewer);
   let typed = $state('');
 
@@ -47,39 +47,53 @@
     add();
   }
 
-  async function save() {
-    add();
-    const group_name = name.trim();
+  /** Saves in several requests. Each that succeeds adds its inverse to `undo`. */
+  async function write(group_name: string, undo: (() => Promise<unknown>)[]) {
     const wanted = { source: link.source, source_group: isLocal ? '' : link.source_group.trim() || group_name };
-    if (!stored) {
+    let id = stored?.id;
+    if (id === undefined) {
       const { response } = await api.POST('/usergroups', {
         body: { group_name, ...(isLocal ? { group_type: PLAIN_GROUP } : wanted) },
       });
-      storedLink = wanted;
-      stored = { id: Number(response.headers.get('Location')?.split('/').pop()), name: group_name };
-    } else if (group_name !== stored.name) {
-      await api.PUT('/usergroups/{group_id}', { ...aboutGroup(stored.id), body: { group_name } });
-      stored.name = group_name;
+      id = Number(response.headers.get('Location')?.split('/').pop());
+      undo.push(() => api.DELETE('/usergroups/{group_id}', options));
     }
-    if (wanted.source !== storedLink.source || wanted.source_group !== storedLink.source_group) {
-      await api.PUT('/identity/groups/{group_id}', { ...aboutGroup(stored.id), body: wanted });
-      storedLink = wanted;
+    const options = aboutGroup(id);
+    async function change<T>(set: (value: T) => Promise<unknown>, from: T, to: T) {
+      await set(to);
+      if (stored) undo.push(() => set(from));
     }
-    const added = members.filter((member) => !before.includes(member));
-    const removed = before.filter((member) => !members.includes(member));
-    if (added.length || removed.length) {
-      // The node takes the whole list, which somebody else may have changed since the form was opened.
-      const usernames = [...new Set([...(await membersOf(stored.id)).usernames, ...added])].filter(
-        (one) => !removed.includes(one),
-      );
-      await api.PUT('/mesh/usergroups/{group_id}/members', { ...aboutGroup(stored.id), body: { usernames } });
+    if (stored && group_name !== stored.name) {
+      const rename = (group_name: string) => api.PUT('/usergroups/{group_id}', { ...options, body: { group_name } });
+      await change(rename, stored.name, group_name);
+    }
+    if (Object.values(listChanges(before, members)).flat().length) {
+      const setMembers = (usernames: string[]) =>
+        api.PUT('/mesh/usergroups/{group_id}/members', { ...options, body: { usernames } });
+      const present = (await membersOf(id)).usernames;
+      await change(setMembers, present, withListChanges(present, before, members));
     }
     if (isViewer !== wasViewer) {
-      const body = { fleet_viewer: isViewer };
-      await api.PUT('/mesh/usergroups/{group_id}/fleet_viewer', { ...aboutGroup(stored.id), body });
-      wasViewer = isViewer;
+      const setViewer = (fleet_viewer: boolean) =>
+        api.PUT('/mesh/usergroups/{group_id}/fleet_viewer', { ...options, body: { fleet_viewer } });
+      await change(setViewer, wasViewer, isViewer);
     }
-    notify(group ? t.saved : t.wasCreated(group_name));
+    if (stored && (wanted.source !== storedLink.source || wanted.source_group !== storedLink.source_group)) {
+      await api.PUT('/identity/groups/{group_id}', { ...options, body: wanted });
+    }
+  }
+
+  async function save() {
+    add();
+    const undo: (() => Promise<unknown>)[] = [];
+    try {
+      await write(name.trim(), undo);
+    } catch (error) {
+      // A form that shows an error has saved nothing.
+      for (const step of undo.toReversed()) await attempt(step);
+      throw error;
+    }
+    notify(group ? t.saved : t.wasCreated(name.trim()));
     onsaved?.();
   }
 </script>

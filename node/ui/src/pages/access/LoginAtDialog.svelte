@@ -1,6 +1,7 @@
 <!-- Chooses the sites where a user may sign in. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
+  import { withListChanges } from '@/frame/changes';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { Check, FormDialog, Load, Notice } from '@/parts';
@@ -11,7 +12,8 @@
   let { user, onclose }: { user: User; onclose: () => void } = $props();
 
   // svelte-ignore state_referenced_locally (the form starts from it)
-  let chosen = $state(user.login_at);
+  const initial = user.login_at;
+  let chosen = $state(initial);
   const choices = resource(async () => {
     const sites = (await body(api.GET('/mesh/sites'))).sites.filter(({ standing }) => standing !== 'ended');
     const labels = sites.flatMap((site) => Object.entries(site.labels).map((label) => label.join('=')));
@@ -23,7 +25,9 @@
   }
 
   async function save() {
-    await api.PUT('/mesh/users/{user_id}/login_at', { ...about(user), body: { login_at: chosen } });
+    const present = await body(api.GET('/users/{user_id}', about(user)));
+    const login_at = withListChanges(present.login_at, initial, chosen);
+    await api.PUT('/mesh/users/{user_id}/login_at', { ...about(user), body: { login_at } });
     notify(t.saved);
   }
 </script>

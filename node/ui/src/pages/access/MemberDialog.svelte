@@ -3,21 +3,24 @@
   import { api, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
-  import { Field, FormDialog, Load, Select } from '@/parts';
+  import { session } from '@/frame/session.svelte';
+  import { Field, FormDialog, Load, Notice, Select } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
   import { allRoles } from './lists';
-  import { addGrant, addMember } from './members';
+  import { addGrant, addMember, isLastAdministrator, PROJECT_ADMIN } from './members';
   import NameField from './NameField.svelte';
   import { roleName, roleText } from './permissions';
 
   interface Props {
     project: string;
     member?: Api['ProjectMemberEntity'];
+    /** All members of the project, when one is changed. */
+    members?: Api['ProjectMemberEntity'][];
     isGrant?: boolean;
     onclose: () => void;
   }
-  let { project, member, isGrant = false, onclose }: Props = $props();
+  let { project, member, members = [], isGrant = false, onclose }: Props = $props();
 
   const DEVELOPER = 2;
   const roles = resource(allRoles, { topics: ['access'] });
@@ -75,4 +78,12 @@
       />
     {/snippet}
   </Load>
+  {#if member && draft.role_id !== member.role_id && draft.role_id !== PROJECT_ADMIN}
+    {#if isLastAdministrator(member, members)}
+      <Notice tone="warning">{t.members.lastAdministrator(member.entity_name)}</Notice>
+    {/if}
+    {#if !session.isAdmin && member.entity_type === 'u' && member.entity_id === session.user?.id}
+      <Notice tone="warning">{t.members.ownRole}</Notice>
+    {/if}
+  {/if}
 </FormDialog>

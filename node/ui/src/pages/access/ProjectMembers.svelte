@@ -11,7 +11,7 @@
   import common from '@text/frame';
   import { tellRobotsLeft } from './lists';
   import MemberDialog from './MemberDialog.svelte';
-  import { addMember } from './members';
+  import { addMember, isLastAdministrator } from './members';
   import { roleName } from './permissions';
   import ProjectGrants from './ProjectGrants.svelte';
 
@@ -32,9 +32,11 @@
   function remove(member: Member) {
     const path = { project_name_or_id: name, mid: String(member.id) };
     const isOwn = !session.isAdmin && member.entity_type === 'u' && member.entity_id === session.user?.id;
+    const effect = isOwn ? t.members.removeSelfText : t.members.removeText;
+    const isLast = isLastAdministrator(member, members.data ?? []);
     confirm({
       title: t.members.askRemove(member.entity_name, name),
-      text: isOwn ? t.members.removeSelfText : t.members.removeText,
+      text: isLast ? `${effect} ${t.members.lastAdministrator(member.entity_name)}` : effect,
       submit: t.remove,
       async action() {
         const left = await body(api.DELETE('/projects/{project_name_or_id}/members/{mid}', { params: { path } }));
@@ -107,4 +109,4 @@
   </Load>
 </Card>
 <ProjectGrants project={name} {may} />
-{#if editing}<MemberDialog project={name} member={editing.member} onclose={() => (editing = undefined)} />{/if}
+{#if editing}<MemberDialog project={name} member={editing.member} members={members.data} onclose={() => (editing = undefined)} />{/if}

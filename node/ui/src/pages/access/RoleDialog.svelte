@@ -1,7 +1,8 @@
 <!-- Creates or changes a role. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { api, type Api } from '@/api/client';
+  import { api, body, type Api } from '@/api/client';
+  import { withListChanges } from '@/frame/changes';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { Field, FormDialog, Select } from '@/parts';
@@ -23,6 +24,7 @@
   let draft = $state(
     untrack(() => ({ name: role?.name ?? '', description: role?.description ?? '', held: wordsOf(role) })),
   );
+  const initial = untrack(() => $state.snapshot(draft));
   let model = $state('');
 
   function startFrom(name: string) {
@@ -32,12 +34,16 @@
 
   async function save() {
     const [name, description, permissions] = [draft.name.trim(), draft.description, draft.held.map(pairOf)];
-    if (role)
-      await api.PUT('/mesh/roles/{role_id}', {
-        params: { path: { role_id: String(role.id) } },
-        body: { description, permissions },
-      });
-    else await api.POST('/mesh/roles', { body: { name, description, permissions } });
+    if (role) {
+      // Harbor's route takes the whole role, so what was not changed here is read again.
+      const params = { path: { role_id: String(role.id) } };
+      const present = await body(api.GET('/mesh/roles/{role_id}', { params }));
+      const change = {
+        description: description === initial.description ? present.description : description,
+        permissions: withListChanges(wordsOf(present), initial.held, draft.held).map(pairOf),
+      };
+      await api.PUT('/mesh/roles/{role_id}', { params, body: change });
+    } else await api.POST('/mesh/roles', { body: { name, description, permissions } });
     notify(role ? t.saved : t.wasCreated(name));
   }
 </script>

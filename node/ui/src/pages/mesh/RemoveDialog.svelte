@@ -2,6 +2,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
   import { api, ApiError, at, body, type Api } from '@/api/client';
+  import { asPreviewed } from '@/frame/confirmed';
   import { notify } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
@@ -42,10 +43,16 @@
 
   async function remove() {
     if (handsOver || (!remaining && found?.verifies_copies)) {
-      remaining = await handOver(found!.checked_by).finally(() => (progress = undefined));
+      const { checked_by, node } = found!;
+      remaining = await handOver(checked_by).finally(() => (progress = undefined));
+      if (remaining.node !== node) throw new Error(common.previewChanged);
       if (remaining.refusal || !isOpen) return;
     }
-    await api.POST('/mesh/endings', { body: { site: name, how: 'retired', force: force || undefined } });
+    const request = { site: name, how: 'retired', force: force || undefined, fingerprint: found?.fingerprint } as const;
+    await asPreviewed(api.POST('/mesh/endings', { body: request }), () => {
+      [remaining, force] = [undefined, false];
+      check.reload();
+    });
     notify(mesh.removed(name));
     onclose();
   }

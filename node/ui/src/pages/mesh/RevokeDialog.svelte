@@ -1,6 +1,7 @@
 <!-- Revokes a stolen site: first shows what that does, afterwards which secrets to replace. -->
 <script lang="ts">
   import { api, body, type Api } from '@/api/client';
+  import { asPreviewed } from '@/frame/confirmed';
   import { shell, shortDigest } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { Code, Dialog, Field, Form, Load, Notice } from '@/parts';
@@ -16,15 +17,16 @@
   let result = $state.raw<Api['RemovedSite']>();
 
   const since = $derived(Date.parse(stolenAt) || undefined);
-  const end = (preview: boolean) =>
-    body(api.POST('/mesh/endings', { body: { site: target, how: 'compromised', since, preview } }));
+  const end = (preview: boolean, fingerprint?: string | null) =>
+    body(api.POST('/mesh/endings', { body: { site: target, how: 'compromised', since, preview, fingerprint } }));
   const preview = resource(async () => ({ since, effect: (await end(true)) as Api['RemovalPreview'] }), {
     immutable: true,
   });
   const isPreviewed = $derived(!!preview.data && preview.data.since === since && !preview.error);
 
   async function revoke() {
-    result = (await end(false)) as Api['RemovedSite'];
+    const request = end(false, preview.data!.effect.fingerprint);
+    result = (await asPreviewed(request, preview.reload)) as Api['RemovedSite'];
   }
 </script>
 

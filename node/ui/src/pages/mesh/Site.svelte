@@ -1,6 +1,7 @@
 <!-- One site: what is wrong there, what it lacks, and its removal. -->
 <script lang="ts">
   import { api } from '@/api/client';
+  import { listChanges } from '@/frame/changes';
   import { confirm, notify } from '@/frame/feedback.svelte';
   import { dayAndTime } from '@/frame/format';
   import { address, link } from '@/frame/router.svelte';
@@ -13,6 +14,7 @@
   import Activity from '../home/Activity.svelte';
   import EndedProblems from '../home/EndedProblems.svelte';
   import Problems from '../home/Problems.svelte';
+  import { changedFields } from '../security/security';
   import ImagesInUse from './inUse/ImagesInUse.svelte';
   import { labelWords, parseLabels, wordsOf } from './labels';
   import MissingImages from './MissingImages.svelte';
@@ -21,7 +23,7 @@
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
   import SiteLog from './SiteLog.svelte';
-  import { isMember, judged, watchProblems, watchSites } from './sites';
+  import { isMember, judged, shownState, watchProblems, watchSites, type JudgedSite } from './sites';
 
   let { name }: { name: string } = $props();
 
@@ -39,15 +41,22 @@
   let isRemoving = $state(false);
   let revoked = $state<string>();
 
+  /** The site as it was when a form was opened. */
+  let edited: JudgedSite;
+
   async function saveLabels() {
     // An empty value removes a label.
-    const removed = Object.fromEntries(Object.keys(site!.labels).map((label) => [label, '']));
-    await api.POST('/mesh/labels', { body: { site: name, labels: { ...removed, ...parseLabels(labels!) } } });
+    const removed = Object.fromEntries(Object.keys(edited.labels).map((label) => [label, '']));
+    const changed = changedFields(edited.labels, { ...removed, ...parseLabels(labels!) }) as Record<string, string>;
+    if (Object.keys(changed).length) await api.POST('/mesh/labels', { body: { site: name, labels: changed } });
     notify(t.labelsSaved);
   }
 
   async function saveProjects() {
-    await api.POST('/mesh/site-projects', { body: { site: name, projects: wordsOf(projects!) } });
+    const [before, after] = [edited.projects!, wordsOf(projects!)];
+    // A single project can't be taken out of a pattern.
+    const change = before.some((it) => it.includes('*')) ? { projects: after } : listChanges(before, after);
+    if (after.join() !== before.join()) await api.POST('/mesh/site-projects', { body: { site: name, ...change } });
     notify(t.projectsSaved);
   }
 
@@ -59,15 +68,15 @@
 
 <Page title={name} trail={[{ label: t.title, href: link('/mesh') }]}>
   {#snippet badges()}
-    {#if site}<Badge tone={site.tone}>{t.states[site.state]}</Badge>{/if}
+    {#if site}<Badge tone={site.tone}>{t.states[shownState(site)]}</Badge>{/if}
     {#if site?.standing === 'suspended'}<Badge tone="warning">{t.suspended}</Badge>{/if}
     {#if site?.here}<Badge tone="info">{t.here}</Badge>{/if}
     {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
   {/snippet}
   {#snippet actions()}
     {#if session.isAdmin && site && site.standing !== 'ended' && (!site.here || site.authority)}
-      <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
-      {#if site.projects && !site.authority}<button onclick={() => (projects = site.projects!.join(' '))}>
+      <button onclick={() => ([edited, labels] = [site, labelWords(site.labels).join(' ')])}>{t.editLabels}</button>
+      {#if site.projects && !site.authority}<button onclick={() => ([edited, projects] = [site, site.projects!.join(' ')])}>
           {t.editProjects}
         </button>{/if}
       <button onclick={() => (isRenaming = true)}>{t.rename}</button>
@@ -81,7 +90,7 @@
         {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
       {/if}
       <button class="danger" onclick={() => (revoked = site.standing === 'ended' ? site.node : name)}>
-        {site.standing === 'ended' ? t.revokeAgain : t.revoke}
+        {site.removal?.revoked ? t.revokeAgain : t.revoke}
       </button>
     {/if}
   {/snippet}

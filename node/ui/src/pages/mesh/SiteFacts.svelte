@@ -58,9 +58,17 @@
         <dt>{t.leaving}</dt>
         <dd><Status tone="warning" wraps>{t.leavingText(site.leaving_projects)}</Status></dd>
       {/if}
+      {#if site.removal}
+        <dt>{t.removedAt}</dt>
+        <dd><Time at={site.removal.at} otherwise={common.unknown} exact /></dd>
+      {/if}
+      {#if site.removal?.revoked}
+        <dt>{t.stolenAt}</dt>
+        <dd><Time at={site.removal.compromised_since} otherwise={common.unknown} exact /></dd>
+      {/if}
       {#if !site.here}
         <dt>{t.lastSeen}</dt>
-        <dd><Time at={site.last_contact} otherwise={common.never} /></dd>
+        <dd><Time at={site.last_contact} otherwise={site.removal ? common.unknown : common.never} /></dd>
         <dt>{t.connection}</dt>
         <dd>{site.path ? `${paths[site.path] ?? site.path} ${site.remote ?? ''}` : t.notConnected}</dd>
       {/if}

@@ -12,7 +12,7 @@
   import { labelWords } from './labels';
   import SiteActions from './SiteActions.svelte';
   import SiteReplication from './SiteReplication.svelte';
-  import { healthOf, REPLICATION_TONES, STATE_TONES, type JudgedSite } from './sites';
+  import { healthOf, shownState, REPLICATION_TONES, STATE_TONES, type JudgedSite } from './sites';
 
   let { sites, compact }: { sites: JudgedSite[]; compact: boolean } = $props();
 
@@ -49,7 +49,10 @@
 </script>
 
 {#snippet stateOf(site: JudgedSite)}
-  <Status tone={site.tone}>{t.states[site.state]}</Status>
+  <Status tone={site.tone}>{t.states[shownState(site)]}</Status>
+  {#if site.removal?.compromised_since}
+    <div class="muted small">{t.stolenAt}: {dayAndTime(site.removal.compromised_since)}</div>
+  {/if}
   {#if site.closed}<div class="muted small" title={site.closed.note}>
       {t.closedUntil(dayAndTime(site.closed.until))}
     </div>{/if}
@@ -107,7 +110,7 @@
         <td><SiteReplication {site} /></td>
         {#if hasReports}<td><InUseFigure {site} /></td>{/if}
         <td>
-          {#if site.here}{common.none}{:else}<Time at={site.last_contact} otherwise={common.never} />{/if}
+          {#if site.here}{common.none}{:else}<Time at={site.last_contact} otherwise={site.removal ? common.unknown : common.never} />{/if}
         </td>
         <td class={{ muted: !site.version }}>{site.version ?? common.unknown}</td>
         <td class="small">

@@ -18,6 +18,9 @@ export const watchProblems = () =>
 
 export const isMember = ({ state }: Site) => state !== 'removed';
 
+/** Its state for people. The API's `removed` also covers a revoked site. */
+export const shownState = ({ state, removal }: Site) => (removal?.revoked ? 'revoked' : state);
+
 /** Its disk and last error: by its own status while that arrives, else by its report. */
 export function healthOf({ status, report, fresh, hearsay }: Site) {
   const { disk_used, disk_total, last_error } =
@@ -89,7 +92,7 @@ export function filtered(sites: JudgedSite[]): JudgedSite[] {
       return /=./.test(word) ? own.includes(word) : own.some((it) => it.includes(word.replace(/^\*|\*$/g, '')));
     };
     return (
-      (state ? site.state === state || (state === 'closed' && site.closed) : site.state !== 'removed') &&
+      (state ? shownState(site) === state || (state === 'closed' && site.closed) : site.state !== 'removed') &&
       (!replication || site.replication.state === replication) &&
       (!version || (site.version ?? 'unknown') === version) &&
       words.every(matches)

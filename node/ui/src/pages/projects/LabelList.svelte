@@ -8,6 +8,7 @@
   import words from '@text/projects';
   import LabelBadge from './LabelBadge.svelte';
   import { colourOf, scopeOf } from './labels';
+  import { changedFields } from '../security/security';
 
   let { project, may }: { project?: Api['Project']; may: May } = $props();
 
@@ -19,8 +20,12 @@
     (draft = { of, name: of?.name ?? '', description: of?.description ?? '', color: of && colourOf(of) });
 
   async function save({ of, ...label }: NonNullable<typeof draft>) {
-    if (of) await api.PUT('/labels/{label_id}', { params: { path: { label_id: String(of.id) } }, body: label });
-    else await api.POST('/labels', { body: { ...label, ...scopeOf(projectId) } });
+    if (!of) return api.POST('/labels', { body: { ...label, ...scopeOf(projectId) } });
+    const params = { path: { label_id: String(of.id) } };
+    const changed = changedFields<typeof label>({ name: of.name, description: of.description, color: colourOf(of) }, label);
+    // Harbor's route needs the name in every request.
+    const { data: present } = await api.GET('/labels/{label_id}', { params });
+    return api.PUT('/labels/{label_id}', { params, body: { name: present!.name, ...changed } });
   }
 
   const remove = ({ id, name }: Api['Label']) =>

@@ -6,6 +6,7 @@
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
   import t from '@text/webhooks';
+  import { changedFields } from '../security/security';
 
   let { project, of, onclose }: { project: string; of?: Api['WebhookPolicy']; onclose: () => void } = $props();
 
@@ -28,15 +29,20 @@
       .map((type) => ({ type, on: chosen.includes(type) })),
   );
 
-  async function save() {
+  function request() {
     // A secret that is not there and stays empty is left out, so that a site which is no authority can forward the change.
     const sent = (key: keyof typeof secrets) => (secrets[key] || was?.[key] ? secrets[key] : undefined);
-    const body = {
+    return {
       ...draft,
       auth_header: sent('auth_header'),
       signing_secret: sent('signing_secret'),
       event_types: types.filter(({ on }) => on).map(({ type }) => type),
     };
+  }
+  const initial = untrack(request);
+
+  async function save() {
+    const body = was ? changedFields(initial, request()) : request();
     const path = { project_name_or_id: project };
     if (was) {
       const params = { path: { ...path, webhook_policy_id: String(was.id) } };

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { onDestroy, untrack } from 'svelte';
   import { allPages, api, ApiError, body, type Api } from '@/api/client';
+  import { asPreviewed } from '@/frame/confirmed';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { Check, Dialog, Field, Form, Load, Notice, Select } from '@/parts';
@@ -75,7 +76,11 @@
   }
 
   async function advance() {
-    if (next !== 'preview') return void (step = next);
+    if (next === 'preview') await preview();
+    else step = next;
+  }
+
+  async function preview() {
     const request = requested();
     const params = { query: { background: true } };
     let plan = await body(api.POST('/mesh/placement/plan', { params, body: { id: old?.id, policy: request } }));
@@ -84,8 +89,11 @@
   }
 
   async function save() {
-    if (old) await api.PUT('/mesh/policies/{policy_id}', { params: policyPath(old.id), body: previewed!.request });
-    else await api.POST('/mesh/policies', { body: previewed!.request });
+    const body = { ...previewed!.request, fingerprint: previewed!.plan.fingerprint ?? undefined };
+    const request: Promise<unknown> = old
+      ? api.PUT('/mesh/policies/{policy_id}', { params: policyPath(old.id), body })
+      : api.POST('/mesh/policies', { body });
+    await asPreviewed(request, preview);
     notify(words.saved(form.name));
     onclose();
   }

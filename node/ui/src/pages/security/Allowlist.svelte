@@ -1,6 +1,7 @@
 <!-- The vulnerabilities that Harbor's setting `prevent_vul` ignores: in one project, or without one the system's list. -->
 <script lang="ts">
   import { api, body, type Api } from '@/api/client';
+  import { withListChanges } from '@/frame/changes';
   import { now } from '@/frame/clock.svelte';
   import { dateTime } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
@@ -26,15 +27,23 @@
   // An end at midnight belongs to the day before it.
   const lastDay = $derived(endOf(own) ? new Date(endOf(own) - 1).toISOString().slice(0, 10) : '');
 
+  let initial = { usesSystem: false, ids: [] as string[], until: '' };
+
+  function edit() {
+    initial = { usesSystem, ids: idsOf(own), until: lastDay };
+    form = { ...initial, ids: initial.ids.join('\n') };
+  }
+
   async function save() {
     const { usesSystem, ids, until } = form!;
     const end = until ? Date.parse(until) / 1000 + 86_400 : null;
     const list = {
-      items: [...new Set(ids.match(/[^\s,;]+/g))].map((cve_id) => ({ cve_id })),
-      expires_at: until === lastDay ? own?.expires_at : end,
+      items: withListChanges(idsOf(own), initial.ids, ids.match(/[^\s,;]+/g) ?? []).map((cve_id) => ({ cve_id })),
+      expires_at: until === initial.until ? own?.expires_at : end,
     };
     if (!project) return api.PUT('/system/CVEAllowlist', { body: list });
-    const change = { cve_allowlist: list, metadata: { reuse_sys_cve_allowlist: String(usesSystem) } };
+    const metadata = usesSystem === initial.usesSystem ? undefined : { reuse_sys_cve_allowlist: String(usesSystem) };
+    const change = { cve_allowlist: list, metadata };
     return api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
   }
 </script>
@@ -42,7 +51,7 @@
 <Card title={t.title} lead={project ? (usesSystem ? t.systemLead : t.ownLead) : t.lead}>
   {#snippet actions()}
     {#if mayEdit && system.data}
-      <button onclick={() => (form = { usesSystem, ids: idsOf(own).join('\n'), until: lastDay })}>{t.edit}</button>
+      <button onclick={edit}>{t.edit}</button>
     {/if}
   {/snippet}
   <Load from={system}>

@@ -1,14 +1,15 @@
 <!-- Blocks the given digest at all sites, or one that the user types. -->
 <script lang="ts">
-  import { api } from '@/api/client';
+  import { allPages, api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
-  import { Field, FormDialog } from '@/parts';
+  import { resource } from '@/frame/resource.svelte';
+  import { Field, FormDialog, Notice } from '@/parts';
   import words from '@text/security';
   import InUseAt from '../mesh/inUse/InUseAt.svelte';
   import { watchUsage } from '../mesh/inUse/usage';
   import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
-  import { liftDenial } from './security';
+  import { DECISIONS, liftDenial } from './security';
 
   let { digest, onclose }: { digest?: string; onclose: () => void } = $props();
 
@@ -17,10 +18,19 @@
   let typed = $state('');
   let reason = $state('');
 
+  const denied_digest = $derived(digest ?? typed.trim());
+  const loadDenials = () => allPages((query) => api.GET('/mesh/denials', { params: { query } }));
+  const denials = resource(loadDenials, DECISIONS);
+  const present = $derived(denials.data?.find((it) => it.digest === denied_digest));
+
   async function block() {
-    const denied_digest = digest ?? typed.trim();
-    await api.PUT('/mesh/denials/{denied_digest}', { params: { path: { denied_digest } }, body: { reason } });
-    notify(t.done(shortDigest(denied_digest)), () => liftDenial(denied_digest));
+    const path = { denied_digest };
+    const setReason = (reason: string) => api.PUT('/mesh/denials/{denied_digest}', { params: { path }, body: { reason } });
+    const earlier = (await loadDenials()).find((it) => it.digest === path.denied_digest);
+    await setReason(reason);
+    const name = shortDigest(path.denied_digest);
+    if (earlier) notify(t.reasonChanged(name), () => setReason(earlier.reason));
+    else notify(t.done(name), () => liftDenial(path.denied_digest));
   }
 </script>
 
@@ -32,5 +42,6 @@
     <Field label={words.digest} hint={t.digestHint} required pattern="\s*\w+:\w+\s*" bind:value={typed} />
   {/if}
   {#if digest}<InUseAt {usage} {digest} /><UsageGaps {usage} />{/if}
+  {#if present}<Notice tone="info">{t.already(present.reason)}</Notice>{/if}
   <Field label={words.reason} hint={t.reasonHint} required bind:value={reason} />
 </FormDialog>

@@ -111,9 +111,9 @@ export default {
     again: 'New password again',
     rules: 'At least 8 characters, with an upper-case letter, a lower-case letter and a digit.',
     differs: 'The two new passwords differ.',
-    endsOwn: 'Your other sessions end, and tools that saved the old password must sign in again.',
-    endsTheirs: 'The user is signed out everywhere.',
-    changed: 'The password is changed.',
+    endsOwn: 'All your access keys are deleted, and your other sessions end. Tools that use a key or the old password must sign in again.',
+    endsTheirs: 'All access keys of the user are deleted, and the user is signed out everywhere.',
+    changed: 'The password is changed. The account’s access keys are deleted.',
   },
 
   account: {
@@ -129,7 +129,7 @@ export default {
 
   viewer: {
     title: 'Fleet viewer',
-    hint: 'Fleet viewers see all sites, problems, rollouts and findings, with the names of private images. The role lets them change and pull nothing.',
+    hint: 'Fleet viewers see all sites, problems, rollouts and findings, with the names of private images. The role adds no right to change or pull. They keep the rights of any user, such as their roles in projects and, unless the settings restrict it, creating projects.',
     yes: 'Yes',
     no: 'No, unless a group is one',
     give: 'Make fleet viewer',
@@ -173,6 +173,9 @@ export default {
     changeRoleOf: (name: string) => `Change role of ${name}`,
     askRemove: (name: string, project: string) => `Remove ${name} from ${project}?`,
     removeText: 'This role ends at once. Rights through a group or on single repositories stay.',
+    ownRole: 'This is your own role. With this one you may be unable to change it back.',
+    lastAdministrator: (name: string) =>
+      `${name} is the project’s only administrator. Afterwards it may take a system administrator to appoint one.`,
     removeSelfText: 'This is your own role. You may lose access to the project, and can’t undo that yourself.',
     removed: (name: string) => `Removed ${name}.`,
   },

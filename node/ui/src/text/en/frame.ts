@@ -96,6 +96,7 @@ export default {
   never: 'Never',
   none: '–',
   justNow: 'just now',
+  previewChanged: 'The outcome has changed since the preview, so nothing was done. Check the new preview.',
   typeToConfirm: (name: string) => `Type ${name} to confirm`,
   noMatch: 'Nothing matches.',
   range: (first: string, last: string, total: string) => `${first}–${last} of ${total}`,

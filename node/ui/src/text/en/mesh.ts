@@ -6,7 +6,7 @@ export default {
   tabs: { sites: 'All sites', links: 'Links', joining: 'Joining' },
   joiningTab: (number: number) => `Joining (${number})`,
 
-  states: { online: 'Online', offline: 'Offline', unknown: 'Unknown', expired: 'Expired', removed: 'Removed' },
+  states: { online: 'Online', offline: 'Offline', unknown: 'Unknown', expired: 'Expired', removed: 'Removed', revoked: 'Revoked' },
   replicationStates: {
     complete: 'Up to date',
     behind: 'Behind',
@@ -257,6 +257,7 @@ export default {
   revokeTitle: (site: string) => `Revoke ${site}`,
   revokeLead:
     'For a site that was stolen or broken into. Every site disconnects it, and what it wrote since the theft becomes void.',
+  removedAt: 'Out of the mesh since',
   stolenAt: 'Time of the theft',
   stolenAtHint:
     'In your time zone; choose a little before it. Empty: what has already arrived from the site stays valid. You can correct the time later.',

@@ -66,7 +66,6 @@ export default {
   planSites: (number: number, names: string) =>
     number ? `For ${counted(number, 'site')}: ${names}.` : 'For no site at present.',
   noVersion: 'no version',
-  changedMeanwhile: 'The tag has changed since the preview, so nothing was done. Check the new preview.',
   pending: 'The tag stays pending until this version passes its gate.',
   done: (tag: string, version: string) => `${tag} is set to ${version}.`,
 

@@ -78,7 +78,9 @@ export default {
     off: 'off',
     run: 'Run now',
     confirm: 'Run retention',
-    confirmText: 'Images that no rule keeps are deleted at all sites. The dry run shows which.',
+    confirmText: (deleted: number, images: number, tags: number) =>
+      `This deletes ${deleted} of ${counted(images, 'image')} at all sites, with ${counted(tags, 'tag')}.`,
+    andMore: (number: number) => `and ${number} more, which the dry run lists`,
     schedule: 'Schedule',
     scheduleHint: 'off, hourly, daily, weekly, or cron fields in UTC: 0 30 2 * * *',
     without: 'Go on without these sites',

@@ -336,6 +336,8 @@ export default {
     digestHint: 'Of an image or of a layer, such as sha256:…',
     reasonHint: 'Everybody whose pull is denied reads it.',
     done: (digest: string) => `${digest} is blocked.`,
+    already: (reason: string) => `It is already blocked. This only replaces the reason: ${reason}`,
+    reasonChanged: (digest: string) => `${digest} stays blocked, with the new reason.`,
     lift: 'Unblock',
     liftNamed: (digest: string) => `Unblock ${digest}`,
     liftText: 'All sites serve it again, unless a gate blocks it.',

@@ -1,11 +1,12 @@
-//! The last contact with each offline site, kept over a restart of this node. State: one local value, which is written
-//! only when a site goes offline or comes back.
+//! The last contact with each offline or removed site, kept over a restart of this node. State: one local value, which is
+//! written only when a site goes offline, comes back or is removed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_types::sites::{MeshOverview, SiteOverview};
 use protocol::Timestamp;
+use protocol::identity::NodeKey;
 use serde::{Deserialize, Serialize};
 use storage::local_table;
 use storage::meta::MetaStore;
@@ -21,6 +22,9 @@ const TOLERANCE: Duration = Duration::from_secs(10);
 pub(super) struct Contacts {
     /// By node.
     pub(super) offline: BTreeMap<String, Timestamp>,
+    /// By node.
+    #[serde(default)]
+    removed: BTreeMap<String, Timestamp>,
     cut_off_since: Option<Timestamp>,
     /// Whether the others refuse this site. Its revocation does not reach it.
     #[serde(default)]
@@ -34,7 +38,9 @@ impl Contacts {
             mesh.alone = mesh.alone.map(|alone| self.cut_off_since.map_or(0, |at| now.since(at).as_secs()).max(alone));
         }
         for site in mesh.sites.iter_mut().filter(|site| site.last_contact.is_none()) {
-            if let Some((at, absence)) = self.offline.get(&site.node).zip(site.absence.as_mut()) {
+            if !site.is_member() {
+                site.last_contact = self.removed.get(&site.node).or(self.offline.get(&site.node)).copied();
+            } else if let Some((at, absence)) = self.offline.get(&site.node).zip(site.absence.as_mut()) {
                 absence.unreported = false;
                 (site.last_contact, site.lag) = (Some(*at), Some(now.since(*at).as_secs()));
             }
@@ -48,7 +54,9 @@ impl Contacts {
         let contact = |site: &SiteOverview| {
             Some((site.node.clone(), steady(self.offline.get(&site.node).copied(), site.last_contact?)))
         };
+        let removed = mesh.sites.iter().filter(|site| !site.is_member() && !site.here);
         Self {
+            removed: removed.filter_map(|site| Some((site.node.clone(), site.last_contact?))).collect(),
             offline: mesh.sites.iter().filter(|site| site.is_offline()).filter_map(contact).collect(),
             cut_off_since: mesh.cut_off_since.map(|since| steady(self.cut_off_since, since)),
             is_removed: super::taken_out(mesh).is_some() || self.is_removed && mesh.alone.is_some(),
@@ -64,6 +72,16 @@ pub fn was_removed(meta: &MetaStore) -> bool {
 impl Site {
     pub(super) fn saved_contacts(&self) -> Contacts {
         CONTACTS.get(self.store.meta(), "").ok().flatten().unwrap_or_default()
+    }
+
+    /// Notes the last contact with a member, or fills in that with a removed site.
+    pub(super) fn remember_contact(&self, node: NodeKey, site: &mut SiteOverview) {
+        let mut contacts = self.last_contacts.lock();
+        if !site.is_member() && !site.here {
+            site.last_contact = contacts.get(&node).copied();
+        } else if let Some(at) = site.last_contact {
+            contacts.insert(node, at);
+        }
     }
 
     /// Stores and logs which sites went offline or came back since the last call.
@@ -101,7 +119,7 @@ mod tests {
         let saved = Contacts {
             offline: [("hub".into(), Timestamp(5000))].into(),
             cut_off_since: Some(Timestamp(6000)),
-            is_removed: false,
+            ..Contacts::default()
         };
         for (last_seen, alone, last_contact) in [(None, 94, 5000), (Some(3), 2, 97_000)] {
             let hub = SiteOverview {

@@ -1,5 +1,6 @@
 <!-- Moves a tag or rolls it back, after a dry run. Without `given` it asks for the version and the sites. -->
 <script lang="ts">
+  import { asPreviewed } from '@/frame/confirmed';
   import { notify, warn } from '@/frame/feedback.svelte';
   import { someOf } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
@@ -37,21 +38,14 @@
   /** Each edit of the form makes another `change`, which needs its own preview. */
   let previewed = $state.raw<Change>();
   const isPreviewed = $derived(!!given || previewed === change);
-  const plan = resource(async () => (isPreviewed ? changeTag(repository, tag, change, true) : undefined), {
+  const plan = resource(async () => (isPreviewed ? changeTag(repository, tag, change) : undefined), {
     immutable: true,
   });
   const name = (of: Api['TagChange'], digest?: string | null) => (digest ? versionName(of, digest) : t.noVersion);
 
   async function action() {
     if (!isPreviewed) return void (previewed = change);
-    const [confirmed, shown] = [change, plan.data!];
-    // Two people who take back the same release must not go back two versions.
-    const { from, to } = await changeTag(repository, tag, confirmed, true);
-    if (from !== shown.from || to !== shown.to) {
-      plan.reload();
-      throw new Error(t.changedMeanwhile);
-    }
-    const done = await changeTag(repository, tag, confirmed, false);
+    const done = await asPreviewed(changeTag(repository, tag, change, plan.data!), plan.reload);
     if (done.pending) warn(t.pending);
     else notify(t.done(tag, name(done, done.to)));
     onclose();

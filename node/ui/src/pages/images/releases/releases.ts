@@ -43,9 +43,11 @@ export interface Change {
   hold?: boolean;
 }
 
-export function changeTag(repository: string, tag: string, { to, at, hold }: Change, dry_run: boolean) {
+/** Makes the change that `preview` has shown. Without one it is the dry run. */
+export function changeTag(repository: string, tag: string, { to, at, hold }: Change, preview?: Api['TagChange']) {
+  const how = { dry_run: !preview, fingerprint: preview?.fingerprint };
   const params = { path: tagPath(repository, tag) };
   return to === undefined
-    ? body(api.POST(`${TAG}/rollback`, { params, body: { at, dry_run } }))
-    : body(api.POST(`${TAG}/move`, { params, body: { to, at, hold, dry_run } }));
+    ? body(api.POST(`${TAG}/rollback`, { params, body: { at, ...how } }))
+    : body(api.POST(`${TAG}/move`, { params, body: { to, at, hold, ...how } }));
 }

@@ -10,13 +10,14 @@
 
   const policy = $derived(project.metadata?.retention_id);
   const rules = $state({ retention: '', immutable: '' });
+  let runs = $state(0);
 </script>
 
 <TagRules kind="retention" project={project.name} {may} onload={(text) => (rules.retention = text)} />
 {#if policy}
-  <!-- A dry run of earlier rules would mislead. -->
-  {#key rules.retention + rules.immutable}<RetentionDryRun project={project.name} />{/key}
-  <RetentionRuns {project} {policy} {may} />
+  <!-- A dry run of earlier rules, or from before a run, would mislead. -->
+  {#key rules.retention + rules.immutable + runs}<RetentionDryRun project={project.name} />{/key}
+  <RetentionRuns {project} {policy} {may} onstarted={() => runs++} />
 {/if}
 {#if may('immutable-tag', 'list')}<TagRules
     kind="immutable"

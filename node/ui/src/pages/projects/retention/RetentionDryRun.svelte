@@ -1,11 +1,11 @@
 <!-- What a run of retention would do with each image. It asks all sites, so it loads only on request. -->
 <script lang="ts">
   import { api, body, type Api } from '@/api/client';
-  import { shortDigest } from '@/frame/format';
   import { Badge, Card, Check, Empty, Form, LocalTable, Notice, Time } from '@/parts';
   import words from '@text/retention';
   import { projectPath } from '../project';
   import { asSentence } from '../../security/security';
+  import { verdictName } from './rules';
 
   let { project }: { project: string } = $props();
 
@@ -17,9 +17,6 @@
     const params = { ...projectPath(project), query: { only_deleted: onlyDeleted, limit: 5000 } };
     preview = await body(api.GET('/projects/{project_name_or_id}/retention-preview', { params }));
   }
-
-  const names = ({ repository, tags, digest }: Api['RetentionVerdict']) =>
-    tags.length ? `${repository}:${tags.join(', ')}` : `${repository}@${shortDigest(digest)}`;
 </script>
 
 <Card title={t.title} lead={t.lead}>
@@ -35,12 +32,12 @@
       label={t.title}
       name="dry-run"
       search={t.search}
-      searched={names}
+      searched={verdictName}
       columns={[t.image, t.result, t.why, t.pushed]}
       rows={preview.verdicts}
     >
       {#snippet row(verdict)}
-        <td><code title={verdict.digest}>{names(verdict)}</code></td>
+        <td><code title={verdict.digest}>{verdictName(verdict)}</code></td>
         <td><Badge tone={verdict.kept ? 'good' : 'warning'}>{verdict.kept ? t.keep : t.delete}</Badge></td>
         <td>{asSentence(verdict.reason)}</td>
         <td><Time at={verdict.pushed} /></td>

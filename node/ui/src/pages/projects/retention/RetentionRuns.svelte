@@ -8,10 +8,17 @@
   import words from '@text/retention';
   import { entry } from '../../images/json';
   import { projectPath } from '../project';
-  import { asSentence } from '../../security/security';
+  import { asSentence, changedFields } from '../../security/security';
   import RetentionLog from './RetentionLog.svelte';
+  import RunDialog from './RunDialog.svelte';
 
-  let { project, policy, may }: { project: Api['Project']; policy: string; may: May } = $props();
+  interface Props {
+    project: Api['Project'];
+    policy: string;
+    may: May;
+    onstarted: () => void;
+  }
+  let { project, policy, may, onstarted }: Props = $props();
 
   const t = words.runs;
   const RUNS = '/retentions/{retention_id}/executions';
@@ -21,20 +28,18 @@
   let settings = $state<{ retention_schedule: string; retention_without_sites: string }>();
   let shown = $state<number>();
 
-  const editSettings = () =>
-    (settings = {
-      retention_schedule: schedule,
-      retention_without_sites: project.metadata?.retention_without_sites ?? '',
-    });
-  const saveSettings = () =>
-    api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: { metadata: settings } });
-  const run = () =>
-    confirm({
-      title: t.confirm,
-      text: t.confirmText,
-      submit: t.run,
-      action: () => api.POST(RUNS, { params: { path }, body: { dry_run: false } }),
-    });
+  let isAsking = $state(false);
+  let initial = {};
+
+  function editSettings() {
+    const retention_without_sites = project.metadata?.retention_without_sites ?? '';
+    settings = { retention_schedule: schedule, retention_without_sites };
+    initial = { ...settings };
+  }
+  function saveSettings() {
+    const metadata = changedFields(initial, settings!);
+    return api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: { metadata } });
+  }
   const stop = (id: number) =>
     confirm({
       title: t.stop,
@@ -48,7 +53,7 @@
 <Card title={t.title} lead={t.lead(schedule)}>
   {#snippet actions()}
     {#if may('project', 'update')}<button onclick={editSettings}>{t.schedule}</button>{/if}
-    {#if may('tag-retention', 'update')}<button onclick={run}>{t.run}</button>{/if}
+    {#if may('tag-retention', 'update')}<button onclick={() => (isAsking = true)}>{t.run}</button>{/if}
   {/snippet}
   <PagedTable
     label={t.title}
@@ -89,4 +94,5 @@
     <Field label={t.without} hint={t.withoutHint} bind:value={settings.retention_without_sites} />
   </FormDialog>
 {/if}
+{#if isAsking}<RunDialog project={project.name} {policy} {onstarted} onclose={() => (isAsking = false)} />{/if}
 {#if shown !== undefined}<RetentionLog {policy} run={shown} onclose={() => (shown = undefined)} />{/if}

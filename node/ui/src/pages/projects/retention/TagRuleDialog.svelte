@@ -7,6 +7,7 @@
   import t from '@text/retention';
   import { optionsOf } from '../../security/security';
   import { saveRule, type Rule, type RuleKind } from './rules';
+  import { changedFields } from '../../security/security';
 
   let { kind, project, given, onclose }: { kind: RuleKind; project: string; given?: Rule; onclose: () => void } =
     $props();
@@ -34,7 +35,7 @@
   // A space within braces does not end a pattern.
   const patterns = (text: string) => text.split(/\s+(?![^{]*\})/);
 
-  async function save() {
+  function request() {
     const { name, versions, disabled, untagged, limit } = form;
     const selection = {
       name,
@@ -46,16 +47,24 @@
       except_tags: patterns(form.exceptTags),
     };
     const keeping = {
-      untagged,
-      labels: form.labels.split(','),
       newest: limit === 'newest' ? form.count : 0,
       last_pulled: limit === 'last_pulled' ? form.count : 0,
       pushed_within: limit === 'pushed_within' ? form.period : '0',
       pulled_within: limit === 'pulled_within' ? form.period : '0',
       nothing: limit === 'nothing',
     };
-    await saveRule(kind, project, old?.id, kind === 'retention' ? { ...selection, ...keeping } : selection);
-    notify(t.saved(name));
+    if (kind === 'immutable') return { selection, keeping: {} };
+    return { selection: { ...selection, untagged, labels: form.labels.split(',') }, keeping };
+  }
+  const initial = untrack(request);
+
+  async function save() {
+    const { selection, keeping } = request();
+    // A rule has one limit, so its fields go together.
+    const isNewLimit = !old || JSON.stringify(keeping) !== JSON.stringify(initial.keeping);
+    const changed = old ? changedFields(initial.selection, selection) : selection;
+    await saveRule(kind, project, old?.id, { ...changed, ...(isNewLimit && keeping) });
+    notify(t.saved(form.name));
   }
 </script>
 

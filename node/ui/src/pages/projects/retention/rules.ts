@@ -1,5 +1,6 @@
 // The two kinds of rules about tags, and their routes.
 import { allPages, api, type Api } from '@/api/client';
+import { shortDigest } from '@/frame/format';
 import { projectPath } from '../project';
 
 export type RuleKind = 'retention' | 'immutable';
@@ -9,6 +10,9 @@ const RETENTION = '/projects/{project_name_or_id}/retention-rules';
 const IMMUTABLE = '/projects/{project_name_or_id}/immutable-rules';
 
 export const RESOURCES = { retention: 'tag-retention', immutable: 'immutable-tag' } as const;
+
+export const verdictName = ({ repository, tags, digest }: Api['RetentionVerdict']) =>
+  tags.length ? `${repository}:${tags.join(', ')}` : `${repository}@${shortDigest(digest)}`;
 
 export function loadRules(kind: RuleKind, project: string): Promise<Rule[]> {
   const { path } = projectPath(project);
