@@ -146,7 +146,7 @@ test('forms about accounts and blocks say what they do, and do no more', async (
 
   const digest = `sha256:${'a'.repeat(64)}`;
   await site.api('PUT', `/mesh/denials/${digest}`, { reason: 'Leaks keys' });
-  await open(page, site, '/security?tab=denials');
+  await open(page, site, '/security?tab=denied');
   await press(page, 'Block a digest');
   await dialog.getByLabel('Digest').fill(digest);
   await expect(dialog).toContainText(/already blocked.*Leaks keys/);

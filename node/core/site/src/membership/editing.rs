@@ -121,7 +121,7 @@ impl Site {
         if name != self.name_of(&node) && self.reserved_names()?.contains(name) {
             return Err(MeshError::Taken(name.into()));
         }
-        check(name, &Labels::new(), &[], false).map(|()| node)
+        check(name, &Labels::new(), &[], false).map(|_| node)
     }
 
     /// Applies an edit to a grant, and validates the result.

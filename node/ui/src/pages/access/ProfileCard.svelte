@@ -29,12 +29,7 @@
 <Card title={t.users.profile} lead={user.identity ? t.users.profileFrom(user.identity.source) : undefined}>
   <Form submit={common.save} action={save}>
     <Field label={t.users.fullName} required bind:value={form.fields.realname} />
-    <Field
-      label={t.users.email}
-      type="email"
-      required={!isBuiltIn(user)}
-      bind:value={form.fields.email}
-    />
+    <Field label={t.users.email} type="email" required={!isBuiltIn(user)} bind:value={form.fields.email} />
     <Field label={t.users.comment} bind:value={form.fields.comment} />
   </Form>
 </Card>

@@ -109,4 +109,9 @@
   </Load>
 </Card>
 <ProjectGrants project={name} {may} />
-{#if editing}<MemberDialog project={name} member={editing.member} members={members.data} onclose={() => (editing = undefined)} />{/if}
+{#if editing}<MemberDialog
+    project={name}
+    member={editing.member}
+    members={members.data}
+    onclose={() => (editing = undefined)}
+  />{/if}

@@ -5,7 +5,10 @@ export const PROJECT_ADMIN = 1;
 
 /** Whether no other member administers the project. */
 export const isLastAdministrator = ({ id }: Api['ProjectMemberEntity'], all: Api['ProjectMemberEntity'][]) =>
-  all.filter(({ role_id }) => role_id === PROJECT_ADMIN).map((it) => it.id).join() === String(id);
+  all
+    .filter(({ role_id }) => role_id === PROJECT_ADMIN)
+    .map((it) => it.id)
+    .join() === String(id);
 
 export function addMember(project: string, member: Omit<Api['GrantReq'], 'repository'>) {
   const { entity_type, entity_name: name, role_id } = member;

@@ -76,7 +76,9 @@
   {#snippet actions()}
     {#if session.isAdmin && site && site.standing !== 'ended' && (!site.here || site.authority)}
       <button onclick={() => ([edited, labels] = [site, labelWords(site.labels).join(' ')])}>{t.editLabels}</button>
-      {#if site.projects && !site.authority}<button onclick={() => ([edited, projects] = [site, site.projects!.join(' ')])}>
+      {#if site.projects && !site.authority}<button
+          onclick={() => ([edited, projects] = [site, site.projects!.join(' ')])}
+        >
           {t.editProjects}
         </button>{/if}
       <button onclick={() => (isRenaming = true)}>{t.rename}</button>

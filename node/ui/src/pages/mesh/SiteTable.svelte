@@ -110,7 +110,10 @@
         <td><SiteReplication {site} /></td>
         {#if hasReports}<td><InUseFigure {site} /></td>{/if}
         <td>
-          {#if site.here}{common.none}{:else}<Time at={site.last_contact} otherwise={site.removal ? common.unknown : common.never} />{/if}
+          {#if site.here}{common.none}{:else}<Time
+              at={site.last_contact}
+              otherwise={site.removal ? common.unknown : common.never}
+            />{/if}
         </td>
         <td class={{ muted: !site.version }}>{site.version ?? common.unknown}</td>
         <td class="small">

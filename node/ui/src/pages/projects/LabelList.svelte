@@ -22,7 +22,10 @@
   async function save({ of, ...label }: NonNullable<typeof draft>) {
     if (!of) return api.POST('/labels', { body: { ...label, ...scopeOf(projectId) } });
     const params = { path: { label_id: String(of.id) } };
-    const changed = changedFields<typeof label>({ name: of.name, description: of.description, color: colourOf(of) }, label);
+    const changed = changedFields<typeof label>(
+      { name: of.name, description: of.description, color: colourOf(of) },
+      label,
+    );
     // Harbor's route needs the name in every request.
     const { data: present } = await api.GET('/labels/{label_id}', { params });
     return api.PUT('/labels/{label_id}', { params, body: { name: present!.name, ...changed } });

@@ -22,7 +22,7 @@
   let form = $state<{ usesSystem: boolean; ids: string; until: string }>();
 
   type List = Api['CveAllowlist'] | null | undefined;
-  const idsOf = (list: List) => list?.items?.map(({ cve_id }) => cve_id) ?? [];
+  const idsOf = (list: List) => list?.items?.flatMap(({ cve_id }) => cve_id ?? []) ?? [];
   const endOf = (list: List) => Math.max(list?.expires_at ?? 0, 0) * 1000;
   // An end at midnight belongs to the day before it.
   const lastDay = $derived(endOf(own) ? new Date(endOf(own) - 1).toISOString().slice(0, 10) : '');

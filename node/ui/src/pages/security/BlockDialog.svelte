@@ -25,7 +25,8 @@
 
   async function block() {
     const path = { denied_digest };
-    const setReason = (reason: string) => api.PUT('/mesh/denials/{denied_digest}', { params: { path }, body: { reason } });
+    const setReason = (reason: string) =>
+      api.PUT('/mesh/denials/{denied_digest}', { params: { path }, body: { reason } });
     const earlier = (await loadDenials()).find((it) => it.digest === path.denied_digest);
     await setReason(reason);
     const name = shortDigest(path.denied_digest);

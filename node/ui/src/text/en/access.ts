@@ -111,7 +111,8 @@ export default {
     again: 'New password again',
     rules: 'At least 8 characters, with an upper-case letter, a lower-case letter and a digit.',
     differs: 'The two new passwords differ.',
-    endsOwn: 'All your access keys are deleted, and your other sessions end. Tools that use a key or the old password must sign in again.',
+    endsOwn:
+      'All your access keys are deleted, and your other sessions end. Tools that use a key or the old password must sign in again.',
     endsTheirs: 'All access keys of the user are deleted, and the user is signed out everywhere.',
     changed: 'The password is changed. The account’s access keys are deleted.',
   },

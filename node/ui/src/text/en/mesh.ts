@@ -6,7 +6,14 @@ export default {
   tabs: { sites: 'All sites', links: 'Links', joining: 'Joining' },
   joiningTab: (number: number) => `Joining (${number})`,
 
-  states: { online: 'Online', offline: 'Offline', unknown: 'Unknown', expired: 'Expired', removed: 'Removed', revoked: 'Revoked' },
+  states: {
+    online: 'Online',
+    offline: 'Offline',
+    unknown: 'Unknown',
+    expired: 'Expired',
+    removed: 'Removed',
+    revoked: 'Revoked',
+  },
   replicationStates: {
     complete: 'Up to date',
     behind: 'Behind',

@@ -46,7 +46,9 @@
       {#if verdicts.length}
         <ul>
           {#each verdicts as verdict}<li><code>{verdictName(verdict)}</code></li>{/each}
-          {#if deleted_images > verdicts.length}<li class="muted">{t.andMore(deleted_images - verdicts.length)}</li>{/if}
+          {#if deleted_images > verdicts.length}<li class="muted">
+              {t.andMore(deleted_images - verdicts.length)}
+            </li>{/if}
         </ul>
       {/if}
     {/snippet}
