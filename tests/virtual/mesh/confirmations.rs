@@ -152,7 +152,10 @@ fn force_covers_only_the_confirmed_loss_and_a_thief_cannot_delay_a_revocation() 
 
     // The name passes to another machine while both dialogs are still open.
     let _next = TestNode::with(setup(Some(invite(hub, "shop", &[]))));
-    wait::until("the new machine", SOON, || (last_copies()["reachable"] == true).then_some(()));
+    wait::until("the new machine", SOON, || {
+        let found = last_copies();
+        (found["node"] != no_loss["node"] && found["reachable"] == true).then_some(())
+    });
     expect_changed(hub, "/mesh/endings", &confirming(&revocation, &stolen));
     expect_changed(hub, "/mesh/endings", &confirming(&removal, &no_loss));
     post(hub, "/mesh/endings", &confirming(&removal, &last_copies()));

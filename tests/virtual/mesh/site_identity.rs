@@ -36,7 +36,10 @@ fn a_hold_follows_its_machine_and_ends_with_it() {
     tag(hub, "move --to v1 --at shop --hold --wait");
     tag(hub, "move --to v2 --at van,shop --wait");
     tag(hub, "move --to v1 --at shop --hold --wait");
+    let times = || [0, 1].map(|at| run(hub, "override list --project library")[at]["update_time"].clone());
+    let written = times();
     run(hub, "mesh rename shop kiosk");
+    assert_eq!(times(), written, "a later time would bring back a canary that a rollback has ended");
     // The text is all that a site of 0.6.0 reads.
     assert_eq!(selectors(hub), ["kiosk", "van,kiosk"]);
     let newcomer = join(hub, "shop");
@@ -61,13 +64,12 @@ fn a_hold_follows_its_machine_and_ends_with_it() {
 fn a_hold_that_another_authority_made_during_a_rename_follows_without_a_conflict() {
     let Sites { mut hub, shop: mut standby } = Sites::start();
     let all = versions(&hub);
-    let van = join(&hub, "van");
+    let mut van = join(&hub, "van");
     until_served(&van, &all[0].digest);
     tests::mesh::prune::in_step(&hub, &standby);
     standby.stop();
     run(&hub, "mesh rename van lorry");
     hub.stop();
-    let mut van = van;
     van.stop();
     standby.restart();
     let hold = format!("--repository app --tag latest --digest {} --at van --hold=true", all[1].digest);

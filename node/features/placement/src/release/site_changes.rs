@@ -170,7 +170,10 @@ impl Placement {
                     if new.sites.is_empty() {
                         draft.remove_item(Some(*scope), old);
                     } else {
+                        // The time stays: a canary that was changed after a rollback of its version would outlast that.
+                        let now = std::mem::replace(&mut draft.now, old.updated);
                         draft.save_item(Some(*scope), Some(old), new.clone())?;
+                        draft.now = now;
                     }
                 }
                 Ok::<_, ModelError>(())
