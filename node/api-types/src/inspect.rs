@@ -183,8 +183,10 @@ pub struct TriedSource {
 pub struct UpstreamUsage {
     pub id: u32,
     pub name: String,
-    /// Null if it has not been asked yet.
+    /// By the latest request, test or probe; false while its pull limit is used up. Null if nothing is known.
     pub healthy: Option<bool>,
+    /// The age of that evidence.
+    pub checked_seconds_ago: Option<u64>,
     /// The reason why its last request failed.
     pub problem: Option<String>,
     /// For how much longer it is skipped after failures.
@@ -203,6 +205,9 @@ pub struct UpstreamUsage {
     pub served_bytes: u64,
     /// Bytes downloaded from it.
     pub fetched_bytes: u64,
+    /// The bytes that clients got beyond those downloaded.
+    #[serde(default)]
+    pub saved_bytes: u64,
     /// The projects that use it and that the caller may see.
     pub projects: Vec<String>,
 }

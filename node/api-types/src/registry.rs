@@ -21,7 +21,7 @@ pub struct Registry {
     pub insecure: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_certificate: Option<String>,
-    /// `healthy`, `unhealthy`; absent while this node has not asked it for anything.
+    /// `healthy`, `unhealthy`; absent while nothing is known. It is `healthy` of `/mesh/upstreams`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     pub creation_time: Time,

@@ -6,6 +6,7 @@ mod flags;
 #[cfg(test)]
 mod tests;
 mod uniform;
+mod upstream_usage;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
 use features::GOVERNED_KINDS;
@@ -173,6 +174,7 @@ impl<const PARENT: usize> KindCommand<PARENT> {
         }
         match self.verb.as_str() {
             "list" => session.show_list(self.commands.columns, &items.list()?),
+            "show" if self.commands.word == "upstream" => upstream_usage::show(session, items.find(name)?),
             "show" => session.show(&items.find(name)?),
             "presets" => self.list_presets(session),
             "create" => {

@@ -44,6 +44,7 @@ impl ProxyCache {
             }
         }
         inner.probe_upstreams();
+        inner.repeat_failed_tests();
         if !last {
             inner.review_audiences_if_due();
         }

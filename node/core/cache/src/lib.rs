@@ -28,6 +28,8 @@ mod mirrored_tags;
 mod placed;
 mod platforms;
 mod prefetch;
+mod rehearsal;
+mod retest;
 mod route;
 mod service_clients;
 mod shared_index;
@@ -55,7 +57,7 @@ use base::cost::Mutex;
 use base::os::Network;
 use base::workers::slots::Tenant;
 use base::workers::{LostTask, TaskScope};
-use client::{RemoteName, UpstreamClient, UpstreamError, UpstreamIo, UpstreamStatistics};
+use client::{RemoteName, UpstreamClient, UpstreamError, UpstreamHealth, UpstreamIo, UpstreamStatistics};
 use model::{Freshness, Model, ProxySettings, UpstreamEntry};
 use protocol::io::{Clock, Entropy, FileSystem};
 use protocol::record::{ScopeId, governed};
@@ -124,14 +126,16 @@ impl CacheError {
     /// The message for a client. The cause can name hosts and files, so it is only logged.
     #[must_use]
     pub fn summary(&self) -> String {
+        let advice = if matches!(self, Self::Upstream(_)) { ": see `portolan why pull IMAGE`" } else { "" };
+        self.reason() + advice
+    }
+
+    /// The same without the advice.
+    #[must_use]
+    pub fn reason(&self) -> String {
         match self {
             Self::Absent(_) | Self::NotPublic(_) | Self::NotTaken(_) | Self::Pinned => self.to_string(),
-            Self::Upstream(error) => {
-                format!(
-                    "the content is not cached, and the upstream {}: see `portolan why pull IMAGE`",
-                    error.summary()
-                )
-            }
+            Self::Upstream(error) => format!("the content is not cached, and the upstream {}", error.summary()),
             Self::Broken(_) => "the content is not cached, and its download from the upstream failed".into(),
             Self::Here(_) => "the content can't be stored or read here".into(),
         }
@@ -234,6 +238,7 @@ struct Inner {
     lists: lists::ListRequests,
     /// The projects whose upstreams this site does not reach.
     outages: Mutex<BTreeMap<ScopeId, route::Outage>>,
+    failed_tests: retest::FailedTests,
     index: Mutex<CacheIndex>,
     /// The most bytes of all caches together, which starts as `parts.most`.
     max_bytes: Mutex<Option<u64>>,
@@ -395,6 +400,7 @@ impl ProxyCache {
             manifests: SingleFlight::default(),
             lists: Default::default(),
             outages: Mutex::default(),
+            failed_tests: retest::FailedTests::default(),
             index: Mutex::new(index),
             awaits_in_use: AtomicBool::default(),
             evicting: tokio::sync::Mutex::default(),
@@ -477,9 +483,16 @@ impl ProxyCache {
         self.0.clients.close(id);
     }
 
-    /// Returns the error of the last request to an upstream; `None` if it did not fail.
-    pub fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
-        self.0.clients.open(upstream)?.last_error()
+    /// The health of an upstream with its present settings.
+    #[must_use]
+    pub fn health(&self, upstream: &UpstreamEntry) -> UpstreamHealth {
+        self.0.clients.open(upstream).map(|client| client.health()).unwrap_or_default()
+    }
+
+    /// Whether this site has a login for an upstream that it has asked.
+    #[must_use]
+    pub fn has_login_for(&self, upstream: &UpstreamEntry) -> Option<bool> {
+        self.0.clients.open(upstream).map(|client| client.has_login())
     }
 
     /// Returns the statistics of the upstreams that were used.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use api_types::inspect::{OriginKind, TransferKind};
 use bytes::Bytes;
-use client::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
+use client::{Described, ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
@@ -29,6 +29,15 @@ pub(super) struct Brought {
     pub(super) manifest: Option<StoredManifest>,
     /// Whether it is another site's last answer, which no upstream has confirmed.
     pub(super) is_stale: bool,
+}
+
+/// The purpose of a `HEAD` request to the upstreams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intent {
+    /// A client has sent one.
+    Head,
+    /// It stands in for a download, so a pull limit that is used up counts.
+    Rehearsal,
 }
 
 /// A manifest that was found.
@@ -341,27 +350,41 @@ impl Inner {
 
     #[base::boxed]
     async fn head(self: &Arc<Self>, proxied: &ProxiedRepository, reference: &Reference) -> Result<Served, CacheError> {
+        let said = self.describe(proxied, reference, Intent::Head).await?;
+        let (_, remote) = proxied.upstreams_for(reference);
+        self.confirm_audience(proxied, &remote, said.digest, Obtained::Directly).await?;
+        // Docker and containerd continue by digest, and the next request for the tag should find what they pulled.
+        if let Reference::Tag(tag) = reference {
+            self.named(proxied, tag, said.digest).await;
+        }
+        let found = CachedManifest::Described { digest: said.digest, media_type: said.media_type, size: said.size };
+        Ok(Served { found, warning: None, objection: None })
+    }
+
+    /// Asks the upstreams in order until one describes the manifest.
+    pub(super) async fn describe(
+        &self,
+        proxied: &ProxiedRepository,
+        reference: &Reference,
+        intent: Intent,
+    ) -> Result<Described, CacheError> {
         let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
         let (upstreams, remote) = proxied.upstreams_for(reference);
         for upstream in upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.direct_client(upstream, proxied).await {
-                Ok(client) => client.head(&proxied.remote, &remote).await,
-                Err(error) => Err(error),
+            let said = async {
+                let client = self.direct_client(upstream, proxied).await?;
+                let said = client.head(&proxied.remote, &remote).await?;
+                if intent == Intent::Rehearsal {
+                    client.check_pull_limit()?;
+                }
+                Ok::<_, UpstreamError>(said)
             };
-            match said {
+            match said.await {
                 Ok(Some(said)) => {
                     // Only a failure ends the pull here. The download that follows has an entry of its own.
                     trail.forget();
-                    self.confirm_audience(proxied, &remote, said.digest, Obtained::Directly).await?;
-                    // Docker and containerd continue by digest, and the next request for the tag should find what they
-                    // pulled.
-                    if let Reference::Tag(tag) = reference {
-                        self.named(proxied, tag, said.digest).await;
-                    }
-                    let found =
-                        CachedManifest::Described { digest: said.digest, media_type: said.media_type, size: said.size };
-                    return Ok(Served { found, warning: None, objection: None });
+                    return Ok(said);
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
                 Err(error) => {
@@ -369,6 +392,10 @@ impl Inner {
                     why = worse(why, error);
                 }
             }
+        }
+        if intent == Intent::Rehearsal {
+            trail.forget();
+            return Err(why);
         }
         trail.ended(Err(why))
     }

@@ -16,7 +16,7 @@ use crate::{CacheError, Inner, PATIENCE, ProxiedRepository, ProxyCache};
 /// The wait for an upstream that has been silent, if there is an earlier answer.
 const GLANCE: Duration = Duration::from_millis(200);
 /// The pauses between probes of upstreams that are out of reach.
-const PROBES: Backoff = Backoff::seconds(2, 600);
+pub(super) const PROBES: Backoff = Backoff::seconds(2, 600);
 /// The probes that also try the way through other sites: from half a minute on, and at a metered site for about an hour.
 const FIRST_DETOUR_PROBE: u32 = 4;
 const LAST_METERED_PROBE: u32 = 14;
@@ -72,7 +72,7 @@ impl Inner {
         self.parts.fetch.site().records().present().administers(site) || self.is_named(proxied, site)
     }
 
-    fn may_contact(&self, upstream: &UpstreamEntry) -> bool {
+    pub(super) fn may_contact(&self, upstream: &UpstreamEntry) -> bool {
         let is_named = || {
             self.parts
                 .fetch

@@ -164,7 +164,7 @@ impl Inner {
     }
 
     /// Returns a tag's cached state, and its last manifest if that is cached.
-    async fn known(
+    pub(super) async fn known(
         &self,
         proxied: &ProxiedRepository,
         tag: &Tag,

@@ -174,11 +174,7 @@ impl GovernedResource for UpstreamKind {
             access_key: login.user,
             access_secret: SECRET_MASK.into(),
         });
-        let is_rejected = matches!(
-            cache.last_error(&Arc::new(upstream.clone())),
-            Some(UpstreamError::LoginRejected { .. } | UpstreamError::LayersBlocked { .. })
-        );
-        let standing = cache.standings().into_iter().find(|(known, _)| known.id == upstream.id);
+        let is_healthy = cache.health(&Arc::new(upstream.clone())).is_healthy();
         Ok(api_types::registry::Registry {
             id: upstream.id.into(),
             name: upstream.name.clone(),
@@ -188,8 +184,7 @@ impl GovernedResource for UpstreamKind {
             credential,
             insecure: upstream.insecure,
             ca_certificate: (!upstream.certificates.is_empty()).then(|| upstream.certificates.clone()),
-            status: standing
-                .map(|(_, how)| if how.resting || is_rejected { "unhealthy" } else { "healthy" }.to_owned()),
+            status: is_healthy.map(|is_healthy| if is_healthy { "healthy" } else { "unhealthy" }.to_owned()),
             creation_time: api_types::time(upstream.created),
             update_time: api_types::time(upstream.updated),
             ours: RegistryOurs {
@@ -433,7 +428,7 @@ impl ProxyCache {
     }
 
     /// Checks that an upstream responds to this node: a stored one with trial changes, or one that the request
-    /// describes. Returns the HTTP proxy used, if any.
+    /// describes. Without changes the result is evidence of its health. Returns the HTTP proxy used, if any.
     ///
     /// # Errors
     /// `ModelError::Invalid` with the reason, `ModelError::Absent`.
@@ -455,7 +450,12 @@ impl ProxyCache {
         };
         let (user, password) = requested_login(&change, true);
         let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
-        let answer = self.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
+        let login = UpstreamLogin::completed(user, password, stored.clone());
+        let is_same_login = login == stored;
+        let answer = self.ping(&trial, login, old.is_some()).await;
+        if let Some(saved) = old.filter(|old| is_same_login && *old == Upstream { id: old.id, ..trial.clone() }) {
+            self.0.record_test(&Arc::new(saved), answer.clone()).await;
+        }
         let proxy = self.proxy_for(&trial).await;
         let Err(error) = answer else { return Ok(proxy) };
         let route = match proxy {

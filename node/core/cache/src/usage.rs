@@ -5,7 +5,7 @@ use std::sync::MutexGuard;
 
 use api_types::inspect::{UpstreamRateLimit, UpstreamUsage};
 use base::cost::Mutex;
-use client::{Allowance, UpstreamClient, UpstreamError};
+use client::Allowance;
 use model::UpstreamEntry;
 
 use crate::{ProxiedRepository, ProxyCache};
@@ -62,30 +62,25 @@ impl ProxyCache {
     pub fn usage(&self, upstream: &UpstreamEntry) -> UpstreamUsage {
         let used = self.0.numbers.uses.all().get(&Some(upstream.id)).copied().unwrap_or_default();
         let (fetched_bytes, requests) = self.0.clients.totals(|id| id == upstream.id);
-        let client = self.0.clients.open(upstream);
-        let (standing, error) = (client.as_ref().map(UpstreamClient::standing), self.last_error(upstream));
-        let pause = client.as_ref().and_then(UpstreamClient::pause_left);
-        let healthy = match &error {
-            _ if pause.is_some() => Some(false),
-            // Many registries refuse a mistyped name, and work well otherwise.
-            Some(error) => Some(matches!(error, UpstreamError::Denied { .. })),
-            None => standing.filter(|standing| standing.requests > 0).map(|_| true),
-        };
+        let connections = self.0.clients.open(upstream).map_or(0, |client| client.standing().connections);
+        let health = self.health(upstream);
         let limit =
             |Allowance { limit, remaining, window }| UpstreamRateLimit { limit, remaining, window_seconds: window };
         UpstreamUsage {
             id: upstream.id,
             name: upstream.name.clone(),
-            healthy,
-            problem: error.map(|error| error.to_string()),
-            paused_seconds: pause.map(|left| left.as_secs().max(1)),
-            rate_limit: standing.and_then(|standing| standing.allowance).map(limit),
-            connections: standing.map_or(0, |standing| standing.connections),
+            healthy: health.is_healthy(),
+            checked_seconds_ago: health.age.map(|age| age.as_secs()),
+            problem: health.problem().map(ToString::to_string),
+            paused_seconds: health.pause.map(|left| left.as_secs().max(1)),
+            rate_limit: health.allowance.map(limit),
+            connections,
             requests,
             hits: used.hits,
             misses: used.misses,
             served_bytes: used.served,
             fetched_bytes,
+            saved_bytes: used.served.saturating_sub(fetched_bytes),
             projects: Vec::new(),
         }
     }

@@ -15,6 +15,9 @@ const FAILURES: u32 = 5;
 const REST: Backoff = Backoff::seconds(5, 120);
 /// The longest backoff that an upstream can request.
 const LONGEST_LIMIT: Duration = Duration::from_secs(900);
+/// The time for which a pull limit counts as used up if the upstream names none, and the longest that it can name.
+const USUAL_WINDOW: Duration = Duration::from_secs(60);
+const LONGEST_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
 /// An upstream's remaining rate limit (Docker Hub's `ratelimit-limit` and `ratelimit-remaining`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub(super) struct Health {
     // The monotonic times until which no request is sent.
     resting: Option<Duration>,
     limited: Option<Duration>,
+    /// The monotonic time until which the pull limit counts as used up. It holds back no request.
+    out_of_pulls: Option<Duration>,
 }
 
 /// The reason that requests are blocked.
@@ -103,6 +108,35 @@ impl Health {
     /// Records a backoff that the upstream requested.
     pub(super) fn limit(&mut self, now: Duration, after: Duration) {
         self.limited = Some(now + after);
+    }
+
+    /// Records the pull limit that a response reports.
+    pub(super) fn allow(&mut self, now: Duration, allowance: Allowance) {
+        self.has_pulls();
+        if allowance.remaining == 0 {
+            self.out_of_pulls(now, allowance.window.map(Duration::from_secs));
+        }
+    }
+
+    /// Records that the pull limit is used up, for a time if the upstream names one.
+    pub(super) fn out_of_pulls(&mut self, now: Duration, window: Option<Duration>) {
+        let until = now + window.unwrap_or(USUAL_WINDOW).min(LONGEST_WINDOW);
+        self.out_of_pulls = self.out_of_pulls.max(Some(until));
+    }
+
+    /// Records that the pull limit is not used up.
+    pub(super) const fn has_pulls(&mut self) {
+        self.out_of_pulls = None;
+    }
+
+    pub(super) fn is_out_of_pulls(&self, now: Duration) -> bool {
+        self.out_of_pulls.is_some_and(|until| now < until)
+    }
+
+    /// The reason why requests are paused at this time.
+    pub(super) fn closed(&self, now: Duration) -> Option<Closed> {
+        let left = self.pause_left(now)?;
+        Some(if self.limited >= self.resting { Closed::Limited(left) } else { Closed::Resting(left) })
     }
 
     /// Whether requests are paused at this time.

@@ -23,7 +23,7 @@ impl UpstreamClient {
     /// The error of the last request, or else that of the last redirected layer.
     #[must_use]
     pub fn last_error(&self) -> Option<UpstreamError> {
-        let (last, now) = (self.0.last_error.lock().clone(), self.0.io.clock.monotonic());
+        let (last, now) = (self.0.observed_error(), self.0.io.clock.monotonic());
         let of_layer = self.0.layer_failure.lock().clone().filter(|it| now < it.until).map(|it| it.error);
         match (&last, &of_layer) {
             (None | Some(UpstreamError::Denied { .. }), Some(_)) => of_layer,

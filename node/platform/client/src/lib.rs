@@ -17,6 +17,7 @@ mod dial;
 mod docker_hub;
 mod ecr;
 mod error;
+mod evidence;
 mod exchange;
 mod fair_queue;
 mod guard;
@@ -80,6 +81,7 @@ pub use config::{
 };
 pub use ecr::check_ecr_upstream;
 pub use error::{Stage, UpstreamError, UpstreamViolation};
+pub use evidence::UpstreamHealth;
 pub use health::Allowance;
 pub use keyring::read_credentials;
 pub use manifests::{Described, ManifestAnswer, Validators, VerifiedManifest};
@@ -125,7 +127,7 @@ struct Inner {
     requests: Arc<Mutex<UpstreamThrottle>>,
     bytes: Mutex<UpstreamThrottle>,
     failures: AtomicU64,
-    last_error: Mutex<Option<UpstreamError>>,
+    evidence: Mutex<Option<evidence::Evidence>>,
     layer_failure: Mutex<Option<layer_host::LayerFailure>>,
     login_check: tokio::sync::Mutex<Option<refusals::LoginCheck>>,
     /// The same upstream without the login, once it was needed.
@@ -218,7 +220,7 @@ impl Inner {
             requests: Arc::new(Mutex::new(requests)),
             bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
             failures: AtomicU64::default(),
-            last_error: Mutex::default(),
+            evidence: Mutex::default(),
             layer_failure: Mutex::default(),
             login_check: Default::default(),
             anonymous: OnceLock::new(),

@@ -24,17 +24,22 @@ pub(super) struct LoginCheck {
 }
 
 impl UpstreamClient {
-    /// Checks that a registry answers at the address. Sends no login. An answer ends an earlier failure to connect.
+    /// Checks that a registry answers at the address. It sends no login, so it is evidence only about the connection.
     pub async fn probe(&self) -> Result<(), UpstreamError> {
         use UpstreamError::{Late, Tls, Unreachable};
-        self.0.probe().await?;
-        let is_over = |error: &mut UpstreamError| {
+        let is_of_connection = |error: &UpstreamError| {
             matches!(error, Unreachable { .. } | Tls { .. } | Late { stage: Stage::Connect, .. })
         };
-        if self.0.last_error.lock().take_if(is_over).is_some() {
-            self.0.health.lock().answered();
+        let outcome = self.0.probe().await;
+        match &outcome {
+            Ok(()) if self.0.observed_error().as_ref().is_none_or(is_of_connection) => {
+                self.0.health.lock().answered();
+                self.0.observe(None);
+            }
+            Err(error) if is_of_connection(error) => self.0.observe(Some(error.clone())),
+            Ok(()) | Err(_) => {}
         }
-        Ok(())
+        outcome
     }
 }
 
@@ -83,7 +88,7 @@ impl Inner {
             return Ok(());
         }
         let failing = |_| UpstreamError::Failing { host: self.terms.origin.host().into(), status: 404 };
-        Box::pin(self.ping()).await.map_err(failing).inspect_err(|error| *self.last_error.lock() = Some(error.clone()))
+        Box::pin(self.ping()).await.map_err(failing).inspect_err(|error| self.observe(Some(error.clone())))
     }
 
     /// Fails while the login is known to be rejected. `is_doubted`: a request with it has just been refused.

@@ -36,6 +36,13 @@ pub(super) struct UpstreamRequest<'a> {
     pub(super) size: Size,
 }
 
+impl UpstreamRequest<'_> {
+    /// Whether it counts against a pull limit. At Docker Hub a `HEAD` and a blob are free.
+    fn is_pull(&self) -> bool {
+        self.method == Method::GET && self.path.starts_with("manifests/")
+    }
+}
+
 impl Inner {
     /// Sends a request, with bounded retries after transient errors.
     pub(super) async fn ask(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
@@ -46,15 +53,24 @@ impl Inner {
             let error = match self.checked(tenant, ask).await {
                 Ok(mut answer) => {
                     answer.body.tenant_turn = Some(turn);
-                    self.health.lock().answered();
-                    *self.last_error.lock() = None;
+                    let mut health = self.health.lock();
+                    health.answered();
+                    if ask.is_pull() && answer.status().is_success() && Allowance::read(&answer.head.headers).is_none()
+                    {
+                        health.has_pulls();
+                    }
+                    drop(health);
+                    self.observe(None);
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
             drop(turn);
             self.record(tenant, &error);
-            *self.last_error.lock() = Some(error.clone());
+            if let (true, UpstreamError::Limited { after, .. }) = (ask.is_pull(), &error) {
+                self.health.lock().out_of_pulls(self.io.clock.monotonic(), *after);
+            }
+            self.observe(Some(error.clone()));
             tries += 1;
             let Some(pause) = self.pause(&error, tries) else { return Err(error) };
             tracing::debug!(upstream = %self.terms.origin, %error, ?pause, "an upstream is asked again");
@@ -65,11 +81,15 @@ impl Inner {
     pub(super) fn may_ask(&self, tenant: Tenant) -> Result<(), UpstreamError> {
         let now = self.io.clock.monotonic();
         let open = self.health.lock().ask(now, tenant);
-        let host = || self.terms.origin.host().into();
-        open.map_err(|closed| match closed {
-            Closed::Resting(rest) => UpstreamError::Resting { host: host(), rest },
-            Closed::Limited(after) => UpstreamError::Limited { host: host(), after: Some(after) },
-        })
+        open.map_err(|closed| self.closed_error(closed))
+    }
+
+    pub(super) fn closed_error(&self, closed: Closed) -> UpstreamError {
+        let host = self.terms.origin.host().into();
+        match closed {
+            Closed::Resting(rest) => UpstreamError::Resting { host, rest },
+            Closed::Limited(after) => UpstreamError::Limited { host, after: Some(after) },
+        }
     }
 
     /// Records an error in the upstream's health.
@@ -246,6 +266,7 @@ impl Inner {
     pub(super) fn evaluate(&self, answer: &Answer) -> Result<(), UpstreamError> {
         if let Some(allowance) = Allowance::read(&answer.head.headers) {
             *self.allowance.lock() = Some(allowance);
+            self.health.lock().allow(self.io.clock.monotonic(), allowance);
         }
         let (host, status) = (answer.origin().host().into(), answer.status().as_u16());
         let after = retry_after(&answer.head.headers, self.io.clock.now(), self.guards.has(Guard::Wait));

@@ -159,7 +159,7 @@ impl UpstreamClient {
             Some(error) => self.0.record(self.1, error),
             None => self.0.health.lock().answered(),
         }
-        *self.0.last_error.lock() = error.cloned();
+        self.0.observe(error.cloned());
     }
 }
 

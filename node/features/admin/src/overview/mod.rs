@@ -131,10 +131,10 @@ impl Admin {
     async fn service_problems(&self, site: &str, status: &Status) -> Result<Vec<problem::Problem>, InternalError> {
         let now = self.clock.now();
         let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), status, now);
-        for (upstream, statistics) in self.cache.standings() {
+        for (upstream, _) in self.cache.standings() {
             if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
-                let (error, is_bridged) = (self.cache.last_error(&upstream), self.cache.is_bridged(&upstream));
-                local.extend(work::upstream(&upstream.name, &statistics, error.as_ref(), is_bridged));
+                let health = self.cache.health(&upstream);
+                local.extend(work::upstream(&upstream.name, &health, self.cache.is_bridged(&upstream)));
             }
         }
         for (project, count) in self.cache.unsettled_audiences() {

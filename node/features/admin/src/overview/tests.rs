@@ -5,7 +5,7 @@ use api_types::node::NodeStatus;
 use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
 use api_types::overview::{LinkPath, MeshLink, MeshProblem, MeshProblems, MissingState, ProblemKind as Kind};
 use api_types::sites::{MeshOverview, RecordLimitWarning, SiteAbsence, SiteHearsay, SiteOverview, SiteReport};
-use client::{Allowance, UpstreamError, UpstreamStatistics};
+use client::{Allowance, UpstreamError, UpstreamHealth};
 use protocol::Timestamp;
 
 use super::problem::{self, MAX_OF_KIND, Problem};
@@ -254,32 +254,22 @@ fn databases_and_backlogs_become_problems_with_age() {
 #[test]
 fn an_upstream_is_unhealthy_or_limited() {
     let host = || "registry.test".into();
-    for (resting, remaining, error, kind) in [
-        (false, 50, None, None),
-        (false, 50, Some(UpstreamError::Denied { host: host(), status: 401 }), None),
+    for (remaining, error, kind) in [
+        (50, None, None),
         (
-            false,
             50,
             Some(UpstreamError::LayersBlocked { host: host(), cause: "status 403".into() }),
             Some(Kind::UpstreamUnhealthy),
         ),
-        (false, 3, None, Some(Kind::UpstreamLimited)),
-        (true, 50, Some(UpstreamError::Limited { host: host(), after: None }), Some(Kind::UpstreamLimited)),
-        (false, 50, Some(UpstreamError::Failing { host: host(), status: 503 }), Some(Kind::UpstreamUnhealthy)),
+        (3, None, Some(Kind::UpstreamLimited)),
+        (50, Some(UpstreamError::Limited { host: host(), after: None }), Some(Kind::UpstreamLimited)),
+        (50, Some(UpstreamError::Failing { host: host(), status: 503 }), Some(Kind::UpstreamUnhealthy)),
     ] {
-        let statistics = UpstreamStatistics {
-            requests: 1,
-            bytes: 0,
-            failures: 0,
-            resting,
-            allowance: Some(Allowance { limit: 100, remaining, window: None }),
-            connections: 0,
-            waits: 0,
-            waited: std::time::Duration::ZERO,
-        };
+        let allowance = Some(Allowance { limit: 100, remaining, window: None });
+        let health = UpstreamHealth { failure: error.clone(), allowance, ..UpstreamHealth::default() };
         let is_failing = matches!(error, Some(UpstreamError::Failing { .. }));
         for (is_bridged, kind) in [(false, kind), (true, kind.filter(|_| !is_failing))] {
-            let found = ranked(Vec::from_iter(work::upstream("hub", &statistics, error.as_ref(), is_bridged)));
+            let found = ranked(Vec::from_iter(work::upstream("hub", &health, is_bridged)));
             assert_eq!(found.problems.first().map(|problem| problem.kind), kind, "{error:?}");
         }
     }

@@ -9,7 +9,7 @@ use api_types::membership::PendingMachine;
 use api_types::node::NodeStatus;
 use api_types::overview::ProblemKind as Kind;
 use api_types::overview::ProblemSeverity::{Notice, Warning};
-use client::{UpstreamError, UpstreamStatistics};
+use client::{UpstreamError, UpstreamHealth};
 use jobs::JobKind as _;
 use lifecycle::{GcJob, ScrubJob};
 use placement::ReplicateJob;
@@ -96,23 +96,16 @@ pub(super) fn unsettled_audiences(project: &str, count: usize) -> Problem {
         .because(["this site does not know whether the upstream gives them without a login"])
 }
 
-/// `error` is that of the last request. With `is_bridged`, another site fetches in place of this one.
-pub(super) fn upstream(
-    name: &str,
-    statistics: &UpstreamStatistics,
-    error: Option<&UpstreamError>,
-    is_bridged: bool,
-) -> Option<Problem> {
+/// With `is_bridged`, another site fetches in place of this one.
+pub(super) fn upstream(name: &str, health: &UpstreamHealth, is_bridged: bool) -> Option<Problem> {
     let limited = |summary: String| {
         let advice = "Cached images are still served. Give the upstream credentials with a higher limit, or wait.";
         Problem::new(Kind::UpstreamLimited, Warning, summary, advice).command_for("portolan upstream show", name)
     };
-    let low = statistics.allowance.filter(|allowance| allowance.remaining <= allowance.limit / 10);
+    let low = health.allowance.filter(|allowance| allowance.remaining <= allowance.limit / 10);
     let left = low.map(|low| format!("Its last answer said that {} of {} pulls are left", low.remaining, low.limit));
-    let is_limited = matches!(error, Some(UpstreamError::Limited { .. }));
-    // A rejection is still a response, and is most often due to a mistyped name.
-    let failure = error.filter(|error| !is_limited && !matches!(error, UpstreamError::Denied { .. }));
-    let problem = if is_limited && statistics.resting {
+    let error = health.failure.as_ref();
+    let problem = if matches!(error, Some(UpstreamError::Limited { .. })) {
         limited(format!("The upstream {name} is rate-limiting this site.")).because(left)
     } else if matches!(error, Some(UpstreamError::LoginRejected { .. })) {
         let advice = "Cached images are still served, but they are not updated. Enter a valid login at this site.";
@@ -131,7 +124,7 @@ pub(super) fn upstream(
         Problem::new(Kind::UpstreamUnhealthy, Warning, summary, advice)
             .because([format!("It redirects them to {host}, with this result: {cause}")])
             .command_for("portolan upstream show", name)
-    } else if !is_bridged && (failure.is_some() || statistics.resting) {
+    } else if !is_bridged && error.is_some() {
         let advice = "Cached images are still served. Check the upstream's address and this site's connection to it.";
         Problem::new(
             Kind::UpstreamUnhealthy,
@@ -139,7 +132,7 @@ pub(super) fn upstream(
             format!("The last request to the upstream {name} failed."),
             advice,
         )
-        .because(failure.map(|error| format!("The error: {error}")))
+        .because(error.map(|error| format!("The error: {error}")))
         .command_for("portolan upstream ping", name)
     } else {
         limited(format!("The rate limit of the upstream {name} is nearly used up.")).because([left?])
