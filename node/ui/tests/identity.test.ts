@@ -142,6 +142,9 @@ test('a directory is connected step by step, its group gets a role, and its peop
   await page.goto(source);
   await press(page, 'Disable');
   await finish(page, 'Disable');
+  await open(page, office, '/users');
+  await expect(row(page, 'robert')).toContainText('Its source is disabled');
+  await page.goto(source);
   await press(page, 'Delete');
   await dialog.getByLabel('Type corp to confirm').fill('corp');
   await finish(page, 'Delete');

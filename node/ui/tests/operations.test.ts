@@ -10,7 +10,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   // The shop stores the one image that it pulled.
   await expect(page.getByRole('row', { name: /^shop/ })).toContainText(/^shop\s*1\.3\sMiB/);
   await page.getByRole('button', { name: 'Dry run' }).click();
-  await expect(page.getByText(/A collection now would free/)).toBeVisible();
+  await expect(page.getByText(/A collection now would move/)).toBeVisible();
   await page.getByRole('button', { name: 'Run now: Scrub' }).click();
   await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();
   await expect(page.getByRole('group', { name: 'Result' })).toContainText('"quarantined": 0');

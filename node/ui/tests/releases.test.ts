@@ -61,6 +61,7 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
     await press(page, 'wave=1');
     await press(page, 'Preview');
     await agree(page, `from ${own} to ${version}. For 1 site: shop-1.`, 'Move tag');
+    await expect(page.getByText(`prod is set to ${version} only at wave=1.`).last()).toBeVisible();
     await expectServed(version, own);
   }
 

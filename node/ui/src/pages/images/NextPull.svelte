@@ -4,7 +4,7 @@
   import { messageOf } from '@/frame/feedback.svelte';
   import { duration } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Badge, Card, Load } from '@/parts';
+  import { Badge, Card, Load, Status } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
   import { projectPath } from '../projects/project';
@@ -26,10 +26,22 @@
 
 <Card title={t.next(tag)}>
   <Load from={found}>
-    {#snippet children({ then, upstreams, asked_seconds_ago: age })}
+    {#snippet children({ then, upstreams, platforms, asked_seconds_ago: age })}
       <dl class="facts">
         <dt>{t.then}</dt>
         <dd>{messageOf(then)}</dd>
+        {#if platforms?.length}
+          <dt>{t.withoutUplink}</dt>
+          <dd>
+            {#each platforms as { platform, offline } (platform)}
+              <div>
+                <Status tone={offline.digest ? 'good' : 'warning'} wraps>
+                  {offline.digest ? t.pullWorks(platform) : t.pullFails(platform, offline.reason ?? '')}
+                </Status>
+              </div>
+            {/each}
+          </dd>
+        {/if}
         <dt>{t.upstreams}</dt>
         <dd>
           {#each upstreams as { name, left_alone }, index (index)}

@@ -14,6 +14,8 @@
     lead: string;
     ended?: number | null;
     outcome?: [isGood: boolean, text: string];
+    /** An earlier run that did more than the last. */
+    earlier?: { ended: number; text: string };
   }
 
   let { status }: { status: Api['NodeStatus'] } = $props();
@@ -26,13 +28,29 @@
     return run ? ('Ok' in run.outcome ? judge(run.outcome.Ok) : [false, run.outcome.Err]) : undefined;
   }
 
-  const tasksOf = ({ gc, scrub, snapshot }: Api['NodeStatus']): Task[] => [
+  function gcText({ dry_run, untagged, released, freed, freed_bytes, trash_bytes }: Api['GcReport']) {
+    const effects = [
+      untagged && t.gcDeleted(untagged),
+      released && t.gcReleased(released),
+      freed && t.gcMoved(freed, bytes(freed_bytes)),
+      trash_bytes && t.gcFreed(bytes(trash_bytes)),
+    ];
+    return dry_run ? t.gcCounted : effects.filter(Boolean).join(' ') || t.gcIdle;
+  }
+
+  function earlierGc(last: Api['NodeStatus']['gc'], run: Api['NodeStatus']['gc']): Task['earlier'] {
+    const [lastText, text] = [last, run].map((it) => outcomeOf(it, (report) => [true, gcText(report)])?.[1]);
+    return run && text && text !== lastText ? { ended: run.ended, text } : undefined;
+  }
+
+  const tasksOf = ({ gc, gc_with_effect, scrub, snapshot }: Api['NodeStatus']): Task[] => [
     {
       kind: 'gc',
       name: t.gc,
       lead: t.gcLead,
       ended: gc?.ended,
-      outcome: outcomeOf(gc, (r) => [true, t.gcResult(r.freed, bytes(r.freed_bytes))]),
+      outcome: outcomeOf(gc, (report) => [true, gcText(report)]),
+      earlier: earlierGc(gc, gc_with_effect),
     },
     {
       kind: 'scrub',
@@ -61,7 +79,7 @@
     columns={[t.task, t.lastRun, t.outcome, { label: common.actions, hidden: true, end: true }]}
     rows={tasksOf(status)}
   >
-    {#snippet row({ kind, name, lead, ended, outcome })}
+    {#snippet row({ kind, name, lead, ended, outcome, earlier })}
       <td>
         <a href={linkThere('/jobs', { kind })}>{name}</a>
         <div class="muted small">{lead}</div>
@@ -71,6 +89,7 @@
         {#if outcome}<Status tone={outcome[0] ? 'good' : 'error'} wraps>
             {outcome[1]}
           </Status>{:else}{common.none}{/if}
+        {#if earlier}<div class="muted small"><Time at={earlier.ended} />: {earlier.text}</div>{/if}
       </td>
       <td class="end">
         <div class="row">

@@ -28,9 +28,10 @@
   const found = resource(() => loadAdmission(repository, digest), DECISIONS);
   let draft = $state<Api['ExceptionReq']>();
 
-  function sentence({ outcome, gates }: Api['ImageAdmission']) {
+  function sentence({ outcome, gates, excepted }: Api['ImageAdmission']) {
     const site = session.info?.site || t.here;
     if (outcome !== 'allowed') return t[outcome](site);
+    if (excepted?.length) return t.excepted(site, [...new Set(excepted.map(({ gate }) => gate))]);
     return gates.length ? t.passes(site, gates) : t.ungated(site);
   }
 
@@ -85,8 +86,13 @@
           </ul>
         </Card>
       {:else if admission}
-        <Notice tone={admission.gates.length ? 'good' : 'neutral'}>{sentence(admission)}</Notice>
+        <Notice tone={admission.excepted?.length ? 'info' : admission.gates.length ? 'good' : 'neutral'}>
+          {sentence(admission)}
+        </Notice>
       {/if}
+      {#each admission?.excepted ?? [] as { gate, message }, index (index)}
+        <div class="muted">{t.lifted(gate, message)}</div>
+      {/each}
     {/snippet}
   </Load>
 {/if}

@@ -15,4 +15,7 @@
 {:else}
   <Status tone={usage.healthy ? 'good' : 'error'}>{usage.healthy ? t.healthy : t.failing}</Status>
 {/if}
+{#if usage.checked_seconds_ago != null}
+  <div class="muted small">{t.asOf(duration(usage.checked_seconds_ago))}</div>
+{/if}
 {#if usage.problem && !usage.healthy}<div class="muted small">{usage.problem}</div>{/if}

@@ -22,7 +22,10 @@
   const usage = $derived(all.data?.find((upstream) => upstream.id === Number(id)));
   let isEditing = $state(false);
 
-  const test = () => attempt(() => api.POST('/registries/ping', { body: { id: Number(id) }, ...at(site) }), t.answered);
+  async function test() {
+    await attempt(() => api.POST('/registries/ping', { body: { id: Number(id) }, ...at(site) }), t.answered);
+    all.reload();
+  }
   const limit = (value: number | null | undefined, format = count) => (value ? format(value) : t.unlimited);
 
   function remove(name: string) {
@@ -50,7 +53,11 @@
         {const rate = $derived(usage.rate_limit)}
         <div class="figures">
           <Figure label={t.hitRatio} value={hitRatio(usage)} note={t.hits(usage.hits, usage.misses)} />
-          <Figure label={t.served} value={bytes(usage.served_bytes)} />
+          <Figure
+            label={t.served}
+            value={bytes(usage.served_bytes)}
+            note={t.savedBytes(bytes(usage.saved_bytes ?? 0))}
+          />
           <Figure label={t.fetched} value={bytes(usage.fetched_bytes)} note={t.requests(usage.requests)} />
           <Figure
             label={t.limit}

@@ -99,6 +99,7 @@ export default {
       locked: 'Locked at the source',
       expired: 'Expired at the source',
       session_ended: 'Must sign in again',
+      source_closed: 'Its source is disabled',
     },
   },
 

@@ -92,10 +92,15 @@ export default {
   notRun: 'Not since the node started',
   gc: 'Garbage collection',
   gcLead: 'Frees blobs that nothing needs. Pushes and pulls go on.',
-  gcResult: (blobs: number, size: string) => `Freed ${counted(blobs, 'blob')}, ${size}`,
+  gcMoved: (blobs: number, size: string) => `Moved ${counted(blobs, 'blob')} (${size}) to the trash.`,
+  gcFreed: (size: string) => `Freed ${size}.`,
+  gcDeleted: (manifests: number) => `Deleted ${counted(manifests, 'untagged manifest')}.`,
+  gcReleased: (images: number) => `Removed ${counted(images, 'image')} from the recycle bin.`,
+  gcIdle: 'Nothing was freed.',
+  gcCounted: 'A dry run, which changed nothing.',
   gcPreview: 'Dry run',
   gcWould: (blobs: number, size: string, waiting: string, trash: string) =>
-    `A collection now would free ${counted(blobs, 'blob')}, ${size}. Another ${waiting} can be freed later, and ${trash} are in the trash.`,
+    `A collection now would move ${counted(blobs, 'blob')} (${size}) to the trash. Another ${waiting} can follow later, and ${trash} are in the trash.`,
   scrub: 'Scrub',
   scrubLead: 'Checks every blob against its digest.',
   scrubResult: (blobs: number, bad: number) =>

@@ -69,6 +69,8 @@ export default {
   changedMeanwhile: 'The tag has changed since the preview, so nothing was done. Check the new preview.',
   pending: 'The tag stays pending until this version passes its gate.',
   done: (tag: string, version: string) => `${tag} is set to ${version}.`,
+  doneAt: (tag: string, version: string, sites: string) =>
+    `${tag} is set to ${version} only at ${sites}. The other sites keep their version.`,
 
   reach: 'Stored at',
   blocked: 'Blocked',

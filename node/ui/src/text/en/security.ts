@@ -27,6 +27,9 @@ export default {
     warned: (site: string) => `Pulls of this image are allowed at ${site}, with a warning.`,
     passes: (site: string, gates: string[]) =>
       `Pulls of this image are allowed at ${site}. It passes the ${gates.length > 1 ? 'gates' : 'gate'} ${all.format(gates)}.`,
+    excepted: (site: string, gates: string[]) =>
+      `Pulls of this image are allowed at ${site}, but only by an exception to the ${gates.length > 1 ? 'gates' : 'gate'} ${all.format(gates)}.`,
+    lifted: (gate: string, message: string) => `An exception to the gate ${gate} lets it pass although ${message}.`,
     ungated: (site: string) => `No gate or block applies to this image at ${site}.`,
     here: 'this site',
     pushers: 'For accounts that may only pull. A gate may still serve accounts that may push.',

@@ -12,6 +12,8 @@ export default {
   failing: 'Failing',
   paused: (time: string) => `Paused for ${time}`,
   notAsked: 'Unknown',
+  asOf: (time: string) => `Last asked ${time} ago`,
+  savedBytes: (size: string) => `${size} saved`,
   limit: 'Rate limit',
   noLimit: 'None reported',
   used: (left: string, limit: string) => `${left} of ${limit} left`,

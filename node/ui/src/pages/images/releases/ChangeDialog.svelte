@@ -53,6 +53,7 @@
     }
     const done = await changeTag(repository, tag, confirmed, false);
     if (done.pending) warn(t.pending);
+    else if (confirmed.at && confirmed.to) notify(t.doneAt(tag, name(done, done.to), confirmed.at));
     else notify(t.done(tag, name(done, done.to)));
     onclose();
   }
