@@ -185,8 +185,8 @@ pub struct UserIdentity {
     pub name: String,
     /// The stable id there. Empty until the source has confirmed a person who was linked by name.
     pub id: String,
-    /// The reason why the source refuses the person: `gone`, `disabled`, `locked`, `expired` or `session_ended`. Empty:
-    /// it does not.
+    /// The reason why the source refuses the person: `gone`, `disabled`, `locked`, `expired` or `session_ended`, or
+    /// `source_closed` while the source is disabled or deleted. Empty: it does not.
     pub refused: String,
     /// The groups that the source puts the person in.
     pub groups: BTreeSet<String>,

@@ -72,12 +72,23 @@ pub struct PullExplanation {
     pub online: Option<PullPrediction>,
     /// The result without the uplink.
     pub offline: Option<PullPrediction>,
+    /// The same for each platform of the index that is served then, also for those that nobody pulls here.
+    #[serde(default)]
+    pub platforms: Vec<PlatformPrediction>,
     /// The node's next step, in words.
     pub then: String,
     /// Since when this site is cut off, and which sites of the project are offline. Sites are named only after a log-in.
     pub outage: Option<String>,
     /// The sources of the image's recent downloads at this site. Null unless the caller is an administrator.
     pub downloads: Option<super::traffic::ImageDownloads>,
+}
+
+/// The result of a pull by one platform.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlatformPrediction {
+    pub platform: String,
+    /// The result without the uplink.
+    pub offline: PullPrediction,
 }
 
 /// An upstream that a pull could use.
@@ -133,6 +144,7 @@ pub struct PullPrediction {
     #[schemars(with = "Option<String>")]
     pub digest: Option<Digest>,
     /// `absent`, `excluded`, `catching_up`, `blocked`, `refused`, `no_platform`, or `not_stored`, which a pull with the uplink may mend.
+    /// With the uplink also `upstream_limited`, `upstream_refuses` or `upstream_failing`.
     pub cause: Option<String>,
     /// The cause in words.
     pub reason: Option<String>,

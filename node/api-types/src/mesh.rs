@@ -99,6 +99,17 @@ pub struct Why {
     pub allowed: bool,
     /// The rules checked, in order. The last one decided.
     pub steps: Vec<WhyStep>,
+    /// The error that the request would get although the account has the right.
+    pub refusal: Option<WhyRefusal>,
+}
+
+/// The error of a request that was only rehearsed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct WhyRefusal {
+    /// The HTTP status.
+    pub status: u16,
+    pub code: String,
+    pub message: String,
 }
 
 /// One rule and its outcome.

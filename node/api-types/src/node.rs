@@ -53,6 +53,9 @@ pub struct NodeStatus {
     /// Open upload sessions.
     pub uploads: u64,
     pub gc: Option<LastRun<GcReport>>,
+    /// The last collection that changed anything, as far as the list of jobs goes back.
+    #[serde(default)]
+    pub gc_with_effect: Option<LastRun<GcReport>>,
     pub scrub: Option<LastRun<ScrubReport>>,
     /// Blobs that were found damaged or missing, and have not been replaced.
     #[serde(default)]
@@ -360,6 +363,9 @@ pub struct LastRun<T> {
 /// The result of a garbage collection or of its dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GcReport {
+    /// Set in the result of a job that only counted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
     /// Candidates examined.
     pub examined: u64,
     /// Links removed from blobs that other repositories still use.

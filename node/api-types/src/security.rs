@@ -74,6 +74,9 @@ pub struct ImageAdmission {
     /// The names of the gates that apply and are not off.
     pub gates: Vec<String>,
     pub objections: Vec<PullObjection>,
+    /// The objections that exceptions lift.
+    #[serde(default)]
+    pub excepted: Vec<PullObjection>,
     pub signatures: Vec<CheckedSignature>,
 }
 

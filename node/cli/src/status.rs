@@ -3,7 +3,7 @@
 use api_types::Received;
 use api_types::images::{IncompleteImage, OutageStatus};
 use api_types::in_use::{ImageSets, InUseState};
-use api_types::node::{ContentUsage, LastRun, NodeStatus, WorkerStatus};
+use api_types::node::{ContentUsage, GcReport, LastRun, NodeStatus, WorkerStatus};
 use api_types::sites::MeshOverview;
 use api_types::uplink::{AllowanceState, UplinkUsage};
 use protocol::Timestamp;
@@ -89,7 +89,7 @@ fn screen(
     if !wrong.is_empty() || !crate::screen::is_brief() {
         rows.extend([
             row("uploads", format!("{} open", status.uploads)),
-            row("gc", last(status.gc.as_ref(), now, |report| gc_text(report, false))),
+            row("gc", last_gc(status, now)),
             row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
             row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
         ]);
@@ -249,6 +249,16 @@ fn content(status: &NodeStatus) -> String {
         count(counts.blobs, "blob", "blobs"),
         bytes(counts.bytes)
     )
+}
+
+/// The last collection, and the last one with an effect if that is an earlier one.
+fn last_gc(status: &NodeStatus, now: Timestamp) -> String {
+    let text = |run: Option<&LastRun<GcReport>>| last(run, now, |report| gc_text(report, report.dry_run));
+    let is_earlier = |run: &&LastRun<GcReport>| status.gc.as_ref().is_none_or(|last| last.outcome != run.outcome);
+    match status.gc_with_effect.as_ref().filter(is_earlier) {
+        Some(earlier) if status.gc.is_some() => format!("{} Before, {}", text(status.gc.as_ref()), text(Some(earlier))),
+        earlier => text(earlier.or(status.gc.as_ref())),
+    }
 }
 
 fn last<T>(run: Option<&LastRun<T>>, now: Timestamp, text: impl Fn(&T) -> String) -> String {

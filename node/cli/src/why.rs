@@ -37,7 +37,7 @@ pub(super) enum Act {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Why {
-    /// Show whether an account may pull, push or delete an image, and each rule and gate checked. Exits with 4 if it may not.
+    /// Show whether an account may pull, push or delete an image, by rehearsing its request. Exits with 4 if it may not.
     Denied {
         /// PROJECT/REPOSITORY, with or without :TAG or @DIGEST.
         image: String,
@@ -113,6 +113,9 @@ fn at_pull(why: &PullExplanation) -> String {
             .reason
             .as_ref()
             .map_or_else(|| format!("gets {}", or_empty(offline.digest)), |why| format!("fails: {why}"));
+        let failing = why.platforms.iter().filter(|it| offline.digest.is_some() && it.offline.digest.is_none());
+        let failing = Vec::from_iter(failing.map(|it| it.platform.as_str())).join(", ");
+        let result = if failing.is_empty() { result } else { format!("{result}, but fails for {failing}") };
         text.push_str(&format!("a pull without the uplink {}\n", line(&result)));
     }
     text.extend(why.outage.iter().map(|outage| format!("{}\n", line(outage))));

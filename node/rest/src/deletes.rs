@@ -76,7 +76,7 @@ pub(super) async fn by_authority(
     let place = forwarding::place(call, None).await?;
     let answered = match call.services().site.ask_authority(&asked, CHANGE).await {
         Err(ForwardError::Unreachable(_)) => {
-            return Err(Error::unavailable(10, format!("{why}, and no authority can be reached: try again later")));
+            return Err(Error(server::error::Error::no_authority(why)));
         }
         answered => answered?,
     };

@@ -489,7 +489,7 @@ const LISTED: &[Route] = routes! { |req|
         put(Effect::Change, "/mesh/usergroups/{group_id}/fleet_viewer", "mesh", Administrator, "Lets the members of a group read the state of the fleet, or ends that.")
             .takes(of::<FleetViewerFlag>, NO_PROJECT).of_all_sites().dry_run();
     "why" => why::answer(req).await,
-        get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
+        get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image, by rehearsing its request. Only its administrators can ask about other accounts.")
             .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).list_queries();
     "getOpenapi" => system::get_openapi(),
         get("/mesh/openapi.json", "mesh", Nothing, "This document.")

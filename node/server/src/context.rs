@@ -450,6 +450,16 @@ impl RequestContext {
         Ok(permit)
     }
 
+    /// Waits briefly until a site that is new or has lost its metadata has its records, and fails if it has not.
+    pub(super) async fn await_first_records(&self) -> Result<(), Error> {
+        if self.site().is_catching_up() && !self.site().await_catch_up(&|| self.site().is_catching_up()).await {
+            let message =
+                "this site has joined a mesh or lost its metadata, and has not received its records yet: try again";
+            return Err(Error::unavailable(5, message));
+        }
+        Ok(())
+    }
+
     /// Waits briefly until this site has caught up on the project of a request, and fails if it has not.
     pub(super) async fn await_records(&self, is_behind: impl Fn() -> bool + Sync) -> Result<(), Error> {
         if is_behind() && !Box::pin(self.site().await_catch_up(&is_behind)).await {

@@ -213,6 +213,18 @@ impl Error {
         self
     }
 
+    /// 503 for a delete that only an authority may make.
+    #[must_use]
+    pub fn no_authority(why: &str) -> Self {
+        Self::unavailable(10, format!("{why}, and no authority can be reached: try again later"))
+    }
+
+    /// The message of its first entry.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        self.0.entries.first().map_or("", |entry| &entry.message)
+    }
+
     /// The status.
     #[must_use]
     pub const fn status(&self) -> StatusCode {

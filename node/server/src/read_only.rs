@@ -16,6 +16,11 @@ pub fn refusal(call: &RequestContext, is_exempt: bool) -> Option<Error> {
     if matches!(*call.method(), Method::GET | Method::HEAD | Method::OPTIONS) {
         return None;
     }
+    refusal_of_change(call, is_exempt)
+}
+
+/// The same for a change that a request only asks about.
+pub fn refusal_of_change(call: &RequestContext, is_exempt: bool) -> Option<Error> {
     if call.site().is_leaving() {
         let message = "this site is about to leave its mesh and accepts no changes: try again in a minute";
         return Some(Error::unavailable(LEAVING, message));

@@ -142,11 +142,9 @@ pub(crate) async fn route_here(
     }
     if call.site().is_catching_up()
         && (path.starts_with("/v2/") || path == "/service/token")
-        && !Box::pin(call.site().await_catch_up(&|| call.site().is_catching_up())).await
+        && let Err(error) = Box::pin(call.await_first_records()).await
     {
-        let message =
-            "this site has joined a mesh or lost its metadata, and has not received its records yet: try again";
-        return ("catching-up", Err(Error::unavailable(5, message)));
+        return ("catching-up", Err(error));
     }
     if !path.starts_with("/v2/") {
         return Arc::clone(&call.app.parts.api).answer(call, body).await;

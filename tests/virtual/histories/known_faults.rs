@@ -1,10 +1,7 @@
 //! The faults of the product that a later issue owns. A history goes on after them. The mend removes its row.
 
 /// The issue, and the words that such a violation has, all of them.
-const KNOWN_FAULTS: &[(u32, &[&str])] = &[
-    // `why pull` announces a fallback from an index that is whole for the platform in use. The pull rightly gets the index.
-    (110, &["a pull gets Ok(", "but `why pull` says", "platforms that are complete here"]),
-];
+const KNOWN_FAULTS: &[(u32, &[&str])] = &[];
 
 /// The issue that owns a violation.
 pub(crate) fn owner_of(violation: &str) -> Option<u32> {

@@ -18,6 +18,7 @@ mod console;
 mod defaults;
 mod deletes;
 mod desk;
+mod explanations;
 mod history;
 mod immutable;
 mod last_copy;

@@ -43,10 +43,13 @@ const MAX_NAMES: usize = 1024;
 /// Ends the request id of a rollback. The message has no room for a field, and older homes only log the id.
 const ROLLBACK: &str = "+rollback";
 
+/// The refusal of a request without tags. Rehearsals compare it, so its words are frozen.
+const NO_TAGS: &str = "the request has no tags, or its id or actor is too long";
+
 /// Returns the response for a request that must not be executed. The store checks that the home is this site.
 fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeReply> {
     if tagging.tags.is_empty() || tagging.request.len() + tagging.actor.len() > MAX_NAMES {
-        return Some(HomeReply::Refused("the request has no tags, or its id or actor is too long".into()));
+        return Some(HomeReply::Refused(NO_TAGS.into()));
     }
     // Without a home each site signs its own tags, so that a revocation undoes them. The setting may be on its way here.
     (!matches!(mode, Some(TagMode::Home(_)))).then_some(HomeReply::NotYet)
@@ -116,6 +119,24 @@ impl Content {
             }
         }
         self.clock.within(HEARD, self.learns_of(&tagging)).await.unwrap_or(Ok(()))
+    }
+
+    /// Fails if a home can't be reached, or refuses this site. The request has no tags, so the home commits nothing.
+    pub(super) async fn check_home(&self, home: &str, publish: &PublishManifest) -> Result<(), ManifestError> {
+        let tagging = HomeTagRequest {
+            request: publish.act.request.to_string(),
+            actor: publish.act.actor.to_string(),
+            repository: publish.repository.clone(),
+            digest: publish.digest,
+            tags: Vec::new(),
+            are_new: false,
+        };
+        let reply = self.clock.within(HEARD, self.site.tag_at(home, publish.project.as_ref(), &tagging)).await;
+        match reply {
+            Some(Ok(HomeReply::Refused(why))) if why == NO_TAGS => Ok(()),
+            Some(Ok(HomeReply::Refused(why))) => Err(ManifestError::RefusedAtHome(home.to_owned(), why)),
+            Some(_) | None => Err(ManifestError::HomeOffline(home.to_owned())),
+        }
     }
 
     /// Waits until the tags here point to the same digest as at the home.

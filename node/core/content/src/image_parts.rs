@@ -119,7 +119,7 @@ impl ImageParts {
             "Its source is incomplete too, or limits pulls"
         };
         Some(format!(
-            "the image lacks {parts}, which {clients}: other clients can pull it without the uplink. {advice}"
+            "the image lacks {parts}, which {clients}: other clients can pull its stored platforms without the uplink. {advice}"
         ))
     }
 

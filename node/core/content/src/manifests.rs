@@ -246,7 +246,24 @@ impl Content {
         }
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
-        match published?? {
+        Self::check_published(published??)
+    }
+
+    /// Fails as [`Content::publish`] would, and keeps nothing. Returns the home that would commit the tags.
+    pub async fn rehearse_publish(&self, publish: PublishManifest) -> Result<Option<String>, ManifestError> {
+        let meta = self.store.meta().rehearsal();
+        let home = match Self::check_published(meta.publish_manifest(publish.clone()).await?) {
+            Err(ManifestError::NotHome(home)) => home,
+            outcome => return outcome.map(|()| None),
+        };
+        let untagged = PublishManifest { tags: Vec::new(), ..publish };
+        Self::check_published(meta.publish_manifest(untagged.clone()).await?)?;
+        self.check_home(&home, &untagged).await?;
+        Ok(Some(home))
+    }
+
+    fn check_published(outcome: PublishOutcome) -> Result<(), ManifestError> {
+        match outcome {
             PublishOutcome::Done { .. } => Ok(()),
             PublishOutcome::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),
             PublishOutcome::WrongSize { digest, claimed, actual } => {

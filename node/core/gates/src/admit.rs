@@ -274,7 +274,12 @@ impl Gates {
         Some(longest).filter(|left| !left.is_zero() && !is_hopeless)
     }
 
-    fn refusal(&self, at: &GuardedRepository, facts: &ManifestFacts, objections: &[Objection]) -> Box<PullRefusal> {
+    pub(super) fn refusal(
+        &self,
+        at: &GuardedRepository,
+        facts: &ManifestFacts,
+        objections: &[Objection],
+    ) -> Box<PullRefusal> {
         let objections = objections.iter().map(|objection| format::objection(at, facts, objection, self.clock.now()));
         Box::new(PullRefusal { digest: facts.digests[0], objections: objections.collect() })
     }

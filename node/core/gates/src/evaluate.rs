@@ -22,6 +22,8 @@ pub(super) enum Question<'a> {
     Pull,
     /// Whether all of it may be pulled.
     Whole,
+    /// Like `Whole`, as if there were no exceptions.
+    Unexcepted,
     /// Like `Whole`, as if all gates were enforced, or only the one of this name.
     DryRun(Option<&'a str>),
 }
@@ -30,7 +32,7 @@ impl Question<'_> {
     /// Returns a gate's effective mode.
     pub(super) fn mode_of(self, applied: &AppliedGate) -> GateMode {
         match self {
-            Self::Pull | Self::Whole => applied.gate.mode,
+            Self::Pull | Self::Whole | Self::Unexcepted => applied.gate.mode,
             Self::DryRun(Some(only)) if only != applied.gate.name => GateMode::Off,
             Self::DryRun(_) => GateMode::Enforce,
         }
@@ -67,6 +69,16 @@ impl Objection {
     /// Whether a signature or a verdict that is yet to come can lift it.
     pub(super) const fn lacks_evidence(&self) -> bool {
         matches!(self.cause, Cause::Gate(_, GateObjection::Unsigned | GateObjection::Unscanned))
+    }
+
+    /// Whether both say that one gate's rule is broken, by whatever findings.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        match (&self.cause, &other.cause) {
+            (Cause::Gate(gate, rule), Cause::Gate(other_gate, other_rule)) => {
+                gate == other_gate && std::mem::discriminant(rule) == std::mem::discriminant(other_rule)
+            }
+            (one, other) => one == other,
+        }
     }
 
     const fn is_of_scan(&self) -> bool {
@@ -169,7 +181,7 @@ impl ManifestFacts {
                 digests: &self.digests,
                 signed,
                 scan: self.scan(rules, applied, now),
-                exceptions: &exceptions,
+                exceptions: if matches!(question, Question::Unexcepted) { &[] } else { &exceptions },
                 is_dismissed: &|finding| self.is_dismissed(rules, applied, finding, now),
             };
             // Harbor serves an image whose distribution its scanner does not know.
@@ -197,7 +209,7 @@ impl Gates {
         if facts.class == ContentClass::Index {
             match question {
                 Question::Pull => found.extend(self.objections_to_all_platforms(at, facts).await?),
-                Question::Whole | Question::DryRun(_) => {
+                Question::Whole | Question::Unexcepted | Question::DryRun(_) => {
                     Box::pin(self.add_objections_to_any_platform(at, facts, question, &mut found)).await?;
                 }
             }

@@ -1,13 +1,14 @@
 //! The part of `why denied` and `why pull` that covers gates and denials.
 
-use auth::policy::{Explanation, Permit, PullRight, Step};
+use auth::policy::{Permit, PullRight, Step};
 use content::ManifestError;
 use protocol::record::ScopeId;
 use protocol::{Reference, RepositoryName};
-use storage::error::InternalError;
 
 use crate::admit::Part;
+use crate::evaluate::Objection;
 use crate::facts::GuardedRepository;
+use crate::report::MAX_TOLD;
 use crate::{Gates, format};
 
 impl Gates {
@@ -19,48 +20,44 @@ impl Gates {
         at.is_some_and(|at| at.is_enforced())
     }
 
-    /// Adds the results of gates and denials to the explanation of a pull that the account's rights allow.
-    pub async fn explain_gates(
+    /// Adds the objections to any platform of an image to `steps`, and fails if one binds the permit's holder.
+    pub async fn rehearse_pull(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
-        why: &mut Explanation,
-    ) -> Result<(), InternalError> {
-        let Some((at, account)) = self.guarded(permit).zip(why.account).filter(|_| why.allowed) else { return Ok(()) };
-        let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
-        let (facts, objections) = match self.examine(&at, permit, reference).await {
-            Ok(found) => found,
-            Err(ManifestError::Internal(fault)) => return Err(fault),
-            Err(other) => {
-                step("gates", format!("not checked: {}", other.summary()));
-                return Ok(());
-            }
+        steps: &mut Vec<Step>,
+    ) -> Result<(), ManifestError> {
+        let Some(at) = self.guarded(permit) else { return Ok(()) };
+        let mut step = |rule, outcome| steps.push(Step { rule, outcome });
+        let (facts, mut objections) = self.examine(&at, permit, reference).await?;
+        let exemption = self.standing(&at, permit.exempt_as());
+        // A runtime requests the manifest, and then the layers.
+        let is_bound = |objection: &Objection| {
+            [Part::ManifestToRun, Part::Layers].into_iter().any(|part| exemption.is_bound(&at, objection, part))
         };
-        let (standing, mut is_refused) = (self.standing(&at, account), false);
-        for objection in objections.iter().take(10) {
+        for objection in objections.iter().take(MAX_TOLD) {
             let told = format::objection(&at, &facts, objection, self.clock.now());
-            let (rule, is_bound) = (
-                if objection.refuses { "refused" } else { "warning" },
-                standing.is_bound(&at, objection, Part::Layers),
-            );
-            step(if objection.refuses && !is_bound { "exempt" } else { rule }, content::sentence(&told));
-            if is_bound {
+            if is_bound(objection) {
+                step("refused", content::sentence(&told));
                 step("advice", told.advice);
             } else if objection.refuses {
+                step("exempt", content::sentence(&told));
                 step(
                     "advice",
                     "this account may push or scan here; one that may only pull is refused (try --as)".into(),
                 );
+            } else {
+                step("warning", content::sentence(&told));
             }
-            is_refused |= is_bound;
         }
-        if objections.is_empty() {
+        let excepted = self.excepted(&at, &facts, &objections).await?;
+        for lifted in &excepted {
+            step("exception", format!("the gate {} lets it pass although {}", lifted.gate, lifted.message));
+        }
+        if objections.is_empty() && excepted.is_empty() {
             step("gates", "the image passes".into());
         }
-        if is_refused {
-            why.allowed = false;
-            why.steps.iter_mut().filter(|step| step.rule == "allowed").for_each(|step| step.rule = "rights");
-        }
-        Ok(())
+        objections.retain(is_bound);
+        if objections.is_empty() { Ok(()) } else { Err(self.refusal(&at, &facts, &objections).into()) }
     }
 }

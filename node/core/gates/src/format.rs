@@ -77,9 +77,11 @@ fn envelope_words(
                 }
             }
         };
-        Some((status, Some(entry.name.clone()), plain(&detail)))
+        // A failed check only shows that this signer was tried.
+        let signer = matches!(check, Check::Valid { .. }).then(|| entry.name.clone());
+        Some((status, signer, plain(&detail)))
     });
-    words.min_by_key(|(status, ..)| *status as u8).unwrap_or_else(|| {
+    words.min_by_key(|(status, signer, _)| (*status as u8, signer.is_none())).unwrap_or_else(|| {
         let detail = if envelope.is_attestation() {
             UNVERIFIED_ATTESTATION
         } else {

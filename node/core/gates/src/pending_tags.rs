@@ -90,11 +90,7 @@ impl Gates {
     /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
     #[base::boxed]
     pub async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
-        self.projects.refuse_second_digest(&publish)?;
-        let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
-        let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
-        let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
-        let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
+        let Some(at) = self.holding_rules(&publish)? else {
             return self.content.publish_with_parts(publish).await.map(|()| false);
         };
         // Stopping halfway would leave an image with neither its tag nor a waiting tag, so this continues if the client
@@ -102,6 +98,38 @@ impl Gates {
         let gates = self.clone();
         let work = Box::pin(async move { gates.publish_held(&at, publish).await });
         self.scope.run("publish a tag that may wait", work).await?
+    }
+
+    /// Fails as [`Gates::publish_or_hold`] would for an image that has no signature or verdict yet, and keeps nothing.
+    /// Returns whether its tags would wait, and the home that would commit them otherwise.
+    pub async fn rehearse_publish(
+        &self,
+        mut publish: PublishManifest,
+    ) -> Result<(bool, Option<String>), ManifestError> {
+        let holding = self.holding_rules(&publish)?;
+        if let Some(at) = &holding {
+            self.check_room_to_wait(at, &publish.tags)?;
+            publish.tags.clear();
+        }
+        Ok((holding.is_some(), self.content.rehearse_publish(publish).await?))
+    }
+
+    /// The rules under which a push's tags may have to wait. It fails if one of them is immutable.
+    fn holding_rules(&self, publish: &PublishManifest) -> Result<Option<GuardedRepository>, ManifestError> {
+        self.projects.refuse_second_digest(publish)?;
+        let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
+        let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
+        let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
+        Ok(at.filter(|at| at.gates().any(|gate| holds(at, gate))))
+    }
+
+    fn check_room_to_wait(&self, at: &GuardedRepository, tags: &[Tag]) -> Result<(), ManifestError> {
+        let scope = at.rules.scope;
+        let count = self.model.read(|snapshot| {
+            let is_new = |tag: &&Tag| snapshot.security().held_tag(&scope, &at.repository, tag).is_none();
+            snapshot.security().held_tags(&scope).count() + tags.iter().filter(is_new).count()
+        });
+        if count > MAX_HELD_TAGS { Err(ManifestError::TooManyHeld) } else { Ok(()) }
     }
 
     async fn publish_held(&self, at: &GuardedRepository, publish: PublishManifest) -> Result<bool, ManifestError> {
@@ -116,13 +144,10 @@ impl Gates {
         }
         let waiting =
             |tag: &Tag| self.model.read(|snapshot| snapshot.security().held_tag(&scope, repository, tag).is_some());
-        let count = self.model.read(|snapshot| snapshot.security().held_tags(&scope).count());
         let passes = |found: Option<(_, Vec<_>)>| found.is_some_and(|(_, obstacles)| obstacles.is_empty());
         let mut passes_now = passes(self.obstacles(at, &digest).await?);
         if !passes_now {
-            if count + publish.tags.iter().filter(|tag| !waiting(tag)).count() > MAX_HELD_TAGS {
-                return Err(ManifestError::TooManyHeld);
-            }
+            self.check_room_to_wait(at, &publish.tags)?;
             self.content.publish_with_parts(PublishManifest { tags: Vec::new(), ..publish.clone() }).await?;
             passes_now = passes(self.obstacles(at, &digest).await?);
         }

@@ -18,7 +18,7 @@ use crate::{Gates, format};
 const IMAGES_AT_ONCE: usize = 200;
 
 /// The most objections reported for one image.
-const MAX_TOLD: usize = 10;
+pub(super) const MAX_TOLD: usize = 10;
 
 /// The filters and paging of a dry run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,6 +65,22 @@ impl Gates {
         Ok((facts, objections))
     }
 
+    /// The objections that an image would have besides `objections`, but for exceptions.
+    pub(super) async fn excepted(
+        &self,
+        at: &GuardedRepository,
+        facts: &ManifestFacts,
+        objections: &[Objection],
+    ) -> Result<Vec<PullObjection>, ManifestError> {
+        if facts.exceptions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut lifted = self.evaluate(at, facts, Question::Unexcepted).await?;
+        lifted.retain(|one| !objections.iter().any(|other| one.is_like(other)));
+        let allowed = |told| PullObjection { outcome: PullOutcome::Allowed, advice: String::new(), ..told };
+        Ok(self.told(at, facts, &lifted).into_iter().map(allowed).collect())
+    }
+
     /// Whether this site serves an image, with all its platforms, to an account that may only pull.
     pub async fn admission(
         &self,
@@ -75,6 +91,7 @@ impl Gates {
             permit.project().and_then(|scope| self.rules_if(scope, |_, _| true)).ok_or(ManifestError::Unknown)?;
         let at = GuardedRepository::new(rules, permit.repository(), self.content.proxied_uncounted(permit));
         let (facts, objections) = self.examine(&at, permit, reference).await?;
+        let excepted = self.excepted(&at, &facts, &objections).await?;
         let objections = self.told(&at, &facts, &objections);
         let gates =
             facts.gates.iter().map(|gate| &at.rules.gates[*gate].gate).filter(|gate| gate.mode != GateMode::Off);
@@ -83,6 +100,7 @@ impl Gates {
             outcome: outcome(&objections),
             gates: gates.map(|gate| gate.name.clone()).collect(),
             objections,
+            excepted,
             signatures: format::signatures(&at.rules, &facts.attachments, self.clock.now()),
         })
     }
@@ -183,6 +201,12 @@ impl Gates {
         Ok(images)
     }
 
+    /// Whether a pushed manifest is only a platform of an index, whose evaluation covers it.
+    fn is_only_platform(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, InternalError> {
+        let meta = self.store.meta();
+        Ok(!meta.parents_of(name, digest, 1)?.is_empty() && meta.tags_of(name, digest, 1)?.is_empty())
+    }
+
     async fn try_images(
         &self,
         at: &GuardedRepository,
@@ -196,6 +220,9 @@ impl Gates {
         }
         for ListedImage { digest, tags, pulled } in images {
             base::workers::yield_now().await;
+            if tags.is_none() && self.is_only_platform(&at.repository, &digest)? {
+                continue;
+            }
             let Some(facts) = self.facts(at, &digest, None).await? else {
                 run.unavailable += u64::from(!only_here);
                 continue;

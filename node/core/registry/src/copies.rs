@@ -133,6 +133,19 @@ impl Registry {
         Ok(self.store.meta().put_locals(copying.rows(None)).await?)
     }
 
+    /// Fails if too few sites could confirm a push now. Returns the number that must, if that is more than one.
+    pub async fn rehearse_copies(&self, permit: &Permit<PushRight>) -> Result<Option<usize>, CopiesError> {
+        let Some(copying) = self.copying(permit.repository(), Digest::sha256(&[]), &[]) else { return Ok(None) };
+        let sites = copying.receivers().await;
+        copying.check_receivers(&sites)?;
+        let online = copying.online_sites().await;
+        let count = 1 + sites.iter().filter(|site| online.contains(site)).count();
+        if count < copying.needed {
+            return Err(copying.too_few(format!("only {count} can be reached"), "Push when more sites are online"));
+        }
+        Ok(Some(copying.needed))
+    }
+
     /// Whether a `HEAD` with this permit may concern an image that lacks copies. Cheap enough for every pull.
     #[must_use]
     pub fn may_lack_copies(&self, permit: &Permit<PullRight>) -> bool {
@@ -234,14 +247,25 @@ impl Copying<'_> {
         Err(self.too_few(Vec::from_iter(states).join("; "), "Copying goes on: push again to finish"))
     }
 
+    fn check_receivers(&self, sites: &[NodeKey]) -> Result<(), CopiesError> {
+        if sites.len() + 1 < self.needed {
+            let rule = "a site must hold the project, lie in an allowed region and not be metered";
+            let cause = format!("only {} may store it: {rule}", sites.len() + 1);
+            return Err(self.too_few(cause, "Add a site or lower the setting, and push again"));
+        }
+        Ok(())
+    }
+
+    async fn online_sites(&self) -> BTreeSet<NodeKey> {
+        let Some(member) = self.registry.site.member() else { return BTreeSet::new() };
+        let seen = member.online().await.map(|picture| picture.sites).unwrap_or_default();
+        seen.iter().filter(|it| it.link.is_some() || it.fresh).map(|it| it.key).collect()
+    }
+
     async fn until_stored(&mut self) -> Result<(), CopiesError> {
         loop {
             let sites = self.receivers().await;
-            if sites.len() + 1 < self.needed {
-                let rule = "a site must hold the project, lie in an allowed region and not be metered";
-                let cause = format!("only {} may store it: {rule}", sites.len() + 1);
-                return Err(self.too_few(cause, "Add a site or lower the setting, and push again"));
-            }
+            self.check_receivers(&sites)?;
             if self.has_tags()? && self.attempt(sites).await? {
                 return Ok(());
             }
@@ -268,9 +292,8 @@ impl Copying<'_> {
     async fn receivers(&self) -> Vec<NodeKey> {
         let Registry { site, projects, .. } = self.registry;
         let roster = site.records().present();
-        let (Some(member), Some(here)) = (site.member(), roster.place(&roster.me())) else { return Vec::new() };
-        let seen = member.online().await.map(|picture| picture.sites).unwrap_or_default();
-        let online: BTreeSet<_> = seen.iter().filter(|it| it.link.is_some() || it.fresh).map(|it| it.key).collect();
+        let (Some(_), Some(here)) = (site.member(), roster.place(&roster.me())) else { return Vec::new() };
+        let online = self.online_sites().await;
         let ranked = roster.keys().iter().filter_map(|key| {
             let (place, is_beside) = (roster.place(key)?, roster.shares_uplink(key));
             let may_store = *key != roster.me()

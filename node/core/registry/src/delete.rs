@@ -8,7 +8,7 @@ use content::{BlobError, ManifestError};
 use model::ModelError;
 use model::draft::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::meta::{AuditContext, DeletedManifest, UnlinkedBlob};
+use storage::meta::{AuditContext, DeletedManifest, MetaStore, UnlinkedBlob};
 
 use crate::Registry;
 
@@ -33,11 +33,9 @@ impl Registry {
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<Deleted, ManifestError> {
-        self.check_delete(permit.holder(), permit.repository(), Some(digest))?;
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
-        let due = self.store.due();
-        let outcome = self.store.meta().delete_manifest(permit.repository(), digest, due, act.clone()).await?;
+        let outcome = self.delete_manifest_in(self.store.meta(), permit, digest, act.clone()).await?;
         match outcome {
             DeletedManifest::Done { tags, kept_by } => {
                 self.forget_labels(permit.repository(), digest, &act).await;
@@ -52,6 +50,18 @@ impl Registry {
             }
             DeletedManifest::NotHome(site) => Err(ManifestError::NotHome(site)),
         }
+    }
+
+    /// The decision on the delete of a manifest, in the store or in its rehearsal.
+    pub(crate) async fn delete_manifest_in(
+        &self,
+        meta: &MetaStore,
+        permit: &Permit<DeleteRight>,
+        digest: &Digest,
+        act: AuditContext,
+    ) -> Result<DeletedManifest, ManifestError> {
+        self.check_delete(permit.holder(), permit.repository(), Some(digest))?;
+        Ok(meta.delete_manifest(permit.repository(), digest, self.store.due(), act).await?)
     }
 
     /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use auth::policy::{Permit, ProjectPermit, PullRight};
 use cache::{Plan, Served};
+use client::UpstreamHealth;
 use client::preset::RegistryVendor;
 use content::{Blob, BlobError, ManifestError, PullRefusal, ReadableBlob};
 use model::entry::ProjectEntry;
@@ -52,12 +53,12 @@ impl ProxyProject {
 }
 
 /// An explanation of how a pull would be served.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct WhyPull {
-    /// The upstreams that would be queried, and whether each is currently skipped.
-    pub upstreams: Vec<(String, bool)>,
-    /// The upstreams whose last request failed, each with the cause.
-    pub failures: Vec<(String, String)>,
+    /// The upstreams that would be queried, each with its health.
+    pub upstreams: Vec<(String, UpstreamHealth)>,
+    /// Those of them for which this site is known to have no login.
+    pub without_login: Vec<String>,
     /// The plan for the pull; `None`: the image was pushed here, and no upstream is queried.
     pub plan: Option<Plan>,
 }
@@ -180,18 +181,13 @@ impl Registry {
         let own = self.store.meta().artifact(repository, &Reference::Tag(tag.clone()))?;
         let Some(proxied) = self.cache.proxied(repository).filter(|_| own.is_none()) else {
             return (own.is_some() || self.override_here(repository, tag)?.is_some())
-                .then(|| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
+                .then(WhyPull::default)
                 .ok_or(ManifestError::Unknown);
         };
-        let standings = self.cache.standings();
-        let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
-        let upstreams = proxied.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
-        let failures = proxied
-            .upstreams
-            .iter()
-            .filter_map(|is| Some((is.name.clone(), self.cache.last_error(is)?.to_string())))
-            .collect();
-        Ok(WhyPull { upstreams, failures, plan: Some(self.cache.plan(&proxied, tag).await?) })
+        let upstreams = proxied.upstreams.iter().map(|it| (it.name.clone(), self.cache.health(it))).collect();
+        let anonymous = proxied.upstreams.iter().filter(|it| self.cache.has_login_for(it) == Some(false));
+        let without_login = anonymous.map(|it| it.name.clone()).collect();
+        Ok(WhyPull { upstreams, without_login, plan: Some(self.cache.plan(&proxied, tag).await?) })
     }
 
     /// Opens a blob, or its download, for reading.

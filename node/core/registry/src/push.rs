@@ -108,13 +108,7 @@ impl Registry {
         if push.is_partial && !project.sparse {
             self.content.omit_absent_children(&mut publish, true)?;
         }
-        let publish = PublishManifest {
-            project: permit.project(),
-            tags: tags.clone(),
-            sparse: project.sparse,
-            quota: self.projects.quota_of(&project.name),
-            ..publish
-        };
+        let publish = self.under_rules_of(&project, permit, PublishManifest { tags: tags.clone(), ..publish });
         let (subject, quota) = (publish.subject, publish.quota);
         let mut outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
@@ -134,6 +128,22 @@ impl Registry {
             self.complete_pushed_index(scope, permit.repository(), digest).await?;
         }
         Ok(PushedManifest { digest, subject, tags, is_held })
+    }
+
+    /// Gives a push the rules of its project, which the store then enforces.
+    pub(crate) fn under_rules_of(
+        &self,
+        project: &StoredProject,
+        permit: &Permit<PushRight>,
+        publish: PublishManifest,
+    ) -> PublishManifest {
+        let quota = self.projects.quota_of(&project.name);
+        PublishManifest { project: permit.project(), sparse: project.sparse, quota, ..publish }
+    }
+
+    /// Whether a push creates a missing project at this site.
+    pub(crate) fn creates_projects(&self) -> bool {
+        self.project_creation != ProjectCreation::Explicit && self.model.may_govern()
     }
 
     /// Returns the digest that the body must have, and the push's tags without duplicates.
@@ -169,7 +179,7 @@ impl Registry {
         if let Some(project) = self.store.meta().project(name)? {
             return Ok(Some(project));
         }
-        if self.project_creation == ProjectCreation::Explicit {
+        if !self.creates_projects() {
             return Ok(None);
         }
         let made = self.projects.make_project(act, NewProject::named(name.clone()), None).await;

@@ -6,7 +6,7 @@ use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleR
 use content::TagError;
 use protocol::{RepositoryName, Tag};
 use storage::error::InternalError;
-use storage::meta::{DeletedTag, Listing, Page, Pager};
+use storage::meta::{AuditContext, DeletedTag, Listing, MetaStore, Page, Pager};
 
 use crate::Registry;
 
@@ -42,8 +42,19 @@ impl Registry {
     ) -> Result<(), TagError> {
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
+        self.delete_tag_in(self.store.meta(), permit, tag, act).await
+    }
+
+    /// The decision on the delete of a tag, in the store or in its rehearsal.
+    pub(crate) async fn delete_tag_in(
+        &self,
+        meta: &MetaStore,
+        permit: &Permit<DeleteRight>,
+        tag: &Tag,
+        act: AuditContext,
+    ) -> Result<(), TagError> {
         let due = self.store.due();
-        match self.store.meta().delete_tag(permit.repository(), tag, due, act).await.map_err(InternalError::from)? {
+        match meta.delete_tag(permit.repository(), tag, due, act).await.map_err(InternalError::from)? {
             DeletedTag::Done(_) => Ok(()),
             DeletedTag::Absent => Err(TagError::Unknown),
             DeletedTag::NotHome(site) => Err(TagError::NotHome(site)),

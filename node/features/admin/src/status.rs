@@ -53,6 +53,7 @@ impl Admin {
             disk: self.disk.status().map(disk_status).unwrap_or_default(),
             uploads: self.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
+            gc_with_effect: GcJob::last_with_effect(&self.jobs),
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             damaged_blobs: Some(self.store.damaged_blobs().await?.len() as u64),
             snapshot: self.snapshots.newest(),

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use api_types::deleted::HoldTotals;
 use api_types::jobs::JobParameters;
-use api_types::node::LeasedGarbage;
+use api_types::node::{LastRun, LeasedGarbage};
 use auth::policy::AdminPermit;
 use base::config::{Config, Period};
 use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes, parameters_of};
-use protocol::ProjectName;
+use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
 use storage::meta::AuditContext;
@@ -61,6 +61,18 @@ fn deletes_images(parameters: &JobParameters) -> bool {
     job.is_none_or(|job: GcJob| job.now || job.untagged_after.is_some())
 }
 
+impl GcJob {
+    /// The last collection that changed anything. The schedule's idle runs soon follow it.
+    #[must_use]
+    pub fn last_with_effect(jobs: &jobs::Jobs) -> Option<LastRun<GcReport>> {
+        jobs.list(Some(Self::RULES.name)).ok()?.into_iter().find_map(|job| {
+            let report: GcReport = serde_json::from_value(job.result?).ok()?;
+            let has_effect = job.parameters.get("dry_run") != Some(&true.into()) && !Self::was_idle(&report);
+            Some(LastRun { ended: Timestamp(job.ended?), outcome: Ok(report) }).filter(|_| has_effect)
+        })
+    }
+}
+
 impl JobKind for GcJob {
     type Service = Lifecycle;
     type Output = GcReport;
@@ -83,7 +95,7 @@ impl JobKind for GcJob {
             let report = lifecycle.count_garbage(untagged, &job.act(), &|| job.should_stop()).await?;
             let GcReport { untagged, freed, freed_bytes, .. } = report;
             job.log(format!("dry run: {untagged} untagged manifests and {freed} blobs ({freed_bytes} bytes) would go"));
-            return Ok(report);
+            return Ok(GcReport { dry_run: true, ..report });
         }
         let untagged = match self.untagged_after {
             Some(age) => crate::delete_untagged::delete(lifecycle, job, age, self.project.clone()).await?,
@@ -109,7 +121,9 @@ impl JobKind for GcJob {
         }
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
-        job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
+        job.log(format!(
+            "blobs moved to the trash: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"
+        ));
         if report.released > 0 {
             job.log(format!("manifests removed from the recycle bin: {}", report.released));
         }

@@ -3,7 +3,7 @@
 use api_types::images::{PullExplanation, PullUpstream};
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use protocol::{Reference, RepositoryName};
-use registry::ManifestError;
+use registry::{ManifestError, WhyPull};
 use server::{Response, list_queries};
 
 use crate::context::list_query;
@@ -45,15 +45,30 @@ pub(crate) async fn prefetch(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 /// Appends the upstreams whose last request failed. The cause names hosts, so only callers who may list registries see
 /// it.
-fn with_failures(req: &ApiRequest<'_>, then: &str, failures: &[(String, String)]) -> String {
+fn with_failures(req: &ApiRequest<'_>, then: &str, why: &WhyPull) -> String {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     let may_know = req.call.authorizer().permit_system(req.principal(), LIST).is_ok();
     let mut parts = vec![then.to_owned()];
-    for (name, cause) in failures {
-        let failed = format!("the last request to {name} failed");
-        parts.push(if may_know { format!("{failed}: {cause}") } else { failed });
+    for (name, health) in &why.upstreams {
+        let Some(error) = health.problem() else { continue };
+        let (failed, detail) = match health.used_up_limit() {
+            Some(limit) => (format!("the pull limit of {name} is used up"), format!("0 of {limit} pulls are left")),
+            None => (format!("the last request to {name} failed"), error.to_string()),
+        };
+        parts.push(if may_know { format!("{failed}: {detail}") } else { failed });
     }
     parts.join("; ")
+}
+
+/// The cause and the remedy, if upstreams refuse a name to a site that has no login for them.
+fn missing_logins(why: &WhyPull) -> String {
+    let sentence = |name| {
+        format!(
+            "; this site has no login for {name}, and logins are not shared between sites: if the image is private, \
+             run `portolan upstream edit {name} --login USER` here, or name a site that has one with --fetched-by"
+        )
+    };
+    why.without_login.iter().map(sentence).collect()
 }
 
 /// Explains why a cache lacks an image. Any other error stays as it is.
@@ -66,9 +81,9 @@ pub(crate) async fn not_cached(
     let (http::StatusCode::NOT_FOUND, Reference::Tag(tag)) = (absent.status(), reference) else { return absent };
     let why = req.call.services().registry.why_pull(permit, name, tag).await;
     let Some(why) = why.ok().filter(|why| why.plan.is_some()) else { return absent };
-    let state =
-        if why.failures.is_empty() { "has not been fetched from its upstream yet" } else { "could not be fetched" };
-    let message = with_failures(req, &format!("{name}:{tag} {state}"), &why.failures);
+    let has_failed = why.upstreams.iter().any(|(_, health)| health.problem().is_some());
+    let state = if has_failed { "could not be fetched" } else { "has not been fetched from its upstream yet" };
+    let message = with_failures(req, &format!("{name}:{tag} {state}"), &why);
     error::with_hint(Error::absent("NOT_FOUND", message), &format!("portolan prefetch {name}:{tag}"))
 }
 
@@ -84,19 +99,30 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     let Reference::Tag(tag) = reference else {
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
-    let why = req.call.services().registry.why_pull(permit, &repository, &tag).await?;
     let local = req.call.services().registry.local_image(permit, repository.clone(), tag.clone());
     let local = list_query(req.call, |_| async { Ok(local.await?) }).await?;
+    // The forecast may have asked the upstreams, so their health is read after it.
+    let why = req.call.services().registry.why_pull(permit, &repository, &tag).await?;
     let (parts, missing) = local.parts;
+    let cause = local.online.cause.as_deref().unwrap_or_default();
+    let is_cache_failure =
+        cause.starts_with("upstream_") || cause == "excluded" || cause == "absent" && !local.is_whole;
     let mut then = match &why.plan {
+        Some(_) if is_cache_failure => {
+            let mut then = format!("the pull fails: {}", local.online.reason.as_deref().unwrap_or_default());
+            if cause == "upstream_refuses" {
+                then.push_str(&missing_logins(&why));
+            }
+            with_failures(req, &then, &why)
+        }
         Some(plan) if plan.is_here && missing > 0 => {
             let first = if plan.asks_first { "the upstream is asked whether the tag has changed; " } else { "" };
             let then = format!(
                 "{first}the cache lacks {missing} of the image's {parts} parts: the upstream is asked for them"
             );
-            with_failures(req, &then, &why.failures)
+            with_failures(req, &then, &why)
         }
-        Some(plan) => with_failures(req, plan.then, &why.failures),
+        Some(plan) => with_failures(req, plan.then, &why),
         None if missing == 0 && req.call.services().projects.check_region(&repository).is_ok() => {
             let what = if local.is_whole { "the complete image" } else { "all that exists of the image" };
             format!("{what} is here: no other site is asked")
@@ -131,8 +157,8 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     } else if req.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
         then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
     }
-    let upstreams: Vec<_> =
-        why.upstreams.iter().map(|(name, rests)| PullUpstream { name: name.clone(), left_alone: *rests }).collect();
+    let upstreams = why.upstreams.iter();
+    let upstreams = upstreams.map(|(name, it)| PullUpstream { name: name.clone(), left_alone: it.pause.is_some() });
     let known = why.plan.as_ref().and_then(|plan| plan.known);
     let downloads = match req.call.authorizer().permit_administration(&req.call.principal) {
         Ok(admin) => {
@@ -146,7 +172,7 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     };
     ApiRequest::json(&PullExplanation {
         image: format!("{repository}:{tag}"),
-        upstreams,
+        upstreams: upstreams.collect(),
         digest: known.map(|(digest, _)| digest),
         asked_seconds_ago: known.map(|(_, age)| age.as_secs()),
         is_here: why.plan.as_ref().is_none_or(|plan| plan.is_here),
@@ -154,6 +180,7 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
         fallback: local.fallback,
         online: Some(local.online),
         offline: Some(local.offline),
+        platforms: local.by_platform,
         then,
         outage,
         downloads,

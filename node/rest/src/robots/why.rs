@@ -1,14 +1,17 @@
-//! Explanations of access decisions.
+//! Explanations of access decisions: the account's rights, and then a rehearsal of its request.
 
-use api_types::mesh::{Why, WhyStep};
+use api_types::mesh::{Why, WhyRefusal, WhyStep};
 use auth::RepositoryAction;
-use auth::policy::{AccessTarget, Permission, PullRight, permission_of};
+use auth::policy::{AccessTarget, Explanation, Permission, Verb, permission_of};
+use http::StatusCode;
 use protocol::{ProjectName, Reference, RepositoryName};
-use server::Response;
+use server::v2::rehearsal::Rehearsal;
+use server::{Response, read_only};
 
 use crate::error::Error;
 use crate::request::ApiRequest;
-use crate::{error, request};
+use crate::route::Need;
+use crate::{error, request, table};
 
 pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let who = req.logged_in()?;
@@ -22,14 +25,35 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let place = Place::read(image)?;
     let name = query.one("principal")?.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| who.name());
-    let found = req.call.services().projects.explain_right(who, name, permission, place.on());
-    let mut found = found.map_err(|denied| request::refused(req.call, denied))?;
-    if let (Place::Repository(repository), Some(reference)) = (&place, reference_of(image))
-        && permission == permission_of(RepositoryAction::Pull)
-        && let Some(permit) = req.call.may::<PullRight>(repository)
-    {
-        req.call.services().gates.explain_gates(&permit, &reference, &mut found).await?;
-    }
+    let explain = || {
+        let found = req.call.services().projects.explain_right(who, name, permission, place.on());
+        found.map_err(|denied| request::refused(req.call, denied))
+    };
+    let mut found = explain()?;
+    let reference = reference_of(image);
+    let client_action = CLIENT_ACTIONS.into_iter().find(|action| permission_of(*action) == permission);
+    let request = client_action.and_then(|action| {
+        let repository = place.repository_for(action)?;
+        let is_own = found.account == Some(who.kind());
+        let account = if is_own { who.clone() } else { found.stand_in(name, action, &repository)? };
+        Some((action, repository, account))
+    });
+    let refusal = match request {
+        Some((action, repository, account)) => {
+            let mut rehearsal = Rehearsal::new(req.call, account, &repository, reference.as_ref());
+            if action == RepositoryAction::Pull && !found.allowed {
+                rehearsal.visit().await;
+                found = explain()?;
+            }
+            let is_short_name = matches!(place, Place::Repository(_)) && !image.contains('/');
+            let outcome = if found.allowed { Box::pin(rehearsal.run(action, is_short_name)).await } else { Ok(()) };
+            found.steps.append(&mut rehearsal.steps);
+            outcome.err()
+        }
+        None if found.allowed && only_changes(permission) => read_only::refusal_of_change(req.call, false),
+        None => None,
+    };
+    let refusal = refusal.map(|error| refuse(&mut found, error)).transpose()?;
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
     ApiRequest::json(&Why {
         principal: name.to_owned(),
@@ -37,7 +61,28 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
         image: image.to_owned(),
         allowed: found.allowed,
         steps: steps.collect(),
+        refusal,
     })
+}
+
+const CLIENT_ACTIONS: [RepositoryAction; 3] =
+    [RepositoryAction::Pull, RepositoryAction::Push, RepositoryAction::Delete];
+
+/// Adds the error of a rehearsal to an explanation. A fault of the node explains nothing, and fails the request.
+fn refuse(found: &mut Explanation, error: server::error::Error) -> Result<WhyRefusal, Error> {
+    if error.status() == StatusCode::INTERNAL_SERVER_ERROR {
+        return Err(Error(error));
+    }
+    found.refuse(error.message());
+    let code = error.entries().first().map_or("", |entry| entry.code);
+    Ok(WhyRefusal { status: error.status().as_u16(), code: code.to_owned(), message: error.message().to_owned() })
+}
+
+/// Whether read-only mode refuses all that a permission allows.
+fn only_changes(permission: Permission) -> bool {
+    let mut routes = table::all().iter().filter(|route| route.need == Need::Project(permission));
+    matches!(permission.action, Verb::Create | Verb::Update | Verb::Delete)
+        && !routes.any(|route| route.works_when_read_only())
 }
 
 fn permission(action: &str) -> Result<Permission, Error> {
@@ -69,6 +114,15 @@ impl Place {
         })
     }
 
+    /// The repository of a rehearsal. A change in a project is rehearsed in a new one, and a pull needs an image.
+    fn repository_for(&self, action: RepositoryAction) -> Option<RepositoryName> {
+        match self {
+            Self::Repository(name) => Some(name.clone()),
+            Self::Project(_) if action == RepositoryAction::Pull => None,
+            Self::Project(name) => format!("{name}/new-repository").parse().ok(),
+        }
+    }
+
     const fn on(&self) -> AccessTarget<'_> {
         match self {
             Self::Project(name) => AccessTarget::Project(name),
@@ -80,7 +134,7 @@ impl Place {
 #[cfg(test)]
 mod tests {
 
-    use auth::policy::{Resource, Verb};
+    use auth::policy::Resource;
 
     use super::*;
 

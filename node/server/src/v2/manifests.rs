@@ -56,9 +56,7 @@ pub(super) async fn get(
     if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
         && call.registry().is_tag_held(&permit, tag)
     {
-        let message =
-            "this tag was pushed, and waits until its image passes the project's gates: see `portolan tag pending`";
-        return Err(Error::absent("MANIFEST_UNKNOWN", message));
+        return Err(tag_is_pending());
     }
     let served = served.map_err(|error| refusal(call, error))?;
     let warnings = [&served.warning, &served.objection].map(|text| text.as_deref().and_then(warning));
@@ -96,6 +94,12 @@ pub(super) async fn get(
         prepared::keep(call, decision, &response, manifest.bytes);
     }
     Ok(response)
+}
+
+pub(super) fn tag_is_pending() -> Error {
+    let message =
+        "this tag was pushed, and waits until its image passes the project's gates: see `portolan tag pending`";
+    Error::absent("MANIFEST_UNKNOWN", message)
 }
 
 /// Counts a served manifest, and audits it unless only its name was requested.
@@ -195,15 +199,19 @@ pub(super) async fn put(
         refuses_blocked: true,
     };
     let (permit, pushed) = publish_in_turn(call, name, push).await?;
-    call.registry().await_copies(&permit, &pushed).await.map_err(|error| match &error {
+    call.registry().await_copies(&permit, &pushed).await.map_err(|error| too_few_copies(call, &error))?;
+    Ok(created(name, &pushed))
+}
+
+pub(super) fn too_few_copies(call: &RequestContext, error: &CopiesError) -> Error {
+    match error {
         // Docker hides the text of a 503, and does not repeat the request.
         CopiesError::TooFew { .. } if super::blobs::is_docker(call) => {
             Error::new(StatusCode::FAILED_DEPENDENCY, "UNAVAILABLE", error.to_string())
         }
         CopiesError::TooFew { .. } => Error::unavailable(5, error.to_string()),
-        CopiesError::Unlisted(_) | CopiesError::Internal(_) => Error::internal(&error),
-    })?;
-    Ok(created(name, &pushed))
+        CopiesError::Unlisted(_) | CopiesError::Internal(_) => Error::internal(error),
+    }
 }
 
 async fn publish_in_turn(

@@ -17,6 +17,7 @@ mod push_check;
 mod push_guards;
 mod ranges;
 mod referrers;
+pub mod rehearsal;
 pub mod route;
 mod tags;
 mod uploads;

@@ -18,6 +18,15 @@ pub(super) fn check_short_name(call: &RequestContext, name: &RepositoryName, tag
     if spelled.is_some_and(|rest| rest.starts_with('/')) {
         return Ok(());
     }
+    check_name_without_project(call, name, tag)
+}
+
+/// The same for a name that is known to have been given without a project.
+pub(super) fn check_name_without_project(
+    call: &RequestContext,
+    name: &RepositoryName,
+    tag: Option<&Tag>,
+) -> Result<(), Error> {
     let Err(why) = call.registry().check_short_name(name)? else { return Ok(()) };
     let host = call.host().unwrap_or("HOST");
     let tag = tag.map_or("TAG", Tag::as_str);

@@ -52,11 +52,21 @@ fn ignores_pulls(snapshot: &ModelSnapshot, account: PrincipalKind) -> bool {
     }
 }
 
+/// The reason why nobody may do something in a project, whatever their rights.
+fn closure(snapshot: &ModelSnapshot, project: &ProjectEntry, action: RepositoryAction) -> Option<&'static str> {
+    if snapshot.is_behind(project) {
+        Some("this site has not caught up on the project")
+    } else if action == RepositoryAction::Push && project.proxied.is_some() {
+        Some("the project is a proxy cache, to which nobody can push")
+    } else {
+        None
+    }
+}
+
 fn allows(snapshot: &ModelSnapshot, principal: &Principal, action: RepositoryAction, name: &RepositoryName) -> bool {
     let (project, on) = (|| snapshot.project_of_repository(name), AccessTarget::Repository(name));
     principal.key_allows(action, || project().map(|project| project.scope))
-        && project().is_none_or(|project| !snapshot.is_behind(project))
-        && (action != RepositoryAction::Push || project().is_none_or(|project| project.proxied.is_none()))
+        && project().is_none_or(|project| closure(snapshot, project, action).is_none())
         && rights::because_of_any_name(snapshot, principal.kind(), permission_of(action), on).is_some()
 }
 
@@ -166,6 +176,12 @@ impl Authorizer {
     #[must_use]
     pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
         self.model.read(|snapshot| allows(snapshot, principal, action, repository))
+    }
+
+    /// The reason why nobody may do something in a repository. Only those who have the right may be told.
+    #[must_use]
+    pub fn closure(&self, action: RepositoryAction, repository: &RepositoryName) -> Option<&'static str> {
+        self.model.read(|snapshot| closure(snapshot, snapshot.project_of_repository(repository)?, action))
     }
 
     /// Whether a repository is in a public cache, where `principal` may pull it if the upstream gives it to everybody.

@@ -152,7 +152,10 @@ impl<'b> VisibleModel<'b> {
             source: self.snapshot.source_label(external.source),
             name: external.login.clone(),
             id: external.subject.clone(),
-            refused: serde_json::json!(external.refused).as_str().unwrap_or_default().to_owned(),
+            refused: match external.refused {
+                None if !self.snapshot.is_source_open(external.source) => "source_closed".to_owned(),
+                refused => serde_json::json!(refused).as_str().unwrap_or_default().to_owned(),
+            },
             groups: self.snapshot.external_groups_of(&user.is).map(|group| group.name.to_string()).collect(),
             confirmation_time: self.snapshot.confirmation(user).map(|at| time(at.person)),
             password_kept_until: self.snapshot.password_kept_until(user).map(time),

@@ -4,13 +4,13 @@
 use model::permission::{Permission, Resource, Verb};
 use model::{ModelSnapshot, ProjectEntry, UserEntry};
 use protocol::record::governed::{Entity, ExternalAccount, Member, MemberKey};
-use protocol::{ProjectName, Timestamp};
+use protocol::{ProjectName, RepositoryName, Timestamp};
 
 use super::rights::Because;
 use super::roles::role_name;
 use super::{AccessTarget, rights};
 use crate::external::refusal_words;
-use crate::{PrincipalKind, full_name};
+use crate::{Principal, PrincipalKind, RepositoryAction, TokenScope, full_name};
 
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,23 @@ pub struct Explanation {
 }
 
 impl Explanation {
+    /// The account as the caller of a rehearsed request. Like a token, it is limited to one action in one repository.
+    #[must_use]
+    pub fn stand_in(&self, name: &str, action: RepositoryAction, repository: &RepositoryName) -> Option<Principal> {
+        let scope = TokenScope::Repository { name: repository.clone(), actions: vec![action] };
+        let scopes = Some([scope].into());
+        Some(Principal { kind: self.account?, name: name.into(), scopes, interactive: true, ..Principal::anonymous() })
+    }
+
+    /// Turns it into a refusal by something other than the account's rights.
+    pub fn refuse(&mut self, reason: &str) {
+        self.allowed = false;
+        self.steps.iter_mut().filter(|step| step.rule == "allowed").for_each(|step| step.rule = "rights");
+        if self.steps.iter().all(|step| step.rule != "refused") {
+            self.steps.push(Step { rule: "refused", outcome: reason.to_owned() });
+        }
+    }
+
     /// Adapts the explanation for a user who may not log in at the queried site: access is denied, whatever their
     /// rights.
     #[must_use]

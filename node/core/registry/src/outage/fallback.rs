@@ -66,7 +66,7 @@ pub(crate) struct TagRequest<'a, Reserve> {
 }
 
 /// Whether an error means that the newest version is unavailable, rather than deleted or forbidden.
-const fn is_unavailable(error: &ManifestError) -> bool {
+pub(super) const fn is_unavailable(error: &ManifestError) -> bool {
     matches!(
         error,
         // Also returned when the tag is alive and no site has its manifest.
@@ -163,7 +163,7 @@ impl Registry {
 
     /// Whether this site has no link, or hears only from neighbours and from no authority.
     #[base::boxed]
-    async fn is_cut_off(&self) -> bool {
+    pub async fn is_cut_off(&self) -> bool {
         let Some(member) = self.site.member() else { return true };
         let (Some(picture), roster) = (member.picture().await, self.site.records().present()) else { return true };
         let mut heard = picture.sites.iter().filter(|site| site.link.is_some() || !site.is_lost);
@@ -237,11 +237,14 @@ impl Registry {
     #[base::boxed]
     async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
         let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
-        let is_alone = match self.site.member().filter(|_| self.cache.proxied(name).is_none()) {
-            Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
-            None => false,
-        };
+        let is_alone = self.cache.proxied(name).is_none() && self.is_alone().await;
         if was_stale || is_alone { SHORT_PATIENCE } else { PATIENCE }
+    }
+
+    /// Whether this site is in a mesh, and has no link.
+    pub(crate) async fn is_alone(&self) -> bool {
+        let Some(member) = self.site.member() else { return false };
+        member.picture().await.is_none_or(|picture| picture.alone.is_some())
     }
 
     /// Whether this site can store a download.

@@ -32,6 +32,8 @@ struct Watch {
     manifest: Digest,
     /// Hashes of the digests.
     blobs: Vec<u64>,
+    /// Its platform in an index, until the client's first request for a layer has recorded that.
+    platform: Option<String>,
     since: Duration,
 }
 
@@ -88,9 +90,11 @@ impl Registry {
         let image = self.content.pull_parts(name, digest, &BTreeSet::new()).await?;
         // The first blob is the configuration.
         let layers = || image.parts.iter().filter(|part| !part.is_manifest).skip(1);
+        let indexes = self.indexes_of(name, &digest).await?;
+        let platform = indexes.first().map(|(_, platform)| platform.clone());
         if layers().all(|layer| layer.is_here) {
             let mut is_whole = image.is_whole();
-            for (at, (index, platform)) in self.indexes_of(name, &digest).await?.into_iter().enumerate() {
+            for (at, (index, platform)) in indexes.into_iter().enumerate() {
                 if at == 0 {
                     self.record_platform(name, &platform)?;
                 }
@@ -103,7 +107,8 @@ impl Registry {
         }
         let all = &self.outage.watches;
         let blobs = layers().take(MAX_BLOBS).map(|part| all.hasher.hash_one(part.digest)).collect();
-        let watch = Watch { client: all.client(permit), manifest: digest, blobs, since: self.clock.monotonic() };
+        let since = self.clock.monotonic();
+        let watch = Watch { client: all.client(permit), manifest: digest, blobs, platform, since };
         let mut watches = all.watches.lock();
         if watches.len() >= MAX_WATCHES {
             watches.pop_front();
@@ -121,9 +126,13 @@ impl Registry {
             return;
         }
         let (client, blob) = (all.client(permit), all.hasher.hash_one(blob));
-        let is_pulled = |watch: &&Watch| watch.client == client && watch.blobs.contains(&blob);
-        let pulled = all.watches.lock().iter().rev().find(is_pulled).map(|watch| watch.manifest);
-        if let Some((digest, scope)) = pulled.zip(permit.project()) {
+        let is_pulled = |watch: &&mut Watch| watch.client == client && watch.blobs.contains(&blob);
+        let pulled = all.watches.lock().iter_mut().rev().find(is_pulled).map(|it| (it.manifest, it.platform.take()));
+        if let Some(((digest, platform), scope)) = pulled.zip(permit.project()) {
+            // Fallbacks go by the platforms in use, so the record must not wait for the completion.
+            if let Some(Err(error)) = platform.map(|it| self.record_platform(permit.repository(), &it)) {
+                tracing::debug!(repository = %permit.repository(), %error, "the platform of a pull can't be recorded");
+            }
             let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
             let platforms = BTreeSet::new();
             self.request_completion(Completion {

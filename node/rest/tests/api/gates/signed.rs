@@ -67,6 +67,9 @@ async fn only_a_signature_of_this_image_by_a_named_signer_counts() {
     let admission = edge.ask(&till(), "GET", path, Value::Null).await.json();
     let shown = &admission["signatures"][0];
     assert_eq!([&admission["outcome"], &shown["status"], &shown["trust_entry"]], ["allowed", "valid", "ci"]);
+    let foreign = edge.ask(&till(), "GET", &path.replace("bundle", "foreign"), Value::Null).await.json();
+    assert_eq!(foreign["signatures"][0]["status"], "rejected");
+    assert_eq!(foreign["signatures"][0]["trust_entry"], Value::Null);
 
     assert_eq!(edge.order("DELETE", &ci, Value::Null).await.status, 412);
     assert_eq!(edge.order("PUT", &ci, json!({ "name": "renamed" })).await.status, 412);

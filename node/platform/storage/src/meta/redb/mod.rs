@@ -148,6 +148,12 @@ impl MetaStore {
         Self::open_after(options, 0)
     }
 
+    /// The same store for explanations: a write is decided as usual and returns its outcome, and nothing of it is kept.
+    #[must_use]
+    pub fn rehearsal(&self) -> Self {
+        Self { queue: self.queue.rehearsal(), ..self.clone() }
+    }
+
     /// Like [`MetaStore::open`], as if [`MetaStore::raise_events`] were called before any other intent: new events get
     /// positions after `last_event`. If the database does not know that event, it is an older copy, and its author
     /// begins a new incarnation.

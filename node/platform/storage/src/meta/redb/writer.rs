@@ -51,6 +51,8 @@ trait Job: Send {
     fn weight(&self) -> usize;
     /// Applies the intent in a transaction. If that is not committed, it is applied again in another.
     fn apply(&mut self, tables: &mut Writing<'_>) -> Result<(), Failure>;
+    /// Whether its writes are discarded.
+    fn is_rehearsal(&self) -> bool;
     /// Sends the outcome to the caller.
     fn settle(self: Box<Self>, outcome: Result<(), MetaError>);
 }
@@ -58,6 +60,7 @@ trait Job: Send {
 struct Waiting<T, W> {
     work: W,
     weight: usize,
+    is_rehearsal: bool,
     answer: Option<T>,
     reply: oneshot::Sender<Result<T, MetaError>>,
 }
@@ -70,6 +73,10 @@ impl<T: Send, W: Fn(&mut Writing<'_>) -> Result<T, Failure> + Send> Job for Wait
     fn apply(&mut self, tables: &mut Writing<'_>) -> Result<(), Failure> {
         self.answer = Some((self.work)(tables)?);
         Ok(())
+    }
+
+    fn is_rehearsal(&self) -> bool {
+        self.is_rehearsal
     }
 
     fn settle(self: Box<Self>, outcome: Result<(), MetaError>) {
@@ -85,9 +92,17 @@ fn ended() -> MetaError {
 
 /// A handle to the writer's queue. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct Queue(mpsc::Sender<Box<dyn Job>>);
+pub(super) struct Queue {
+    sender: mpsc::Sender<Box<dyn Job>>,
+    rehearses: bool,
+}
 
 impl Queue {
+    /// The same queue for intents that are applied and never committed.
+    pub(super) fn rehearsal(&self) -> Self {
+        Self { sender: self.sender.clone(), rehearses: true }
+    }
+
     /// Submits an intent and waits until it is durable. `work` may run more than once; only the last run counts.
     pub(super) async fn write<T: Send + 'static>(
         &self,
@@ -95,8 +110,8 @@ impl Queue {
         work: impl Fn(&mut Writing<'_>) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, MetaError> {
         let (reply, answer) = oneshot::channel();
-        let job = Waiting { work, weight, answer: None, reply };
-        self.0.try_send(Box::new(job)).map_err(|error| match error {
+        let job = Waiting { work, weight, is_rehearsal: self.rehearses, answer: None, reply };
+        self.sender.try_send(Box::new(job)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => MetaError::Busy,
             mpsc::error::TrySendError::Closed(_) => ended(),
         })?;
@@ -130,7 +145,7 @@ pub(super) fn start(
             writer.carry_out(group);
         }
     })?;
-    Ok(Queue(sender))
+    Ok(Queue { sender, rehearses: false })
 }
 
 impl Writer {
@@ -209,7 +224,8 @@ impl Writer {
     }
 
     /// Applies the group in one transaction and commits it. An intent that is refused or hits a damaged row fails
-    /// alone: the transaction is aborted, with that intent's writes, and the others are applied again.
+    /// alone: the transaction is aborted, with that intent's writes, and the others are applied again. A rehearsal
+    /// leaves its group in the same way.
     fn commit(&self, group: &mut Vec<Box<dyn Job>>, log: Option<&dyn ClusterLog>) -> Result<(), Failure> {
         while !group.is_empty() {
             let transaction = self.shared.begin_write()?;
@@ -220,15 +236,19 @@ impl Writer {
             let (mut bad, mut sync) = (None, SyncMode::Deferred);
             for (at, job) in group.iter_mut().enumerate() {
                 match job.apply(&mut writing) {
+                    Ok(()) if job.is_rehearsal() => {
+                        bad = Some((at, Ok(())));
+                        break;
+                    }
                     Ok(()) => sync = sync.max(std::mem::take(&mut writing.sync)),
                     Err(failure @ (Failure::Damaged(_) | Failure::Refused(_))) => {
-                        bad = Some((at, failure));
+                        bad = Some((at, Err(failure)));
                         break;
                     }
                     Err(failure) => return Err(failure),
                 }
             }
-            let Some((at, failure)) = bad else {
+            let Some((at, outcome)) = bad else {
                 let mut ended = writing.end()?;
                 if let Some(log) = log {
                     return self.shared.commit_through(log, transaction, ended);
@@ -240,10 +260,10 @@ impl Writer {
             };
             drop(writing);
             transaction.abort()?;
-            if let Failure::Damaged(what) = &failure {
+            if let Err(Failure::Damaged(what)) = &outcome {
                 tracing::error!(%what, "metadata is damaged");
             }
-            group.remove(at).settle(Err(failure.into()));
+            group.remove(at).settle(outcome.map_err(MetaError::from));
         }
         Ok(())
     }
