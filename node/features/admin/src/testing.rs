@@ -25,6 +25,7 @@ pub fn healthy() -> Status {
         },
         uploads: 2,
         gc: None,
+        gc_with_effect: None,
         scrub: None,
         damaged_blobs: Some(0),
         snapshot: Some(Timestamp(3_600_000)),
