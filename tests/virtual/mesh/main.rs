@@ -19,6 +19,7 @@ mod console;
 mod defaults;
 mod deletes;
 mod desk;
+mod explanations;
 mod history;
 mod immutable;
 mod last_copy;

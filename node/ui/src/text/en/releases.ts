@@ -70,6 +70,8 @@ export default {
   noVersion: 'no version',
   pending: 'The tag stays pending until this version passes its gate.',
   done: (tag: string, version: string) => `${tag} is set to ${version}.`,
+  doneAt: (tag: string, version: string, sites: string) =>
+    `${tag} is set to ${version} only at ${sites}. The other sites keep their version.`,
 
   reach: 'Stored at',
   blocked: 'Blocked',
