@@ -475,26 +475,32 @@ enum Said {
     Here(VerifiedManifest),
 }
 
-/// Queries an upstream, with one cheap request if the manifest is likely to be unchanged.
+/// Queries an upstream, with one cheap request if the manifest is likely to be unchanged. `None` deletes a cached tag, so
+/// it stands only for a 404 for the reference itself.
 async fn ask(
     client: &UpstreamClient,
     proxied: &ProxiedRepository,
     reference: &Reference,
     known: Option<Digest>,
 ) -> Result<Option<Said>, UpstreamError> {
-    let mut exact = reference.clone();
-    if let Some(known) = known {
-        match client.head(&proxied.remote, reference).await? {
-            Some(said) if said.digest == known => return Ok(Some(Said::Same(known, said.size))),
-            // Fetch by digest, since a tag may move between two requests.
-            Some(said) => exact = Reference::Digest(said.digest),
-            None => return Ok(None),
+    let get = async |reference: &Reference| {
+        Ok::<_, UpstreamError>(match client.manifest(&proxied.remote, reference, None).await? {
+            ManifestAnswer::Here(here) => Some(Said::Here(here)),
+            ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
+        })
+    };
+    let Some(known) = known else { return get(reference).await };
+    let Some(said) = client.head(&proxied.remote, reference).await? else { return Ok(None) };
+    if said.digest == known {
+        return Ok(Some(Said::Same(known, said.size)));
+    }
+    // The digest comes first, since a tag may move between two requests. Some registries serve a manifest only by its tag.
+    for reference in [&Reference::Digest(said.digest), reference] {
+        if let Some(found) = get(reference).await? {
+            return Ok(Some(found));
         }
     }
-    Ok(match client.manifest(&proxied.remote, &exact, None).await? {
-        ManifestAnswer::Here(here) => Some(Said::Here(here)),
-        ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
-    })
+    Err(UpstreamError::Failing { host: proxied.names().into(), status: 404 })
 }
 
 /// Chooses between two errors, preferring a transient one: an unreachable upstream may have the manifest.

@@ -105,7 +105,11 @@ impl ProxyCache {
         };
         let is_stale = said.as_ref().is_ok_and(|it| it.is_stale);
         let bindings = match said {
-            Ok(fetched) => inner.bindings(proxied, fetched, Some(&copy)).await,
+            Ok(fetched) => match inner.bindings(proxied, fetched, Some(&copy)).await {
+                // The tag exists, and only the request for its digest has failed.
+                Err(CacheError::Absent(_)) => return inner.stale(copy, "lacks the tag's manifest", proxied, tag),
+                bindings => bindings,
+            },
             Err(why) => Err(why),
         };
         match bindings {
