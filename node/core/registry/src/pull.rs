@@ -229,9 +229,11 @@ impl Registry {
         self.content.if_permitted(permit, found)?.ok_or(BlobError::Unknown)
     }
 
-    /// Counts a pull that served the manifest's content, not just its name.
+    /// Counts a pull that served the manifest's content, not just its name. A push is none: Helm and ORAS read their
+    /// manifest back by its digest, to tag it.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
-        if !permit.ignores_pulls() {
+        let is_read_back = permit.is_for_push() && matches!(reference, Reference::Digest(_));
+        if !permit.ignores_pulls() && !is_read_back {
             self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
         }
     }
