@@ -40,10 +40,13 @@ fn the_last_bytes_of_a_blob_leave_over_tls_wherever_a_batch_ends() {
 fn images_that_a_tag_left_behind_go_by_rule() {
     let node =
         TestNode::with(Setup { config: "[gc]\nevery = \"1s\"\nuntagged_after = \"1s\"\n".into(), ..Setup::default() });
-    let [old, new] = ["old", "new"].map(|seed| push::image(&node.admin(), "library/app", "latest", seed).digest);
-    let status = |digest: &str| node.web().get(&format!("/v2/library/app/manifests/{digest}")).status;
+    let versions = ["old", "previous", "new"];
+    let [old, previous, new] = versions.map(|seed| push::image(&node.admin(), "library/app", "latest", seed).digest);
+    // A `GET` would be a pull, which keeps the image.
+    let status =
+        |digest: &str| node.web().send("HEAD", &format!("/v2/library/app/manifests/{digest}"), &[], &[]).status;
     wait::until("the untagged image is gone", SOON, || (status(&old) == 404).then_some(()));
-    assert_eq!(status(&new), 200);
+    assert_eq!([status(&previous), status(&new)], [200, 200]);
 }
 
 #[test]

@@ -375,6 +375,12 @@ pub struct GcReport {
     /// Untagged manifests deleted.
     #[serde(default)]
     pub untagged: u64,
+    /// Untagged manifests that are old enough, and that stay for a reason such as a rule, a pull or a rollback.
+    #[serde(default)]
+    pub untagged_kept: u64,
+    /// Those that stay because it is unknown whether they are needed, as while a site does not answer.
+    #[serde(default)]
+    pub untagged_undecided: u64,
     /// Manifests that left the recycle bin.
     #[serde(default)]
     pub released: u64,

@@ -26,7 +26,7 @@ pub(super) struct Gc {
     /// Free the space of content that was deleted at this site at once. It can't be restored here afterwards. With --site, the recycle bin stays.
     #[arg(long, conflicts_with = "dry_run")]
     now: bool,
-    /// First delete the manifests that no tag or index refers to.
+    /// First delete the manifests that no tag or index refers to, except those that retention would keep by a rule or a guard.
     #[arg(long)]
     untagged: bool,
     /// Only manifests that were pushed and last tagged at least this long ago: `30d`.
@@ -47,7 +47,7 @@ impl Gc {
         let report = self.collect(&connection)?;
         let why = "they were used recently, and a push may still need them";
         let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
-        let mut text = gc_text(&report, self.dry_run) + &coming + &held_text(&report.held);
+        let mut text = gc_text(&report, self.dry_run) + &spared_text(&report) + &coming + &held_text(&report.held);
         if report.held.manifests > 0 && session.global.site.is_some() {
             text += "a recycle bin can't be emptied over the mesh; it gives way by itself when the disk runs short\n";
         }
@@ -98,6 +98,22 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
         (report.trash_removed, format!("{} {}.", verb("Freed", "Would free"), bytes(report.trash_bytes))),
     ]);
     format!("{}\n", text.as_deref().unwrap_or(verb("Nothing was freed.", "Nothing would be freed.")))
+}
+
+/// Says why untagged manifests stay; empty if none does.
+fn spared_text(report: &GcReport) -> String {
+    let kept = "untagged manifests that a retention rule, a recent pull, a rollback or another guard keeps";
+    let undecided =
+        "untagged manifests that wait, because a site that may use them does not answer or the rules are unclear";
+    let lines = [(kept, report.untagged_kept), (undecided, report.untagged_undecided)];
+    let mut text = String::new();
+    for (words, number) in lines.into_iter().filter(|(_, number)| *number > 0) {
+        text += &format!("{words}: {number}\n");
+    }
+    if report.untagged_undecided > 0 {
+        text += "to go on without a site: portolan project edit PROJECT --set retention_without_sites=SITE\n";
+    }
+    text
 }
 
 /// Joins the sentences whose number is not zero.

@@ -102,10 +102,11 @@ fn a_copy_has_the_tags_and_the_signatures_of_its_source() {
 fn signatures_go_when_their_image_is_deleted_or_collected() {
     let node = TestNode::plain();
     let admin = node.admin();
-    let [deleted, replaced, current] = [("old", "a"), ("latest", "b"), ("latest", "c")].map(|(tag, seed)| {
-        let image = push::image(&admin, "shop/till", tag, seed).digest;
-        ["sig", "sbom"].map(|suffix| attach(&admin, "shop/till", &image, suffix))
-    });
+    let [deleted, replaced, _, current] =
+        [("old", "a"), ("latest", "b"), ("latest", "c"), ("latest", "d")].map(|(tag, seed)| {
+            let image = push::image(&admin, "shop/till", tag, seed).digest;
+            ["sig", "sbom"].map(|suffix| attach(&admin, "shop/till", &image, suffix))
+        });
     let are_there =
         |digests: &[String; 2]| digests.each_ref().map(|digest| named(&admin, "shop/till", digest).is_some());
     api(&admin, "POST", &format!("{TILL}/{}/tags", deleted[1]), &json!({"name": "for-the-auditor"})).expect(201);

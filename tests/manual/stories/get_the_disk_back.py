@@ -18,6 +18,8 @@ def full_disk(world: World) -> None:
     old, young = images.push(box, "shop/web:latest"), images.push(box, "shop/web:latest")
     box.run("echo +0 >now && mv now clock")
     box.run("portolan job run confirm-clock --wait")
+    # The version before the tag's current one stays for a rollback.
+    images.push(box, "shop/web:latest")
     latest = images.push(box, "shop/web:latest")
     images.push(box, "shop/till:1.4", size=12_000_000)
     # Uploads are refused below 64 MiB.

@@ -30,6 +30,9 @@ fn an_invited_site_deletes_its_own_content_and_asks_an_authority_for_the_rest() 
     let (mut hub, mut shop, ann) = hub_and_shop(&["--project", "library"]);
     let (others, own) = (ways(&hub.admin(), "hub"), ways(&ann, "shop"));
     let release = "/v2/library/release/manifests/1";
+    let without_hub =
+        format!("retention_without_sites={}", tests::mesh::said(&hub, &["mesh", "status"])["site"].as_str().unwrap());
+    hub.cli(&["project", "edit", "library", "--set", &without_hub]).expect_success();
     push::image(&hub.admin(), "library/release", "1", "release");
     until_status(&shop, release, 200);
     for n in 0..others.len() {

@@ -39,6 +39,7 @@ mod publishing;
 mod push_copies;
 mod rebuild;
 mod recovery;
+mod removers;
 mod retention;
 mod retention_rules;
 mod rollback;

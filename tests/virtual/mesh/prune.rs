@@ -107,12 +107,13 @@ fn untagged_images_that_a_policy_selects_are_not_deleted() {
     let untagged = ["library/app", "library/other"].map(|repository| {
         let first = push::image(&node.admin(), repository, "1", "first");
         push::image(&node.admin(), repository, "1", "second");
+        push::image(&node.admin(), repository, "1", "third");
         format!("/v2/{repository}/manifests/{}", first.digest)
     });
     run(&node, "replication policy create all-builds --repository app --untagged");
     wait::until("the other image to go", SOON, || {
         run(&node, "job run delete-untagged --set older_than=1ms --wait");
-        (node.admin().get(&untagged[1]).status == 404).then_some(())
+        (node.admin().send("HEAD", &untagged[1], &[], b"").status == 404).then_some(())
     });
     node.admin().get(&untagged[0]).expect(200);
 }

@@ -38,7 +38,7 @@ impl ProxyCache {
         let now = inner.parts.clock.now();
         let is_current = |at| now.since(at).as_secs() == 0;
         let _no_eviction = inner.evicting.lock().await;
-        for blob in parsed.required_blobs() {
+        for blob in parsed.blobs() {
             let mut is_here = false;
             for name in proxied.repositories() {
                 let row = inner.parts.store.meta().blob(name, &blob.digest).map_err(StoreError::from)?;
@@ -47,7 +47,7 @@ impl ProxyCache {
                     is_here = true;
                 }
             }
-            missing.extend((!is_here).then_some(blob.digest));
+            missing.extend((!is_here && !blob.media_type.is_non_distributable()).then_some(blob.digest));
         }
         if !missing.is_empty() {
             return Ok(missing);

@@ -17,6 +17,7 @@ use std::time::Duration;
 use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
+use storage::keep::{KeepReason, Remover};
 
 use history::{TagHistories, TagHistory};
 use limits::{MANY_PARTS, TAG_ENTRIES};
@@ -245,7 +246,25 @@ impl Rack {
     fn pinned(&self, is_pinned: impl Fn(&RepositoryName, &Tag) -> bool) -> BTreeSet<Digest> {
         let tags = self.tags.iter().filter(|((repository, tag), _)| is_pinned(repository, tag));
         let versions = tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest]));
-        self.with_signatures(versions.chain(&self.in_use).chain(&self.answers.filled).copied().collect())
+        let pinned = BTreeSet::from_iter(versions.chain(&self.answers.filled));
+        let applies = |image: &Digest, reason| match reason {
+            // The tags of policies are among the pins.
+            KeepReason::Pinned | KeepReason::Policy => pinned.contains(image),
+            KeepReason::InUse | KeepReason::Rollback => self.in_use.contains(image),
+            // The scores have these reasons, and a download is spared while it runs.
+            KeepReason::Fallback | KeepReason::RecentPull | KeepReason::RecentFetch => false,
+            // Only pushed images have these reasons.
+            KeepReason::Rule
+            | KeepReason::Immutable
+            | KeepReason::Conflict
+            | KeepReason::PendingTag
+            | KeepReason::TagOverride
+            | KeepReason::Unchecked
+            | KeepReason::PushedHere
+            | KeepReason::RunningPush => false,
+        };
+        let stays = |image: &Digest| Remover::Eviction.reason_to_keep(|reason| applies(image, reason)).is_some();
+        self.with_signatures(pinned.iter().copied().chain(&self.in_use).copied().filter(stays).collect())
     }
 }
 

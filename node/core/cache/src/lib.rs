@@ -78,7 +78,7 @@ pub use clients::LocalUpstreamSettings;
 pub use index::images::Image;
 pub use manifests::{CachedManifest, Served, read};
 pub use mirrored_tags::qualified_tag;
-pub use platforms::{listed_platforms, select_children};
+pub use platforms::{listed_platforms, plain_platform, pulled_platforms, select_children, zstd_platform};
 pub use shared_index::SharedIndex;
 pub use single_flight::SingleFlight;
 pub use tags::Plan;

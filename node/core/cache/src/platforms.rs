@@ -1,6 +1,9 @@
 //! Chooses the children of an index by their platforms, as containerd and Docker do.
 //!
 //! A platform is written `OS/ARCHITECTURE[/VARIANT]`. Windows adds its build: `windows(10.0.17763)/amd64`.
+//!
+//! Several children can suit a platform equally. containerd and Docker take the first, and Podman and CRI-O the one in
+//! zstd. A site remembers such clients by a fourth part of the platform's name: see [`zstd_platform`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,6 +37,8 @@ struct ChildAnnotations {
     /// The subject of BuildKit's attestation manifest.
     #[serde(rename = "vnd.docker.reference.digest")]
     attests: Option<String>,
+    #[serde(rename = "io.github.containers.compression.zstd")]
+    zstd: Option<String>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -140,6 +145,24 @@ impl IndexChild {
     fn attested(&self) -> Option<Digest> {
         self.annotations.as_ref()?.attests.as_ref()?.parse().ok()
     }
+
+    fn is_zstd(&self) -> bool {
+        self.annotations.as_ref().is_some_and(|it| it.zstd.as_deref() == Some("true"))
+    }
+}
+
+/// The name for the clients of a platform that prefer zstd: `linux/amd64//zstd`. Version 0.6.0 reads only three parts.
+#[must_use]
+pub fn zstd_platform(platform: &str) -> String {
+    let platform = plain_platform(platform);
+    let empty_variant = if platform.matches('/').count() < 2 { "/" } else { "" };
+    format!("{platform}{empty_variant}/zstd")
+}
+
+/// The platform of a name, whatever its clients prefer.
+#[must_use]
+pub fn plain_platform(name: &str) -> &str {
+    name.strip_suffix("/zstd").filter(|it| it.matches('/').count() == 2).map_or(name, |it| it.trim_end_matches('/'))
 }
 
 /// Whether a media type is that of OCI's index or of Docker's manifest list.
@@ -161,8 +184,9 @@ pub struct ChildSelection {
     pub matched: Vec<(String, Digest)>,
     /// The matched images and the nested indexes that a runtime descends into, in index order.
     pub pulled: Vec<Digest>,
-    /// The pulled children plus equally good images, all variants where none was named, children without a platform,
-    /// and attestations.
+    /// The images that suit a platform best. Other clients of that platform may take any of them.
+    pub equals: BTreeSet<Digest>,
+    /// All these, plus all variants where none was named, children without a platform, and attestations.
     pub placed: Vec<Digest>,
     /// All of the index's attestations, each with the child that it describes.
     pub attestations: BTreeMap<Digest, Digest>,
@@ -173,6 +197,7 @@ pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<Chi
     let (children, mut matched) = (children(index)?, Vec::new());
     let neutral = || children.iter().filter(|child| child.platform.is_none());
     let (mut pulled, mut placed) = (BTreeSet::new(), BTreeSet::from_iter(neutral().map(|child| child.digest)));
+    let mut equals = BTreeSet::new();
     for name in platforms {
         let machine = Platform::parse(name);
         let distance = |child: &IndexChild| {
@@ -183,7 +208,11 @@ pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<Chi
         let is_best = |child: &&IndexChild| best.is_some() && distance(child) == best;
         let is_variant = |child: &&IndexChild| child.platform.as_ref().is_some_and(|image| machine.includes(image));
         placed.extend(children.iter().filter(|child| is_best(child) || is_variant(child)).map(|child| child.digest));
-        match children.iter().find(is_best).or_else(|| neutral().find(|child| !is_index(&child.media_type))) {
+        let best = || children.iter().filter(is_best);
+        equals.extend(best().map(|child| child.digest));
+        let prefers_zstd = plain_platform(name) != name;
+        let taken = best().find(|child| prefers_zstd && child.is_zstd()).or_else(|| best().next());
+        match taken.or_else(|| neutral().find(|child| !is_index(&child.media_type))) {
             Some(child) => {
                 pulled.insert(child.digest);
                 matched.push((name.clone(), child.digest));
@@ -195,6 +224,7 @@ pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<Chi
         |child: &&IndexChild| placed.contains(&child.digest) || child.attested().is_some_and(|it| placed.contains(&it));
     Some(ChildSelection {
         matched,
+        equals,
         attestations: children.iter().filter_map(|child| Some((child.digest, child.attested()?))).collect(),
         pulled: children.iter().map(|child| child.digest).filter(|digest| pulled.contains(digest)).collect(),
         placed: children.iter().filter(is_placed).map(|child| child.digest).collect(),
@@ -203,12 +233,23 @@ pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<Chi
 
 /// The runnable children of an index, each with the name of its platform.
 pub fn listed_platforms(index: &[u8]) -> Vec<(String, Digest)> {
+    runnable(index).map(|(name, child)| (name, child.digest)).collect()
+}
+
+/// The same, each with the name for which [`select_children`] chooses it as its clients do.
+pub fn pulled_platforms(index: &[u8]) -> Vec<(String, Digest)> {
+    runnable(index)
+        .map(|(name, child)| (if child.is_zstd() { zstd_platform(&name) } else { name }, child.digest))
+        .collect()
+}
+
+fn runnable(index: &[u8]) -> impl Iterator<Item = (String, IndexChild)> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-()".contains(c);
-    let named = |child: IndexChild| {
+    let named = move |child: IndexChild| {
         let name = child.platform.as_ref().filter(|it| it.os != "unknown" && child.attested().is_none())?.to_string();
-        (name.len() <= MAX_NAME && name.chars().all(is_plain)).then_some((name, child.digest))
+        (name.len() <= MAX_NAME && name.chars().all(is_plain)).then_some((name, child))
     };
-    children(index).unwrap_or_default().into_iter().filter_map(named).collect()
+    children(index).unwrap_or_default().into_iter().filter_map(named)
 }
 
 #[cfg(test)]
@@ -254,6 +295,26 @@ mod tests {
             assert_eq!(found.pulled, Vec::from_iter(chosen.map(digest)), "{machine} among {listed}");
             assert_eq!(found.matched.len(), found.pulled.len());
         }
+    }
+
+    #[test]
+    fn equally_good_children_all_count_and_each_client_takes_its_own() {
+        for platform in ["linux/amd64", "linux/arm/v7"] {
+            let mut zstd = child(platform);
+            zstd["digest"] = json!(digest("zstd"));
+            zstd["annotations"] = json!({ "io.github.containers.compression.zstd": "true" });
+            let index = [child(platform), zstd, child("linux/386")];
+            let names = pulled_platforms(json!({ "manifests": index }).to_string().as_bytes());
+            for (name, taken) in &names[..2] {
+                let found = select(&index, name);
+                assert_eq!((found.pulled, found.equals), (vec![*taken], [platform, "zstd"].map(digest).into()));
+                assert_eq!(plain_platform(name), platform);
+            }
+            assert_eq!(select(&index[..1], &zstd_platform(platform)).pulled, [digest(platform)]);
+        }
+        let builds = ["windows:10.0.1.5/amd64", "windows:10.0.2.7/amd64"];
+        assert_eq!(select(&builds.map(child), "windows/amd64").equals, builds.map(digest).into());
+        assert_eq!(select(&builds.map(child), "windows(10.0.2)/amd64").equals, [digest(builds[1])].into());
     }
 
     #[test]

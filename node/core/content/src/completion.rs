@@ -12,6 +12,7 @@ use protocol::transfer::SMALL_BLOB;
 use protocol::{Digest, Reference, RepositoryName};
 use transfer::{DownloadPace, FetchError};
 
+use crate::foreign_layers::UnclaimedLayer;
 use crate::{ArtifactError, Content, ImagePart, ImageParts, PartRole, Purpose};
 
 /// Concurrent downloads of large parts, and of all parts.
@@ -20,6 +21,9 @@ const CONCURRENCY: usize = 8;
 
 /// An attempt ends after this many failed downloads. Until then a missing part does not hold back the others.
 const MAX_FAILURES: usize = 8;
+
+/// Most foreign layers that one attempt asks about. Real images have two for each build of Windows.
+const MAX_ASKED: usize = 32;
 
 /// The time in which a source has to confirm that it has the blobs of an image that does not fit.
 const CONFIRMATION: Duration = Duration::from_secs(10);
@@ -103,6 +107,10 @@ impl FetchObstacle {
         if let Self::Upstream(error) = self { error.summary() } else { self.to_string() }
     }
 
+    const fn is_absence(&self) -> bool {
+        matches!(self, Self::Sites(FetchError::Absent) | Self::Upstream(CacheError::Absent(_)))
+    }
+
     /// Its share of [`MAX_FAILURES`]: none for a quick answer, and all if the other parts would fail too.
     const fn weight(&self) -> usize {
         match self {
@@ -127,6 +135,8 @@ pub struct FetchedImage {
     pub obstacle: Option<FetchObstacle>,
     queue: VecDeque<ImagePart>,
     failures: usize,
+    /// The parts that their source has just reported as absent.
+    absent: BTreeSet<Digest>,
 }
 
 impl FetchedImage {
@@ -150,8 +160,12 @@ impl Content {
     #[base::boxed]
     pub async fn complete_image<'a>(&self, image: ImageFetch<'a>) -> Result<FetchedImage, ArtifactError> {
         let (mut attempt, mut tried) = (FetchedImage::default(), BTreeSet::new());
+        let mut asked = BTreeSet::new();
         loop {
             attempt.parts = self.parts_for(image.name, image.digest, image.platforms, image.purpose).await?;
+            if self.settle_foreign_layers(&image, &mut attempt, &mut asked).await? {
+                continue;
+            }
             let mut missing: VecDeque<_> = attempt.parts.missing().copied().filter(image.filter).collect();
             if missing.is_empty() {
                 return Ok(FetchedImage { obstacle: None, ..attempt });
@@ -212,6 +226,32 @@ impl Content {
         found
     }
 
+    /// Asks the source about the foreign layers that no record claims, each once, and notes those whose download found
+    /// nothing. Returns whether the parts may have changed.
+    async fn settle_foreign_layers(
+        &self,
+        image: &ImageFetch<'_>,
+        attempt: &mut FetchedImage,
+        asked: &mut BTreeSet<UnclaimedLayer>,
+    ) -> Result<bool, ArtifactError> {
+        let holder = image.pace.as_ref().and_then(|pace| pace.preferred());
+        let absent = std::mem::take(&mut attempt.absent);
+        let mut has_changed = false;
+        for (layer, response) in &attempt.parts.unclaimed {
+            // The site that hands an image over may have got the layer since the last response.
+            let is_open = response.is_none_or(|has_layer| !has_layer && holder.is_some());
+            if absent.contains(&layer.digest) {
+                self.store_layer_response(layer, false).await?;
+                asked.insert(layer.clone());
+                has_changed = true;
+            } else if is_open && image.purpose != Purpose::Run && asked.len() < MAX_ASKED && asked.insert(layer.clone())
+            {
+                has_changed |= self.ask_for_layer(layer, image.cache, holder).await?;
+            }
+        }
+        Ok(has_changed)
+    }
+
     /// Whether a source has these blobs now, with the sizes that their manifests claim.
     async fn source_has(&self, image: &ImageFetch<'_>, parts: &VecDeque<ImagePart>) -> bool {
         let mut blobs = Vec::new();
@@ -240,7 +280,11 @@ impl Content {
                 Err(obstacle @ FetchObstacle::Upstream(_)) if part.role == PartRole::Attestation => {
                     attempt.lock().record(obstacle)
                 }
-                Err(obstacle) => attempt.lock().fail(obstacle),
+                Err(obstacle) => {
+                    let mut attempt = attempt.lock();
+                    attempt.absent.extend(obstacle.is_absence().then_some(part.digest));
+                    attempt.fail(obstacle);
+                }
             }
         }
     }

@@ -2,11 +2,12 @@
 //! stored manifests and records, and fetches nothing.
 //!
 //! An image is whole for a platform when this site has all that any client of that platform requests: see [`PartRole`].
+//! What the image's source lacks is no part: see also [`crate::foreign_layers`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::workers::yield_now;
-use cache::{ProxiedRepository, listed_platforms, select_children};
+use cache::{ProxiedRepository, listed_platforms, plain_platform, pulled_platforms, select_children, zstd_platform};
 use futures::future::BoxFuture;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
@@ -14,6 +15,7 @@ use storage::meta::StoredManifest;
 
 use crate::Content;
 use crate::errors::ArtifactError;
+use crate::foreign_layers::UnclaimedLayer;
 use crate::manifests::ManifestError;
 
 /// Most manifests of one image: the largest index, and three accessories for each of its children.
@@ -33,6 +35,8 @@ pub const ANY_PLATFORM: &str = "";
 pub enum PartRole {
     /// Every runtime: the index, the child that it chooses, and that child's blobs.
     Runtime,
+    /// Other runtimes of that platform: an equally good child, such as Podman's in zstd or another build of Windows.
+    Alternative,
     /// Docker from 29.1 on: that child's attestation, with its blobs and its referrers.
     Attestation,
     /// `ctr`: the manifest and the configuration of each other child.
@@ -77,10 +81,12 @@ pub struct ImageParts {
     pub parts: Vec<ImagePart>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
-    /// Attestations and siblings that the image's source lacks or withholds. Most clients do without them.
+    /// Alternatives, attestations and siblings that the image's source lacks or withholds. Most clients do without them.
     pub omitted: Vec<(Digest, PartRole)>,
     /// The requested platforms for which the index has no image.
     pub unmatched: BTreeSet<String>,
+    /// The foreign layers that only their source can decide on, each with its last response.
+    pub(crate) unclaimed: Vec<(UnclaimedLayer, Option<bool>)>,
 }
 
 impl ImageParts {
@@ -110,6 +116,9 @@ impl ImageParts {
         let role = self.omitted.iter().map(|(_, role)| *role).chain(missing).min()?;
         let (parts, clients) = match role {
             PartRole::Runtime => return None,
+            PartRole::Alternative => {
+                ("an equally good image of its platform", "Podman or another build of Windows may request")
+            }
             PartRole::Attestation => ("its attestation", "Docker from 29.1 on and `ctr` request"),
             PartRole::Sibling => ("the manifests of other platforms", "only `ctr` requests"),
         };
@@ -126,7 +135,7 @@ impl ImageParts {
     /// The warning about platforms without an image, if there are any.
     #[must_use]
     pub fn platform_warning(&self) -> Option<String> {
-        let names = Vec::from_iter(self.unmatched.iter().map(String::as_str)).join(", ");
+        let names = Vec::from_iter(BTreeSet::from_iter(self.unmatched.iter().map(|it| plain_platform(it)))).join(", ");
         (!names.is_empty()).then(|| format!("the index has no image for {names}"))
     }
 }
@@ -155,24 +164,34 @@ impl PlatformParts {
         !self.by_platform.is_empty() && !self.by_platform.contains_key(ANY_PLATFORM)
     }
 
-    /// The platforms of which a site has every part for a purpose.
+    /// The platforms of which a site has every part for a purpose. [`Purpose::Run`] tells their clients apart, by
+    /// [`zstd_platform`].
     pub fn whole_platforms(&self, purpose: Purpose, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
         let is_covered = |(digest, role): &(Digest, PartRole)| !purpose.includes(*role) || has(digest);
-        let whole = self.by_platform.iter().filter(|(_, parts)| parts.iter().all(is_covered));
-        whole.map(|(platform, _)| platform.clone()).collect()
+        let mut whole = BTreeSet::new();
+        for (platform, _) in self.by_platform.iter().filter(|(_, parts)| parts.iter().all(is_covered)) {
+            if purpose != Purpose::Run || platform == ANY_PLATFORM {
+                whole.insert(plain_platform(platform).to_owned());
+                continue;
+            }
+            // Without a child in zstd, all clients take the same one.
+            whole.extend(Some(zstd_platform(platform)).filter(|it| !self.by_platform.contains_key(it)));
+            whole.insert(platform.clone());
+        }
+        whole
     }
 }
 
 /// The purpose of a walk over an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Only what every runtime requests. Fallbacks go by it, so that no tag goes back from a version that machines run.
+    /// Only the child that a platform's clients take. Fallbacks go by it, so that no tag goes back from a version that machines run.
     Run,
-    /// Also the attestation.
+    /// Also equally good children, and attestations.
     Attested,
     /// All that clients request.
     Pull,
-    /// Also equally good children, all referrers and cosign's attachments.
+    /// Also other variants, all referrers and cosign's attachments.
     Placement,
 }
 
@@ -206,6 +225,8 @@ struct ManifestContents {
     size: u64,
     is_here: bool,
     blobs: Vec<(Digest, u64)>,
+    /// Those of `blobs` that the source need not have.
+    foreign: BTreeSet<Digest>,
     config: Option<Digest>,
     children: Vec<(Digest, PartRole)>,
     /// For an index that was read: the child of each requested platform.
@@ -219,14 +240,22 @@ impl ManifestContents {
         let selection = selection.unwrap_or_default();
         let chosen =
             BTreeSet::from_iter(if purpose == Purpose::Placement { &selection.placed } else { &selection.pulled });
+        let is_taken = |child: &Digest| takes_all || chosen.contains(child);
         let role = |child: &Digest| match selection.attestations.get(child) {
             _ if selection.pulled.contains(child) => PartRole::Runtime,
-            Some(subject) if takes_all || chosen.contains(subject) => PartRole::Attestation,
-            _ if takes_all || chosen.contains(child) => PartRole::Runtime,
+            Some(subject) if is_taken(subject) || selection.equals.contains(subject) => PartRole::Attestation,
+            _ if is_taken(child) => PartRole::Runtime,
+            _ if selection.equals.contains(child) => PartRole::Alternative,
             _ => PartRole::Sibling,
         };
+        let foreign = manifest.blobs().filter(|blob| blob.media_type.is_non_distributable());
+        let mut foreign = BTreeSet::from_iter(foreign.map(|blob| blob.digest));
+        if !foreign.is_empty() {
+            manifest.required_blobs().for_each(|blob| _ = foreign.remove(&blob.digest));
+        }
         Self {
-            blobs: manifest.required_blobs().map(|blob| (blob.digest, blob.size)).collect(),
+            blobs: manifest.blobs().map(|blob| (blob.digest, blob.size)).collect(),
+            foreign,
             config: manifest.config().map(|config| config.digest),
             children: manifest.children().iter().map(|child| (child.digest, role(&child.digest))).collect(),
             matched: (!takes_all).then_some(selection.matched),
@@ -310,7 +339,9 @@ impl Content {
             let (rules, project) =
                 (self.model.placement_rules(), self.model.read(|it| it.project(&name.project()).cloned()));
             let rules = project.map(|project| rules.of_project(&project)).unwrap_or_default();
-            let named: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.policy().platforms).cloned().collect();
+            let mut named: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.policy().platforms).cloned().collect();
+            let pulled = self.pulled_platforms_in(name, &digest).await?.into_iter().map(|(platform, _)| platform);
+            named.extend(pulled.filter(|platform| plain_platform(platform) != platform));
             if !named.is_empty() {
                 found.extend(self.pull_parts_by_platform(name, digest, &named, Purpose::Pull).await?);
             }
@@ -332,10 +363,28 @@ impl Content {
         name: &RepositoryName,
         index: &Digest,
     ) -> Result<Vec<(String, Digest)>, ArtifactError> {
+        self.read_platforms(name, index, listed_platforms).await
+    }
+
+    /// The same, with names that also tell the clients of one platform apart.
+    pub async fn pulled_platforms_in(
+        &self,
+        name: &RepositoryName,
+        index: &Digest,
+    ) -> Result<Vec<(String, Digest)>, ArtifactError> {
+        self.read_platforms(name, index, pulled_platforms).await
+    }
+
+    async fn read_platforms(
+        &self,
+        name: &RepositoryName,
+        index: &Digest,
+        read: fn(&[u8]) -> Vec<(String, Digest)>,
+    ) -> Result<Vec<(String, Digest)>, ArtifactError> {
         let Some(stored) = self.stored_manifest(name, self.cache.proxied(name).as_ref(), index).await? else {
             return Ok(Vec::new());
         };
-        let listed = self.transfers.parse_in_turn(name, stored.bytes, |bytes| listed_platforms(bytes)).await;
+        let listed = self.transfers.parse_in_turn(name, stored.bytes, move |bytes| read(bytes)).await;
         Ok(listed.map_err(ManifestError::from)?)
     }
 
@@ -401,15 +450,34 @@ impl Content {
                 matched.get_or_insert_default().extend(more);
             }
             found.parts.push(ImagePart { size, is_here, ..manifest });
-            for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
+            for (digest, size) in contents.blobs {
+                if blobs.contains(&digest) {
+                    continue;
+                }
                 let mut is_here = false;
                 for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
                     is_here |= self.blob_size(name, &digest)?.is_some();
                 }
-                found.parts.push(ImagePart { digest, size, is_manifest: false, is_here, ..manifest });
                 tokio::task::coop::consume_budget().await;
+                if !is_here
+                    && contents.foreign.contains(&digest)
+                    && let Some(layer) = self.unclaimed_layer(name, &manifest.digest, &digest)?
+                {
+                    let upstream = cache.as_ref().filter(|_| layer.is_cached());
+                    if upstream.is_some_and(|cache| self.cache.source_lacks(cache, &image, &digest, false)) {
+                        continue;
+                    }
+                    let response = self.source_has_layer(&layer)?;
+                    found.unclaimed.push((layer, response));
+                    // An upstream has to be asked before its image is whole, but no fallback is lost for that.
+                    if !response.unwrap_or(upstream.is_some() && purpose != Purpose::Run) {
+                        continue;
+                    }
+                }
+                blobs.insert(digest);
+                found.parts.push(ImagePart { digest, size, is_manifest: false, is_here, ..manifest });
             }
-            if found.parts.len() > MAX_PARTS {
+            if found.parts.len() + found.unclaimed.len() > MAX_PARTS {
                 return Err(ArtifactError::TooMany { what: "parts", most: MAX_PARTS });
             }
             for (child, own_role) in children.into_iter().rev() {

@@ -10,9 +10,9 @@ mod blobs;
 mod completion;
 mod copy_plan;
 mod errors;
+mod foreign_layers;
 mod home;
 mod image_parts;
-mod keep_reason;
 mod lookup;
 mod manifests;
 mod placement_view;
@@ -40,10 +40,10 @@ pub use completion::{FetchObstacle, FetchedImage, ImageFetch};
 pub use copy_plan::{CopyError, CopyPlan};
 pub use errors::{ArtifactError, MAX_DESCRIPTION, MAX_HELD_TAGS, MAX_TAGS, PullRefusal, TagError, proven, sentence};
 pub use image_parts::{ANY_PLATFORM, ImagePart, ImageParts, MAX_PLATFORMS, PartRole, PlatformParts, Purpose};
-pub use keep_reason::KeepReason;
 pub use manifests::ManifestError;
 pub use placement_view::{PlacementView, platforms_of};
 pub use remote::{SMALL_BLOB, manifests_unavailable};
+pub use storage::keep::{KeepReason, Remover};
 pub use stored::MAX_CONFIG;
 
 /// Ungated access to manifests and blobs.
@@ -58,6 +58,7 @@ pub struct Content {
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     home_tags: Arc<home::HomeShares>,
+    foreign_layers: Arc<foreign_layers::ForeignLayers>,
     lookups: Arc<lookup::Lookups>,
     unseen_sites: Arc<placement_view::UnseenSites>,
     site_list: Arc<placement_view::SiteList>,
@@ -71,6 +72,7 @@ impl Content {
             ..node { store, model, site, transfers, cache, clock, scope },
             projects: Arc::clone(projects),
             home_tags: Arc::default(),
+            foreign_layers: Arc::default(),
             lookups: Arc::default(),
             unseen_sites: Arc::default(), site_list: Arc::default(),
         })
@@ -78,6 +80,7 @@ impl Content {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.worker("foreign layers", self, async |this| this.locate_foreign_layers().await);
         node.protocols.add(&lookup::LOOKUP, self, async |this, peer, lookup| this.serve_lookup(peer, lookup).await);
         node.protocols.add(&site::home::TAGS, self, async |this, peer, request| {
             Ok(site::home::serve(&*this, &this.site, peer, request).await)

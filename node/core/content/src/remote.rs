@@ -21,7 +21,8 @@ pub(crate) fn records_unavailable() -> FetchError {
 }
 
 impl Content {
-    /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
+    /// Returns the blobs and the children of a manifest, from its bytes or else from its records. Of its foreign layers,
+    /// only those count that the source has.
     pub fn parts_named(
         &self,
         name: &RepositoryName,
@@ -33,7 +34,23 @@ impl Content {
             return Ok(self.transfers.recorded_parts(name, digest)?);
         };
         let children = parsed.children().iter().map(|child| child.digest).collect();
-        Ok((parsed.required_blobs().map(|blob| blob.digest).collect(), children))
+        Ok((self.blobs_at_source(name, digest, &parsed)?, children))
+    }
+
+    /// The required blobs of a manifest, and the foreign layers that its source is known to have.
+    pub fn blobs_at_source(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        manifest: &Manifest,
+    ) -> Result<Vec<Digest>, InternalError> {
+        let mut blobs = Vec::new();
+        for blob in manifest.blobs() {
+            if !blob.media_type.is_non_distributable() || self.has_foreign_layer(name, digest, &blob.digest)? {
+                blobs.push(blob.digest);
+            }
+        }
+        Ok(blobs)
     }
 
     /// See `Transfers::manifests_for_page`.

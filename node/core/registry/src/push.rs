@@ -118,7 +118,7 @@ impl Registry {
         let (subject, quota) = (publish.subject, publish.quota);
         let mut outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
-            // A push that exceeds the quota evicts its own first layers. Its client needs to hear the cause.
+            // A push that paused for long may have lost its first layers to the quota. Its client needs to hear the cause.
             if let Err(ManifestError::Missing { .. }) = outcome {
                 let (meta, sizes) = (self.store.meta(), parsed.blobs().map(|blob| (blob.digest, blob.size)).collect());
                 let (used, adds) = (meta.quota_usage(&project.name)?, meta.added_bytes(&project.name, &sizes)?);

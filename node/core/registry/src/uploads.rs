@@ -171,13 +171,16 @@ impl Registry {
     pub async fn charge_upload(&self, upload: &SessionInfo, bytes: u64, quota: Option<u64>) -> Result<(), StoreError> {
         let Some(limit) = quota else { return Ok(()) };
         let charged = self.store.charge_upload(upload, bytes, limit).await;
-        if let Err(error @ StoreError::Meta(MetaError::OverQuota { .. })) = &charged {
-            let details = serde_json::json!({ "message": format!("{}: {error}", upload.repository) });
-            let (kind, project) = (RegistryEventType::QuotaExceed, upload.repository.project());
+        charged.inspect_err(|error| self.log_refused_upload(&upload.repository, &upload.principal, error))
+    }
+
+    fn log_refused_upload(&self, repository: &RepositoryName, by: &str, error: &StoreError) {
+        if matches!(error, StoreError::Meta(MetaError::OverQuota { .. })) {
+            let details = serde_json::json!({ "message": format!("{repository}: {error}") });
+            let (kind, project) = (RegistryEventType::QuotaExceed, repository.project());
             let event = SiteEvent { kind, project, image: None, tags: Vec::new(), details };
-            self.audit.log_event(event, Some(&upload.principal));
+            self.audit.log_event(event, Some(by));
         }
-        charged
     }
 
     /// Commits a session: the blob is part of the repository and durable when this returns. The work continues if the
@@ -195,11 +198,24 @@ impl Registry {
     ) -> Result<ReceivedBlob, UploadError> {
         let (store, repository, project) = (Arc::clone(&self.store), permit.repository().clone(), permit.project());
         let (act, quota) = (self.audit.act(permit.actor(), request), self.projects.quota_of(&repository.project()));
+        let upload_quota = quota.and_then(|_| self.upload_quota(&repository));
         let commit = async move {
+            let session = upload_quota.map(|limit| (writer.info().id.clone(), limit));
             let staged = writer.finish(&expected).await?;
-            store.commit_within(staged, (&repository, project), quota, act).await.map_err(UploadError::from)
+            if let Some((id, limit)) = session
+                && let Err(error) = store.admit_blob(&staged, repository.project(), limit).await
+            {
+                drop(staged);
+                // A refused session would otherwise take the room of running uploads. One of a single request has ended.
+                let _ = store.uploads().cancel(&id).await;
+                return Err(error);
+            }
+            store.commit_within(staged, (&repository, project), quota, act).await
         };
-        match self.scope.run("commit blob", commit).await.map_err(InternalError::from)?? {
+        let committed = self.scope.run("commit blob", commit).await.map_err(InternalError::from)?;
+        match committed
+            .inspect_err(|error| self.log_refused_upload(permit.repository(), &permit.actor().name, error))?
+        {
             true => Ok(ReceivedBlob { digest: expected }),
             false => Err(UploadError::NoProject),
         }

@@ -7,6 +7,7 @@ use mesh::exchange::{MAX_ASKED, have};
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
 
@@ -52,6 +53,46 @@ impl Transfers {
             }
         }
         blobs.is_empty()
+    }
+
+    /// Whether the source of a pushed manifest has a blob that its record does not claim; `None` if that is unknown now.
+    /// The pushers know it, and so may a `holder` of the image. The caller bounds the time.
+    #[base::boxed]
+    pub async fn source_has(
+        &self,
+        repository: &RepositoryName,
+        manifest: &Digest,
+        blob: Digest,
+        holder: Option<NodeKey>,
+    ) -> Option<bool> {
+        let (Some(member), Some(scope)) = (self.0.parts.site.member(), self.scope_of(repository)) else {
+            return Some(false);
+        };
+        let roster = self.0.parts.site.records().present();
+        let mut sites = Vec::from_iter(holder.into_iter().chain(self.pushers_of(repository, manifest).ok()?));
+        sites.dedup();
+        sites.retain(|site| *site != roster.me());
+        let (mut is_silent, mut has_left) = (false, false);
+        for site in sites {
+            if !roster.may_hold(&site, &scope) {
+                has_left = true;
+                continue;
+            }
+            // A site that is offline must leave time for the others.
+            let asked = [blob];
+            let had = self.0.parts.clock.within(DOUBT, self.ask_site_for(member, site, scope, &asked)).await;
+            match had.unwrap_or_default().first() {
+                Some(true) => return Some(true),
+                Some(false) => {}
+                None => is_silent = true,
+            }
+        }
+        if (is_silent || has_left) && self.are_available(repository, vec![blob]).await {
+            return Some(true);
+        }
+        // A site without a link has asked nobody.
+        let is_unknown = is_silent || has_left && member.neighbours().await.is_empty();
+        (!is_unknown).then_some(false)
     }
 
     /// For each blob, whether a site has it; empty if the site does not respond. A dead link may still look alive, so a

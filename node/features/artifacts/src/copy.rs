@@ -110,7 +110,7 @@ impl Artifacts {
             let stored = self.in_source(source, digest).await?;
             self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored).await?;
             let parsed = parse(&stored.bytes, &stored.media_type)?;
-            let offered = self.fetch_blobs(from, &parsed, sparse).await?;
+            let offered = self.fetch_blobs((from, &digest), &parsed, sparse).await?;
             self.content.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
             order.push((digest, tags.remove(&digest).unwrap_or_default()));
         }
@@ -253,11 +253,11 @@ impl Artifacts {
     /// Fetches a manifest's blobs to this site, and returns the sizes of those that `from` then has locally.
     async fn fetch_blobs(
         &self,
-        from: &RepositoryName,
+        (from, digest): (&RepositoryName, &Digest),
         manifest: &Manifest,
         sparse: bool,
     ) -> Result<BTreeMap<Digest, u64>, ArtifactError> {
-        for digest in manifest.required_blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
+        for digest in HashSet::<Digest>::from_iter(self.content.blobs_at_source(from, digest, manifest)?) {
             match self.transfers.whole_blob(from, &digest).await {
                 Ok(()) | Err(FetchError::Absent) => {}
                 Err(_) if sparse => {}

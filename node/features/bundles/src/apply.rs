@@ -232,8 +232,10 @@ impl Bundles {
                         let stored = StoredManifest { digest, media_type, bytes: bytes.clone() };
                         self.cache.fill_sibling(&cache, &stored, &manifest).await.map_err(std::io::Error::other)?;
                     }
-                } else if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest)? {
-                    incomplete.insert(name);
+                } else if !left.repositories.contains_key(&name) {
+                    for blob in self.content.blobs_at_source(&name, &part.digest, &manifest)? {
+                        incomplete.extend(self.content.blob_size(&name, &blob)?.is_none().then(|| name.clone()));
+                    }
                 }
             }
             received.new.manifests += u64::from(is_new);

@@ -352,8 +352,9 @@ impl Bundles {
         Ok(has_there)
     }
 
-    /// Whether a repository has all blobs of a manifest that it stores.
-    pub(super) fn has_all_blobs(&self, name: &RepositoryName, manifest: &Digest) -> Result<bool, BundleError> {
+    /// Whether a repository has all blobs of a manifest that it stores. Each foreign layer counts, since the sites of a
+    /// bundle can't ask each other whether it was pushed.
+    fn has_all_blobs(&self, name: &RepositoryName, manifest: &Digest) -> Result<bool, BundleError> {
         for blob in self.store.meta().pinned_blobs(name, manifest)? {
             if self.store.meta().blob(name, &blob)?.is_none_or(|row| row.quarantined.is_some()) {
                 return Ok(false);

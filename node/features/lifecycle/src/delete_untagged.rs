@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
 
 use crate::Lifecycle;
-use crate::untagged::UntaggedFilter;
+use crate::untagged::{UntaggedFilter, UntaggedTally};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,7 +32,7 @@ impl JobKind for DeleteUntaggedJob {
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<u64, InternalError> {
-        delete(lifecycle, job, self.older_than, self.project.clone()).await
+        Ok(delete(lifecycle, job, self.older_than, self.project.clone()).await?.deleted)
     }
 
     fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {
@@ -72,30 +72,31 @@ pub(super) fn check_project(lifecycle: &Lifecycle, project: Option<&ProjectName>
     unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
 }
 
-/// Deletes the untagged manifests that had reached `age` when the job was created. Returns their number.
+/// Deletes the untagged manifests that had reached `age` when the job was created.
 pub(super) async fn delete(
     lifecycle: &Lifecycle,
     job: &JobHandle,
     age: Period,
     project: Option<ProjectName>,
-) -> Result<u64, InternalError> {
+) -> Result<UntaggedTally, InternalError> {
     if let Some(name) = project.as_ref().filter(|name| lifecycle.jobs.project_of(job, &lifecycle.model, name).is_none())
     {
         tracing::warn!(project = %name, "a job names a project that is gone: no untagged manifests are deleted");
         // Accounts that only collect garbage read this log, so it does not name the project.
         job.log("the job's project is gone, or newer than its schedule: no untagged manifests are deleted");
-        return Ok(0);
+        return Ok(UntaggedTally::default());
     }
     let untagged =
         UntaggedFilter { older_than: age.0.saturating_add(lifecycle.clock.now().since(job.created())), project };
     let stop = || job.should_stop() || lifecycle.model.is_read_only();
-    let deleted = lifecycle.delete_untagged(&untagged, false, &job.act(), &stop).await?;
+    let tally = lifecycle.delete_untagged(&untagged, false, &job.act(), &stop).await?;
     if lifecycle.model.is_read_only() {
         job.log("the system is set read-only: untagged manifests stay");
     }
-    job.log(format!("untagged manifests deleted: {deleted}"));
+    job.log(format!("untagged manifests deleted: {}", tally.deleted));
+    tally.remarks().for_each(|line| job.log(line));
     if lifecycle.site.deletes_only_its_own() {
         job.log("this site may not delete what other sites pushed: run the job at an authority too");
     }
-    Ok(deleted)
+    Ok(tally)
 }

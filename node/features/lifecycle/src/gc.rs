@@ -16,7 +16,7 @@ use storage::meta::AuditContext;
 use storage::store::{GcMode, GcReport};
 
 use crate::Lifecycle;
-use crate::untagged::UntaggedFilter;
+use crate::untagged::{UntaggedFilter, UntaggedTally};
 
 /// The parameters of the job.
 #[derive(Default, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ impl JobKind for GcJob {
         }
         let untagged = match self.untagged_after {
             Some(age) => crate::delete_untagged::delete(lifecycle, job, age, self.project.clone()).await?,
-            None => 0,
+            None => UntaggedTally::default(),
         };
         // After a restart the node no longer knows which blobs the running pushes rely on.
         let haste = match (self.now && job.info().attempts == 1, job.is_direct()) {
@@ -108,7 +108,7 @@ impl JobKind for GcJob {
             report.held = lifecycle.store.on_hold()?;
         }
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
-        tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
+        tracing::info!(freed, bytes = freed_bytes, unlinked, untagged = untagged.deleted, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
         if report.released > 0 {
             job.log(format!("manifests removed from the recycle bin: {}", report.released));
@@ -118,7 +118,7 @@ impl JobKind for GcJob {
         }
         lifecycle.artifacts.drop_ownerless_searches().await?;
         lifecycle.metrics.garbage_collected(freed, freed_bytes);
-        Ok(GcReport { untagged, ..report })
+        Ok(untagged.added_to(report))
     }
 
     fn check(&self) -> Result<(), String> {
@@ -133,7 +133,8 @@ impl JobKind for GcJob {
     }
 
     fn was_idle(report: &GcReport) -> bool {
-        report.untagged + report.released + report.unlinked + report.freed + report.trash_removed == 0
+        let untagged = report.untagged + report.untagged_undecided;
+        untagged + report.released + report.unlinked + report.freed + report.trash_removed == 0
     }
 
     async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
@@ -190,8 +191,8 @@ impl Lifecycle {
     ) -> Result<GcReport, InternalError> {
         let untagged = match &untagged {
             Some(untagged) => self.delete_untagged(untagged, true, act, stop).await?,
-            None => 0,
+            None => UntaggedTally::default(),
         };
-        Ok(GcReport { untagged, ..self.store.collect_garbage(GcMode::Dry, stop).await? })
+        Ok(untagged.added_to(self.store.collect_garbage(GcMode::Dry, stop).await?))
     }
 }

@@ -5,14 +5,17 @@
 //! grace period as a blob.
 //!
 //! In a mesh such a delete loses to a tag that another site set concurrently. So signatures and other attachments of
-//! the deleted image stay for the period of a hold. An image stays if a site uses it, or serves it in place of its
-//! tag's newest version.
+//! the deleted image stay for the period of a hold.
+//!
+//! Whatever keeps an image from retention keeps it here too: both ask a [`RetentionSurvey`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::node::GcReport;
 use base::workers::yield_now;
-use content::KeepReason;
+use protocol::record::ScopeId;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 use storage::error::InternalError;
@@ -20,9 +23,13 @@ use storage::meta::{AuditContext, LinkOf, Page, Pager};
 
 use crate::Lifecycle;
 use crate::late_records::LateRecords;
+use crate::retention::evaluation::RetentionSurvey;
 
 /// Most versions of a tag that are read to find when it left a manifest.
 const HISTORY: usize = 1000;
+
+/// Most manifests of one round: as many as a repository may have images.
+const MAX_CANDIDATES: usize = 500_000;
 
 /// Selects the untagged manifests to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +38,41 @@ pub struct UntaggedFilter {
     pub older_than: Duration,
     /// Limits deletion to this project.
     pub project: Option<ProjectName>,
+}
+
+/// The result of a run, counted in manifests.
+#[derive(Debug, Default)]
+pub(crate) struct UntaggedTally {
+    pub(crate) deleted: u64,
+    kept: u64,
+    undecided: u64,
+    /// The cause for the last undecided one.
+    doubt: Option<String>,
+}
+
+impl UntaggedTally {
+    pub(crate) const fn added_to(&self, report: GcReport) -> GcReport {
+        GcReport { untagged: self.deleted, untagged_kept: self.kept, untagged_undecided: self.undecided, ..report }
+    }
+
+    /// The lines for a job's log about the manifests that stay.
+    pub(crate) fn remarks(&self) -> impl Iterator<Item = String> {
+        let kept = (self.kept > 0).then(|| format!("untagged manifests that a rule or a guard keeps: {}", self.kept));
+        let doubt = self.doubt.as_ref().map(|why| format!("untagged manifests that wait: {} ({why})", self.undecided));
+        kept.into_iter().chain(doubt)
+    }
+}
+
+/// The inputs and the result of a run.
+struct UntaggedRun<'a> {
+    older_than: Duration,
+    dry_run: bool,
+    act: &'a AuditContext,
+    stop: &'a (dyn Fn() -> bool + Sync),
+    late: LateRecords,
+    /// That of the last project with a candidate, so that its repositories share one query to the sites.
+    survey: Option<(ScopeId, RetentionSurvey)>,
+    tally: UntaggedTally,
 }
 
 /// Manifests to delete along with deleted ones, each if it was pushed no later than its time.
@@ -48,8 +90,8 @@ enum SubjectFate {
 }
 
 impl Lifecycle {
-    /// Deletes the manifests that `untagged` selects, and returns their number. A dry run counts only the first round,
-    /// not manifests that only those reference.
+    /// Deletes the manifests that `untagged` selects and that nothing keeps. A dry run counts only the first round, not
+    /// manifests that only those reference.
     ///
     /// # Errors
     /// [`InternalError`]; earlier deletes remain in effect.
@@ -59,111 +101,139 @@ impl Lifecycle {
         dry_run: bool,
         act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, InternalError> {
-        let (mut repositories, mut deleted) = (self.store.meta().walk_repositories(untagged.project.as_ref()), 0);
-        let mut late = self.late_records(untagged.older_than).await?;
+    ) -> Result<UntaggedTally, InternalError> {
+        let mut repositories = self.store.meta().walk_repositories(untagged.project.as_ref());
+        let older_than = untagged.older_than;
+        let late = self.late_records(older_than).await?;
+        let mut run =
+            UntaggedRun { older_than, dry_run, act, stop, late, survey: None, tally: UntaggedTally::default() };
         while !stop()
             && let Some(repository) = &repositories.next().await?
         {
-            deleted +=
-                self.delete_untagged_of(repository, (untagged.older_than, &mut late), dry_run, act, stop).await?;
+            Box::pin(self.delete_untagged_of(repository, &mut run)).await?;
         }
-        Ok(deleted)
+        Ok(run.tally)
     }
 
     async fn delete_untagged_of(
         &self,
         repository: &RepositoryName,
-        (older_than, late): (Duration, &mut LateRecords),
-        dry_run: bool,
-        act: &AuditContext,
-        stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, InternalError> {
-        let (mut along, mut left, mut needed, mut deleted) = (Along::new(), None, None, 0);
+        run: &mut UntaggedRun<'_>,
+    ) -> Result<(), InternalError> {
         if self.model.is_behind_on(repository) || self.site.check_carried(repository).is_err() {
             tracing::info!(%repository, "untagged manifests stay: this site may lack the project's newest tags");
-            return Ok(0);
+            return Ok(());
         }
-        let Some(placed) = self.placement.untagged_placed(repository).await else {
-            tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
-            return Ok(0);
-        };
-        if !dry_run {
-            let orphans = self.detach_orphans(repository, (older_than, late), act, stop).await?;
+        let (mut along, mut left, mut decided) = (Along::new(), None, BTreeSet::new());
+        if !run.dry_run {
+            let orphans = self.detach_orphans(repository, (run.older_than, &mut run.late), run.act, run.stop).await?;
             along.extend(orphans.into_iter().map(|orphan| (orphan, Timestamp(u64::MAX))));
         }
         loop {
-            let (mut after, before) = (None, deleted);
-            loop {
-                // No `Pager`: one page may pass any number of tagged manifests, so it needs a thread.
-                let (meta, name) = (self.store.meta().clone(), repository.clone());
-                let page = self.scope.run_blocking("find untagged", move || meta.untagged(&name, after, 256)).await??;
-                after = page.items.last().map(|(digest, _)| *digest);
-                self.read_late_records(late).await?;
-                for (digest, pushed) in &page.items {
-                    let mut goes = along.get(digest).is_some_and(|by| pushed <= by);
-                    if !goes {
-                        let left = match &left {
-                            Some(left) => left,
-                            None => left.insert(self.left_by_tags(repository).await?),
-                        };
-                        let since = left.get(digest).map_or(*pushed, |left| *left.max(pushed));
-                        goes = self.is_old_enough(*pushed, left.get(digest), older_than)
-                            && !late.any_between(repository, *pushed, since);
-                    }
-                    goes = goes && !self.is_kept(repository, digest, &placed, None);
-                    goes = goes && !self.waits_for_subject(repository, digest, late)?;
-                    if goes && needed.is_none() {
-                        match self.needed_at_sites(repository).await {
-                            Ok(found) => needed = Some(found),
-                            Err(error) => {
-                                tracing::warn!(%repository, %error, "untagged manifests stay: sites may still serve them");
-                                return Ok(deleted);
-                            }
-                        }
-                    }
-                    goes = goes && !self.is_kept(repository, digest, &placed, needed.as_ref());
-                    if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
-                        deleted += 1;
-                    }
-                }
-                if !page.more || stop() {
-                    break;
-                }
+            let before = run.tally.deleted;
+            let (mut candidates, complete) = self.old_untagged(repository, run, &along, &mut left).await?;
+            candidates.retain(|(digest, _)| decided.insert(*digest));
+            if !candidates.is_empty() {
+                self.delete_unguarded(repository, run, (&candidates, &Arc::new(complete)), &mut along).await?;
             }
             // Manifests that only the deleted ones referenced are now untagged.
-            if deleted == before || dry_run || stop() {
-                return Ok(deleted);
+            if run.tally.deleted == before || run.dry_run || (run.stop)() {
+                return Ok(());
             }
         }
     }
 
-    /// `needed` is `None` until the sites have been asked.
-    fn is_kept(
+    /// The unreferenced manifests that are old enough, and those of them for which no index is expected, since they have
+    /// had a tag or go along with another. `left` caches [`Self::left_by_tags`].
+    async fn old_untagged(
+        &self,
+        repository: &RepositoryName,
+        run: &mut UntaggedRun<'_>,
+        along: &Along,
+        left: &mut Option<BTreeMap<Digest, Timestamp>>,
+    ) -> Result<(Vec<(Digest, Timestamp)>, BTreeSet<Digest>), InternalError> {
+        let (mut candidates, mut complete, mut after) = (Vec::new(), BTreeSet::new(), None);
+        loop {
+            // No `Pager`: one page may pass any number of tagged manifests, so it needs a thread.
+            let (meta, name) = (self.store.meta().clone(), repository.clone());
+            let page = self.scope.run_blocking("find untagged", move || meta.untagged(&name, after, 256)).await??;
+            after = page.items.last().map(|(digest, _)| *digest);
+            self.read_late_records(&mut run.late).await?;
+            for (digest, pushed) in page.items {
+                let mut is_complete = along.get(&digest).is_some_and(|by| pushed <= *by);
+                if !is_complete {
+                    let left = match &*left {
+                        Some(left) => left,
+                        None => left.insert(self.left_by_tags(repository).await?),
+                    };
+                    let since = left.get(&digest).map_or(pushed, |left| pushed.max(*left));
+                    if since.plus(run.older_than) > self.clock.now() || run.late.any_between(repository, pushed, since)
+                    {
+                        continue;
+                    }
+                    is_complete = left.contains_key(&digest);
+                }
+                if !self.waits_for_subject(repository, &digest, &run.late)? {
+                    candidates.push((digest, pushed));
+                    complete.extend(is_complete.then_some(digest));
+                }
+            }
+            if !page.more || (run.stop)() || candidates.len() >= MAX_CANDIDATES {
+                return Ok((candidates, complete));
+            }
+        }
+    }
+
+    /// Deletes the candidates that nothing keeps.
+    async fn delete_unguarded(
+        &self,
+        repository: &RepositoryName,
+        run: &mut UntaggedRun<'_>,
+        (candidates, complete): (&[(Digest, Timestamp)], &Arc<BTreeSet<Digest>>),
+        along: &mut Along,
+    ) -> Result<(), InternalError> {
+        let Some(project) = self.model.read(|snapshot| snapshot.project(&repository.project()).cloned()) else {
+            return Ok(());
+        };
+        let began = run.act.at;
+        let known = run.survey.take().filter(|(scope, survey)| *scope == project.scope && survey.is_current());
+        let new = || (project.scope, RetentionSurvey::new(self, Arc::clone(&project), self.clock.now()));
+        let (_, survey) = run.survey.insert(known.unwrap_or_else(new));
+        let guards = match survey.untagged_guards(repository, candidates, complete).await {
+            Ok(guards) => guards,
+            Err(error) => {
+                tracing::warn!(%repository, %error, "untagged manifests stay: what keeps them can't be read");
+                run.tally.undecided += candidates.len() as u64;
+                run.tally.doubt = Some("what keeps them can't be read: see the node's log".into());
+                return Ok(());
+            }
+        };
+        for (digest, pushed) in candidates {
+            if (run.stop)() || !survey.is_current() {
+                break;
+            } else if guards.keeps(digest, *pushed) || self.is_pulled_since(repository, digest, began).await? {
+                run.tally.kept += 1;
+            } else if let Some(why) = guards.doubt() {
+                run.tally.undecided += 1;
+                run.tally.doubt = Some(why.to_owned());
+            } else if run.dry_run || self.delete_one(repository, (digest, *pushed), along, run.act).await? {
+                run.tally.deleted += 1;
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    /// Whether a client of this site has pulled a manifest while the run went on.
+    async fn is_pulled_since(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
-        placed: &BTreeSet<Digest>,
-        needed: Option<&BTreeSet<Digest>>,
-    ) -> bool {
-        KeepReason::ALL.iter().any(|reason| match reason {
-            KeepReason::Policy | KeepReason::Unchecked => placed.contains(digest),
-            KeepReason::PendingTag => self.gates.is_awaited(repository, digest),
-            KeepReason::TagOverride => self.registry.is_kept_by_override(repository, digest, &[]),
-            KeepReason::InUse | KeepReason::Rollback | KeepReason::Fallback => {
-                needed.is_some_and(|it| it.contains(digest))
-            }
-            // A tag names such an image.
-            KeepReason::Immutable | KeepReason::Conflict => false,
-            KeepReason::RecentPull | KeepReason::PushedHere => false,
-        })
-    }
-
-    fn is_old_enough(&self, pushed: Timestamp, left: Option<&Timestamp>, older_than: Duration) -> bool {
-        let was_tagged = left.is_some();
-        let since = left.map_or(pushed, |left| pushed.max(*left));
-        let now = self.clock.now();
-        (was_tagged || self.store.is_past_lease(pushed, now)) && since.plus(older_than) <= now
+        began: Timestamp,
+    ) -> Result<bool, InternalError> {
+        self.placement.record_pulls().await?;
+        let view = self.store.meta().artifact(repository, &Reference::Digest(*digest))?;
+        Ok(view.is_some_and(|view| view.pulled >= Some(began)))
     }
 
     /// Whether a manifest is a referrer of a deleted image that may yet come back.

@@ -67,6 +67,7 @@ pub use reports::{NodeHealth, ReportedAmounts};
 pub use rollout::{Reach, RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use sync::MANUAL;
+pub use sync::cached::bare_image;
 pub use sync::job::ReplicateJob;
 pub use sync::sites::StatusQuery;
 

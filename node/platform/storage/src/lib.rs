@@ -34,6 +34,7 @@ pub mod footprint;
 mod hasher;
 pub mod health;
 pub mod identity;
+pub mod keep;
 pub mod layout;
 pub mod locks;
 pub mod meta;

@@ -107,8 +107,7 @@ pub struct Store {
     clock: Arc<dyn Clock>,
     told: Told,
     hold_watch: Mutex<holds::HoldWatch>,
-    /// The bytes uploaded since a project's pending content was last counted.
-    received: Mutex<pending::ProjectBytes>,
+    quota_credits: Mutex<pending::QuotaCredits>,
     /// See [`Store::spare`].
     spared: Mutex<SparedBlobs>,
     damaged: Arc<damaged::DamagedBlobs>,
@@ -156,7 +155,7 @@ impl Store {
             clock,
             told,
             hold_watch,
-            received: Mutex::default(),
+            quota_credits: Mutex::default(),
             spared: Mutex::new(SparedBlobs::Nothing),
             damaged: Default::default(),
             objects: None,

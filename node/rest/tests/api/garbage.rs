@@ -45,6 +45,7 @@ async fn images_that_a_tag_left_behind_go_with_what_belongs_to_them_alone() {
     let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": parts });
     let index = edge.push_manifest(Some("latest"), INDEX, &index).await;
     let signature = edge.push_about(None, "of the index", Some(&index)).await;
+    edge.push_about(Some("latest"), "the target of a rollback", None).await;
     let latest = edge.push_about(Some("latest"), "the next build", None).await;
     let signed = edge.push_about(None, "of the next build", Some(&latest)).await;
     let coming = edge.push_about(None, "a part of what is still pushed", None).await;

@@ -68,7 +68,7 @@ async fn harbors_garbage_collection_is_the_job_gc_and_a_dry_run_only_counts() {
         edge.ended_job(&format!("gc-{run}")).await;
         let shown = edge.shown_at(&format!("/system/gc/{run}")).await;
         assert_eq!((&shown["job_status"], &parameters(&shown)["purged_manifests"]), (&json!("Success"), &json!(1)));
-        assert_eq!(edge.admin("GET", &format!("/v2/open/app/manifests/{digest}"), "", b"").await.status, status);
+        assert_eq!(edge.admin("HEAD", &format!("/v2/open/app/manifests/{digest}"), "", b"").await.status, status);
     }
     assert_eq!(edge.shown_at("/system/gc?q=id%3D1").await.as_array().unwrap().len(), 1);
 

@@ -56,7 +56,7 @@ async fn a_job_that_was_ordered_before_read_only_mode_deletes_nothing() {
     edge.steer("all", "resume").await;
     assert_eq!(edge.ended_job("delete-untagged-1").await["result"], 0);
     assert_eq!(edge.order("POST", "/mesh/node/gc?untagged=true&older_than=0s", Value::Null).await.status, 403);
-    assert_eq!(edge.admin("GET", &manifest, "", b"").await.status, 200);
+    assert_eq!(edge.admin("HEAD", &manifest, "", b"").await.status, 200);
     set(&edge, false).await;
     assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
     assert_eq!(edge.ended_job("delete-untagged-2").await["result"], 1);

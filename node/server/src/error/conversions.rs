@@ -179,8 +179,10 @@ impl From<MetaError> for Error {
             MetaError::Immutable(_) | MetaError::Overridden(_) => {
                 Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", error.to_string())
             }
-            MetaError::OverQuota { used, adds, limit } => Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string())
-                .detail(json!({ "used": used, "adds": adds, "limit": limit })),
+            MetaError::OverQuota { used, adds, limit, .. } => {
+                Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string())
+                    .detail(json!({ "used": used, "adds": adds, "limit": limit }))
+            }
             MetaError::Level(_) | MetaError::Content(_) => {
                 Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string())
             }

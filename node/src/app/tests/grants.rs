@@ -156,11 +156,15 @@ impl Running {
     }
 
     pub(super) async fn make_project(&self, name: &str) {
+        self.make_project_with(name, Default::default()).await;
+    }
+
+    async fn make_project_with(&self, name: &str, metadata: std::collections::BTreeMap<String, String>) {
         let new = model::NewProjectEntry {
             name: name.parse().unwrap(),
             public: true,
             sparse: false,
-            metadata: Default::default(),
+            metadata,
             owner: None,
             quota: None,
             nonce: [name.len() as u8; 16],

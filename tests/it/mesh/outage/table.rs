@@ -104,7 +104,7 @@ fn refresh_tags(sites: &mut Sites) {
 
 fn collect(sites: &mut Sites) {
     refresh_tags(sites);
-    let [old, _] = ["old", "new"].map(|seed| image(&sites.hub, "library/unused", "latest", &[seed]));
+    let [old, ..] = ["old", "previous", "new"].map(|seed| image(&sites.hub, "library/unused", "latest", &[seed]));
     for node in [&sites.hub, &sites.shop] {
         run(node, "job run delete-untagged --set older_than=1ms --wait");
         run(node, "gc --now");

@@ -106,7 +106,10 @@ fn no_site_removes_an_image_in_use_and_an_offline_site_is_unknown() {
     assert_eq!([&ran, &unused, &tagged].map(|it| reason(&preview, &it.digest).contains("pulled")), [true, false, true]);
     let delete_untagged =
         |hub: &TestNode| run(hub, "job run delete-untagged --set older_than=1ms --wait")["result"].clone();
+    assert_eq!(delete_untagged(hub), 0, "a rollback goes back to the unused one");
+    hub.admin().send("DELETE", "/v2/library/app/manifests/1", &[], b"").expect(202);
     assert_eq!(delete_untagged(hub), 1);
+    push::manifest(&hub.admin(), "library/app", "1", &tagged.manifest).expect(201);
     hub.web().get(&format!("/v2/library/app/manifests/{}", ran.digest)).expect(200);
 
     let figures = |hub: &TestNode| {

@@ -6,6 +6,7 @@ mod failures;
 mod fallback;
 mod in_use;
 mod misses;
+mod parts;
 mod pushes;
 mod release_model;
 mod releases;

@@ -1,6 +1,7 @@
 //! The platforms for which a repository has to be whole at this site.
 //!
-//! State: one local value for each repository and platform, with the day of its last pull.
+//! State: one local value for each repository and platform, with the day of its last pull. Clients that took a child in
+//! zstd count as a platform of their own, so that a fallback is whole for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,7 +65,7 @@ impl Registry {
         };
         let (mut found, mut read) = (Vec::new(), 0);
         for parent in parents {
-            let listed = self.content.platforms_in(name, &parent).await?;
+            let listed = self.content.pulled_platforms_in(name, &parent).await?;
             read += usize::from(!listed.is_empty());
             found.extend(listed.into_iter().find(|it| it.1 == *child).map(|(platform, _)| (parent, platform)));
             if read == MAX_STORED_PARENTS {

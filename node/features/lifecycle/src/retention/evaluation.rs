@@ -1,4 +1,5 @@
-//! Evaluation of a run: the rules' verdict on each image, and the guards that keep it. State: the inputs of one run.
+//! Evaluation of a run that deletes images: the rules' verdict on each, and the guards that keep it. Retention and the
+//! deletion of untagged images share it. State: the inputs of one run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,14 +8,15 @@ use std::time::Duration;
 use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
-use content::{ArtifactError, KeepReason, PlacementView};
+use content::{ArtifactError, KeepReason, PlacementView, Remover};
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
-use placement::MANUAL;
+use placement::{MANUAL, bare_image};
 use protocol::placement::PlacedImage;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Label, PlacementPolicy};
 use protocol::release::ReleaseKind;
-use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
+use protocol::retention::{IN_USE, KeptBecause, LastPulls, RetentionRules};
+use protocol::view::ImmutableTags;
 use protocol::{Digest, RepositoryName, Timestamp};
 use resources::show_date;
 use storage::error::InternalError;
@@ -49,7 +51,7 @@ pub struct PreviewQuery<'a> {
 
 /// The inputs of one run.
 #[derive(Debug)]
-pub(super) struct RetentionSurvey {
+pub(crate) struct RetentionSurvey {
     lifecycle: Lifecycle,
     pub(super) project: Arc<ProjectEntry>,
     pub(super) began: Timestamp,
@@ -113,7 +115,7 @@ fn missing_label(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Option<Str
 }
 
 impl RetentionSurvey {
-    pub(super) fn new(lifecycle: &Lifecycle, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
+    pub(crate) fn new(lifecycle: &Lifecycle, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
         let fingerprint = lifecycle.retention_fingerprint(&project);
         let rules = Arc::new(RetentionRules::new(lifecycle.model.read(|snapshot| rules_of(snapshot, &project))));
         let mut survey = Self {
@@ -168,7 +170,7 @@ impl RetentionSurvey {
     }
 
     /// Whether the rules are still those with which the run began.
-    pub(super) fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.lifecycle.retention_fingerprint(&self.project) == self.fingerprint
     }
 
@@ -237,12 +239,58 @@ impl RetentionSurvey {
     /// The verdicts on the images of a repository, newest first.
     pub(super) async fn evaluate(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
+        let (judging, images) = self.gather(name, Remover::Retention).await?;
+        let evaluated =
+            self.lifecycle.scope.drive("judge the images of a repository", move || judging.evaluate(images));
+        let RepositoryVerdicts { verdicts, guarded, overlooked } = evaluated.await??;
+        for (guard, images) in guarded {
+            self.count_guarded(guard, images);
+        }
+        self.overlooked.extend(overlooked);
+        Ok(verdicts)
+    }
+
+    /// What keeps the untagged manifests of a repository. `complete` are those whose push is known to have ended.
+    ///
+    /// The sites are asked only once this site knows of no reason for one of the `candidates`. Each tag keeps one version
+    /// for a rollback, and an hourly run must not query every site for it.
+    pub(crate) async fn untagged_guards(
+        &mut self,
+        name: &RepositoryName,
+        candidates: &[(Digest, Timestamp)],
+        complete: &Arc<BTreeSet<Digest>>,
+    ) -> Result<UntaggedGuards, ArtifactError> {
+        loop {
+            if self.asked.is_some() {
+                self.refresh_pulls().await?;
+            } else if self.pulls.last.is_empty() {
+                self.pulls = self.lifecycle.pulls_at_this_site(&self.project, self.rules.pull_horizon()).await?;
+            }
+            let (mut judging, images) = self.gather(name, Remover::Untagged).await?;
+            // A later round evaluates the repository again.
+            self.pulls.last.insert(name.clone(), judging.pulls.clone());
+            judging.complete = Arc::clone(complete);
+            let guards = self.lifecycle.scope.drive("judge untagged images", move || judging.untagged_guards(images));
+            let guards = guards.await??;
+            if self.asked.is_some() || candidates.iter().all(|(digest, pushed)| guards.keeps(digest, *pushed)) {
+                return Ok(guards);
+            }
+            self.refresh_pulls().await?;
+        }
+    }
+
+    /// The images of a repository, and all that may keep them. Until the sites have been asked, it has only local facts.
+    async fn gather(
+        &mut self,
+        name: &RepositoryName,
+        remover: Remover,
+    ) -> Result<(RepositoryJudging, Vec<PlacedImage>), ArtifactError> {
         let view = self.lifecycle.content.placement_view().await;
         let mut images = self.images(&view, name).await?;
         let (placement, pulls) = (&self.lifecycle.placement, self.pulls.last.remove(name).unwrap_or_default());
         let counted = |images: &[PlacedImage]| self.rules.counted(name.path(), images, &pulls, self.began);
         let unchecked = placement.mark_refused(name, &mut images, &counted).await?;
-        let is_shared = view.sites_for(&self.project).nth(1).is_some();
+        let is_shared = self.asked.is_some() && view.sites_for(&self.project).nth(1).is_some();
         let fallbacks = if is_shared { placement.fallbacks_at_sites(name).await? } else { BTreeSet::new() };
         let mut previous = BTreeSet::new();
         for tag in images.iter().filter(|it| it.release.kind != ReleaseKind::BuildCache).flat_map(|image| &image.tags) {
@@ -254,6 +302,7 @@ impl RetentionSurvey {
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
         let missing = self.lifecycle.model.read(|snapshot| missing_label(snapshot, &self.project));
+        let missing = missing.filter(|_| self.rules.cover(name.path()));
         if let Some(why) = &missing {
             self.warn(format!(
                 "{why}: nothing is deleted until you edit the rule, or create the label and put it on the images"
@@ -278,15 +327,10 @@ impl RetentionSurvey {
             began: self.began,
             view,
             doubt,
+            remover,
+            complete: Arc::default(),
         };
-        let evaluated =
-            self.lifecycle.scope.drive("judge the images of a repository", move || judging.evaluate(images));
-        let RepositoryVerdicts { verdicts, guarded, overlooked } = evaluated.await??;
-        for (guard, images) in guarded {
-            self.count_guarded(guard, images);
-        }
-        self.overlooked.extend(overlooked);
-        Ok(verdicts)
+        Ok((judging, images))
     }
 
     /// Adds verdicts to the totals.
@@ -315,6 +359,29 @@ struct RepositoryJudging {
     view: PlacementView,
     /// The reason why no image may be deleted, if any.
     doubt: Option<String>,
+    remover: Remover,
+    /// The untagged manifests for which no index is expected.
+    complete: Arc<BTreeSet<Digest>>,
+}
+
+/// The reasons to keep the untagged manifests of one repository.
+pub(crate) struct UntaggedGuards {
+    judging: RepositoryJudging,
+    /// The images that had a reason when the repository was read.
+    kept: BTreeSet<Digest>,
+}
+
+impl UntaggedGuards {
+    /// Whether a manifest stays. A referrer is no image, and an override or a pending tag may be new, so the guards are
+    /// asked again.
+    pub(crate) fn keeps(&self, digest: &Digest, pushed: Timestamp) -> bool {
+        self.kept.contains(digest) || self.judging.kept_by(&bare_image(*digest, pushed), None, None, None).is_some()
+    }
+
+    /// The reason why the other manifests may not be deleted either, if any.
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        self.judging.doubt.as_deref()
+    }
 }
 
 impl RepositoryJudging {
@@ -354,6 +421,63 @@ impl RepositoryJudging {
         wanting
     }
 
+    /// The reason why an image stays, apart from its indexes.
+    fn kept_by(
+        &self,
+        image: &PlacedImage,
+        by_rule: Option<KeptBecause<'_>>,
+        policy: Option<&str>,
+        immutable: Option<&ImmutableTags>,
+    ) -> Option<String> {
+        let (lifecycle, name) = (&self.lifecycle, &self.name);
+        let among = |kept: &BTreeSet<Digest>, why: &str| kept.contains(&image.digest).then(|| why.to_owned());
+        let found = self.remover.kept_by(|reason| match reason {
+            KeepReason::Rule => by_rule.map(words),
+            KeepReason::Immutable => image
+                .tags
+                .iter()
+                .find_map(|tag| immutable?.rule_for(name, tag))
+                .map(|rule| format!("immutable by the rule {rule}")),
+            KeepReason::Conflict => among(&self.disputed, "a tag in conflict names it"),
+            KeepReason::Policy => policy.map(|policy| format!("wanted by the replication policy {policy}")),
+            KeepReason::PendingTag => {
+                lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
+            }
+            KeepReason::TagOverride => lifecycle
+                .registry
+                .is_kept_by_override(name, &image.digest, &image.tags)
+                .then(|| "a tag override needs it".to_owned()),
+            KeepReason::Rollback => among(&self.previous, "a rollback of its tag goes back to it"),
+            KeepReason::InUse => among(&self.in_use, "in use at a site, by its last answer"),
+            KeepReason::Fallback => {
+                among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
+            }
+            KeepReason::Unchecked => {
+                among(&self.unchecked, "may be among the newest that can be pulled: its gates can't be checked now")
+            }
+            KeepReason::RecentPull => {
+                let pulled = self.pulls.get(&image.digest).filter(|at| self.began.since(**at) <= IN_USE);
+                pulled.map(|at| words(KeptBecause::Pulled(*at)))
+            }
+            KeepReason::RunningPush => {
+                let may_be_a_part = image.tags.is_empty()
+                    && !self.complete.contains(&image.digest)
+                    && !lifecycle.store.is_past_lease(image.pushed, self.began);
+                may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned())
+            }
+            // These reasons are about one site's copy, or about a cache.
+            KeepReason::PushedHere | KeepReason::RecentFetch | KeepReason::Pinned => None,
+        });
+        found.map(|(_, why)| why)
+    }
+
+    async fn untagged_guards(mut self, images: Vec<PlacedImage>) -> Result<UntaggedGuards, InternalError> {
+        self.count_pulls_for_indexes()?;
+        let reasons = self.reasons(&images, &mut BTreeMap::new()).await;
+        let kept = images.iter().zip(reasons).filter_map(|(image, reason)| reason.map(|_| image.digest)).collect();
+        Ok(UntaggedGuards { judging: self, kept })
+    }
+
     /// For each image, the rule or guard that keeps it, apart from its indexes. Counts the guards.
     async fn reasons(&self, images: &[PlacedImage], guarded: &mut BTreeMap<String, u64>) -> Vec<Option<String>> {
         let (lifecycle, name) = (&self.lifecycle, &self.name);
@@ -361,38 +485,7 @@ impl RepositoryJudging {
         let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
-            let among = |kept: &BTreeSet<Digest>, why: &str| kept.contains(&image.digest).then(|| why.to_owned());
-            let guard = |reason: &KeepReason| match reason {
-                KeepReason::Immutable => image
-                    .tags
-                    .iter()
-                    .find_map(|tag| immutable.rule_for(name, tag))
-                    .map(|rule| format!("immutable by the rule {rule}")),
-                KeepReason::Conflict => among(&self.disputed, "a tag in conflict names it"),
-                KeepReason::Policy => policy.map(|policy| format!("wanted by the replication policy {policy}")),
-                KeepReason::PendingTag => {
-                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
-                }
-                KeepReason::TagOverride => lifecycle
-                    .registry
-                    .is_kept_by_override(name, &image.digest, &image.tags)
-                    .then(|| "a tag override needs it".to_owned()),
-                KeepReason::Rollback => among(&self.previous, "a rollback of its tag goes back to it"),
-                KeepReason::InUse => among(&self.in_use, "in use at a site, by its last answer"),
-                KeepReason::Fallback => {
-                    among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
-                }
-                KeepReason::Unchecked => {
-                    among(&self.unchecked, "may be among the newest that can be pulled: its gates can't be checked now")
-                }
-                // The rules have judged the pulls, and a delete is for all sites.
-                KeepReason::RecentPull | KeepReason::PushedHere => None,
-            };
-            let may_be_a_part = image.tags.is_empty() && !lifecycle.store.is_past_lease(image.pushed, self.began);
-            let reason = by_rule
-                .map(words)
-                .or_else(|| KeepReason::ALL.iter().find_map(guard))
-                .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
+            let reason = self.kept_by(image, by_rule, policy, Some(&immutable));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))
             {

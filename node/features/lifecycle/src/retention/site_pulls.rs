@@ -118,17 +118,15 @@ impl Lifecycle {
         Ok(pulls)
     }
 
-    /// The manifests that some site uses, or serves in place of a tag's newest version. The error says why they are unknown.
-    pub(crate) async fn needed_at_sites(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>, String> {
-        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-        let Some(project) = project else { return Ok(BTreeSet::new()) };
-        let (mut needed, unknown) = self.placement.kept_at_sites(&project).await.map_err(|error| error.to_string())?;
-        let (without, roster) = (self.sites_done_without(&project), self.site.records().present());
-        if let Some(site) = unknown.iter().find(|site| without.is_empty() || !roster.is_one_of(site, &without)) {
-            return Err(format!("{} has images in use, and does not answer", self.site.name_of(site)));
-        }
-        needed.extend(self.placement.fallbacks_at_sites(name).await.map_err(|error| error.to_string())?);
-        Ok(needed)
+    /// The same in the form of all sites' responses.
+    pub(super) async fn pulls_at_this_site(
+        &self,
+        project: &ProjectEntry,
+        within: Duration,
+    ) -> Result<SitePulls, InternalError> {
+        let mut pulls = SitePulls::default();
+        pulls.add(self.pulls_here(project, within.as_secs()).await?, self.clock.now());
+        Ok(pulls)
     }
 
     /// A hash that is equal at sites with the same retention rules for a project.

@@ -23,7 +23,7 @@ use api_types::live::ChangeTopic;
 use base::config::Config;
 use base::cost::Mutex;
 use base::workers::report;
-use content::KeepReason;
+use content::{KeepReason, Remover};
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -58,22 +58,6 @@ pub struct KeptVersion {
 impl KeptVersion {
     pub(crate) fn reason(&self) -> KeepReason {
         self.left.map_or(KeepReason::InUse, |_| KeepReason::Rollback)
-    }
-}
-
-/// Whether a cache is handed a pin for this reason.
-const fn pins_in_cache(reason: KeepReason) -> bool {
-    match reason {
-        KeepReason::InUse | KeepReason::Rollback => true,
-        // The cache pins the tags of policies itself, and evicts by last use, in which fallbacks count.
-        KeepReason::Policy | KeepReason::Fallback | KeepReason::RecentPull => false,
-        // Only pushed images have these.
-        KeepReason::Immutable
-        | KeepReason::Conflict
-        | KeepReason::PendingTag
-        | KeepReason::TagOverride
-        | KeepReason::Unchecked
-        | KeepReason::PushedHere => false,
     }
 }
 
@@ -156,7 +140,9 @@ impl Placement {
     /// Puts new sets in force. The caller holds the turn.
     fn publish_sets(&self, sets: Sets) {
         let mut pins = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
-        for version in sets.values().flat_map(|set| &set.stored.kept).filter(|it| pins_in_cache(it.reason())) {
+        for version in
+            sets.values().flat_map(|set| &set.stored.kept).filter(|it| Remover::Eviction.respects(it.reason()))
+        {
             pins.entry(version.scope).or_default().insert(version.digest);
         }
         // The cache evicts nothing until it has its first pins.

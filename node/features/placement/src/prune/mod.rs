@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use base::config::{Config, Period};
 use base::cost::Mutex;
-use content::ArtifactError;
+use content::{ArtifactError, Remover};
 use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use model::PlacementRules;
 use protocol::Digest;
@@ -107,8 +107,7 @@ impl JobKind for PruneJob {
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                let (remover, log) =
-                    ((unwanted::Remover::Policy, unused_for), |line| job.log(format!("{name}: {line}")));
+                let (remover, log) = ((Remover::Prune, unused_for), |line| job.log(format!("{name}: {line}")));
                 match placement.unwanted_in(&view, project, name, remover, &log).await {
                     Ok(Some(unwanted)) => placement.drop_unwanted(&view, unwanted, Some(job), &mut tally).await?,
                     Ok(None) => {}

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use base::backoff::Backoff;
 use base::workers::report;
-use content::{ArtifactError, PlacementView};
+use content::{ArtifactError, PlacementView, Remover};
 use protocol::{Digest, Timestamp};
 use storage::error::InternalError;
 
 use super::PruneTally;
-use super::unwanted::{Remover, UnwantedBlobs};
+use super::unwanted::UnwantedBlobs;
 use crate::Placement;
 use crate::walk::RepositoryWalk;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::workers::yield_now;
-use content::{ArtifactError, ImagePart, KeepReason, PartRole, PlacementView, SMALL_BLOB};
+use content::{ArtifactError, ImagePart, KeepReason, PartRole, PlacementView, Remover, SMALL_BLOB};
 use gates::{EvidenceSource, RefusalKind};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
@@ -38,33 +38,6 @@ pub(super) struct UnwantedBlobs {
     pub(super) used: BTreeMap<Digest, Timestamp>,
 }
 
-/// The work that drops copies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Remover {
-    /// A policy with `prune`.
-    Policy,
-    /// A disk that is short of room.
-    Pressure,
-}
-
-impl Remover {
-    const fn respects(self, reason: KeepReason) -> bool {
-        match reason {
-            KeepReason::Policy
-            | KeepReason::Unchecked
-            | KeepReason::InUse
-            | KeepReason::PendingTag
-            | KeepReason::TagOverride
-            | KeepReason::RecentPull => true,
-            KeepReason::Rollback => matches!(self, Self::Policy),
-            // An administrator's policy may move an image away from its site. A full disk may not.
-            KeepReason::PushedHere | KeepReason::Fallback => matches!(self, Self::Pressure),
-            // These guard the tag, which stays when a copy goes.
-            KeepReason::Immutable | KeepReason::Conflict => false,
-        }
-    }
-}
-
 /// Returns the rule under which a site outside the allowed regions evicts its existing content. The rule need not
 /// select the site.
 fn evicting<'a>(placement: &ProjectPlacement<'a>, path: &str) -> Option<&'a PlacementRule> {
@@ -92,7 +65,7 @@ impl Placement {
         let is_forbidden = self.projects.check_region(name).is_err();
         let rule = if is_forbidden { evicting(&placement, path) } else { placement.pruning_at(view.me(), path) };
         let policy = match (remover, rule) {
-            (Remover::Policy, Some(rule)) => rule.policy().name.clone(),
+            (Remover::Prune, Some(rule)) => rule.policy().name.clone(),
             // A paused policy does not release its images.
             (Remover::Pressure, _)
                 if !is_forbidden
@@ -101,7 +74,7 @@ impl Placement {
             {
                 String::new()
             }
-            (Remover::Policy | Remover::Pressure, _) => {
+            _ => {
                 log(match placement.rules_of(path).find(|rule| !rule.is_active()) {
                     Some(rule) => format!("not pruned while the policy {} is disabled", rule.policy().name),
                     None => "no policy prunes it at this site".into(),
@@ -120,28 +93,30 @@ impl Placement {
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
             let mut kept = BTreeMap::<&str, BTreeSet<Digest>>::new();
             for (image, reason) in reasons {
-                if remover.respects(reason) {
+                let stays = remover.reason_to_keep(|it| it == reason).is_some();
+                if stays {
                     kept.entry(reason.name()).or_default().insert(image);
                 }
                 let parts = self.content.image_parts(name, image, &BTreeSet::new()).await?.parts;
-                if remover.respects(reason) { &mut needed } else { &mut released }
-                    .extend(parts.iter().map(|part| part.digest));
+                if stays { &mut needed } else { &mut released }.extend(parts.iter().map(|part| part.digest));
             }
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
                 let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest))?;
                 let is_pushed_here = self.content.is_pushed_here(name, manifest)?;
-                if self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for)
-                    || remover.respects(KeepReason::PushedHere) && is_pushed_here
-                {
+                let is_pulled = self.is_recent(listed.as_ref().and_then(|it| it.pulled), unused_for);
+                let applies =
+                    |it| it == KeepReason::RecentPull && is_pulled || it == KeepReason::PushedHere && is_pushed_here;
+                if remover.reason_to_keep(applies).is_some() {
                     needed.extend(blobs);
                 }
                 // Otherwise the first layers of a slow download could make room for its last ones.
-                let period = if remover == Remover::Policy { unused_for } else { Duration::MAX };
+                let period = if remover == Remover::Prune { unused_for } else { Duration::MAX };
                 for blob in blobs.iter().filter(|_| !is_pushed_here) {
-                    if !needed.contains(blob) && self.store.arrived_within(blob, period)? {
+                    let is_new = !needed.contains(blob) && self.store.arrived_within(blob, period)?;
+                    if let Some(reason) = remover.reason_to_keep(|it| it == KeepReason::RecentFetch && is_new) {
                         needed.insert(*blob);
-                        kept.entry("recent_fetch").or_default().insert(*manifest);
+                        kept.entry(reason.name()).or_default().insert(*manifest);
                     }
                 }
                 used.extend(
@@ -213,20 +188,23 @@ impl Placement {
         let forerunners = self.forerunners(name, &inventory, &wanted, remover).await?;
         let mut reasons = Vec::new();
         for (at, (image, details)) in inventory.images.iter().zip(&inventory.details).enumerate() {
-            let own = [
-                (KeepReason::Policy, wanted.contains_key(&at) || forerunners.contains(&at)),
-                (KeepReason::Unchecked, inventory.unchecked.contains(&image.digest)),
-                (KeepReason::RecentPull, self.is_recent(details.pulled, unused_for)),
-                (KeepReason::TagOverride, self.registry.is_kept_by_override(name, &image.digest, &image.tags)),
-                (KeepReason::PendingTag, self.gates.is_awaited(name, &image.digest)),
-                (
-                    KeepReason::PushedHere,
-                    remover.respects(KeepReason::PushedHere) && self.content.is_pushed_here(name, &image.digest)?,
-                ),
-            ];
-            reasons.extend(
-                own.into_iter().filter(|(_, applies)| *applies).map(|(reason, _)| (image.digest, reason)).min(),
-            );
+            let is_pushed_here =
+                remover.respects(KeepReason::PushedHere) && self.content.is_pushed_here(name, &image.digest)?;
+            let own = remover.reason_to_keep(|reason| match reason {
+                KeepReason::Policy => wanted.contains_key(&at) || forerunners.contains(&at),
+                KeepReason::Unchecked => inventory.unchecked.contains(&image.digest),
+                KeepReason::RecentPull => self.is_recent(details.pulled, unused_for),
+                KeepReason::TagOverride => self.registry.is_kept_by_override(name, &image.digest, &image.tags),
+                KeepReason::PendingTag => self.gates.is_awaited(name, &image.digest),
+                KeepReason::PushedHere => is_pushed_here,
+                // Fallbacks follow from the tags below. The caller adds the sets, and looks at each blob.
+                KeepReason::Fallback | KeepReason::InUse | KeepReason::Rollback | KeepReason::RecentFetch => false,
+                // The store spares a blob that a push relies on, and only a cache has pins.
+                KeepReason::RunningPush | KeepReason::Pinned => false,
+                // These reasons bind no remover of copies.
+                KeepReason::Rule | KeepReason::Immutable | KeepReason::Conflict => false,
+            });
+            reasons.extend(own.map(|reason| (image.digest, reason)));
             let reason = if wanted.contains_key(&at) { KeepReason::Policy } else { KeepReason::Fallback };
             for tag in &image.tags {
                 if remover.respects(reason)
@@ -288,7 +266,7 @@ impl Placement {
             }
         }
         let mut found = BTreeSet::new();
-        if remover == Remover::Policy && missing.into_values().fold(0, u64::saturating_add) > self.disk.spare() {
+        if remover == Remover::Prune && missing.into_values().fold(0, u64::saturating_add) > self.disk.spare() {
             return Ok(found);
         }
         others.sort_unstable();
@@ -329,25 +307,5 @@ impl Placement {
             }
         }
         Ok(wanted)
-    }
-
-    /// The untagged images of a repository that an enabled policy selects; `None` if that can't be determined now.
-    pub async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
-        let rules = self.model.placement_rules();
-        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-        let mut selecting = project.map(|project| rules.of_project(&project)).unwrap_or_default();
-        selecting.retain(|rule| rule.is_active() && rule.policy().untagged && rule.covers_repository(name.path()));
-        if selecting.is_empty() {
-            return Some(BTreeSet::new());
-        }
-        let RepositoryInventory { images, unchecked, .. } = self.inventory(&rules, name).await.ok()?;
-        let evaluated = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.clock.now())));
-        Some(
-            evaluated
-                .filter(|(_, mismatch)| mismatch.is_none())
-                .map(|(image, _)| image.digest)
-                .chain(unchecked)
-                .collect(),
-        )
     }
 }

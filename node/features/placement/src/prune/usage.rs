@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::node::{ContentShare, ContentUsage};
-use content::{ArtifactError, KeepReason};
+use content::{ArtifactError, KeepReason, Remover};
 use protocol::Digest;
 
 use super::room::IN_FLIGHT;
-use super::unwanted::Remover;
 use crate::Placement;
 use crate::walk::RepositoryWalk;
 

@@ -199,7 +199,7 @@ impl Placement {
 }
 
 /// An image without tags, labels or type.
-pub(crate) fn bare_image(digest: Digest, pushed: Timestamp) -> PlacedImage {
+pub fn bare_image(digest: Digest, pushed: Timestamp) -> PlacedImage {
     let (tags, labels, types, indexes, release) = Default::default();
     PlacedImage { digest, tags, labels, types, pushed, first_pushed: pushed, indexes, release, is_refused: false }
 }

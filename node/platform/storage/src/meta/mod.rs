@@ -100,14 +100,17 @@ pub enum MetaError {
     /// Refused because it would delete the version of a tag override.
     #[error("{0}")]
     Overridden(String),
-    /// Refused because a blob that came after its manifest would exceed the project's quota; nothing was written.
+    /// Refused because a blob would exceed the project's quota; nothing was written.
     #[error(
-        "the project uses {used} of its {limit} bytes and this blob would add {adds}: delete unused images, or ask an \
-         administrator for a larger quota"
+        "the project uses {used} of its {limit} bytes{} and this blob would add {adds}: delete unused images, or ask an \
+         administrator for a larger quota",
+        if *unfinished > 0 { format!(", unfinished pushes take {unfinished} more,") } else { String::new() }
     )]
     OverQuota {
         /// Bytes it uses.
         used: u64,
+        /// Bytes of its pushes that may still be running.
+        unfinished: u64,
         /// Bytes the blob would add.
         adds: u64,
         /// The quota.

@@ -237,18 +237,23 @@ async fn waiting_download_makes_the_disk_tight_until_it_fits_or_gives_up() {
 #[tokio::test]
 async fn pending_content_keeps_to_the_quota() {
     const UNIT: usize = 300 << 10;
-    // The quota is four units. Each step has a size in units, and ends as kept, evicted, refused or told to wait.
+    const LIMIT: u64 = 4 * UNIT as u64;
+    // Each step has a size in units, and ends as kept, evicted, refused or told to wait. An `old` one is followed by a
+    // pause of 11 minutes.
     for (case, steps, expected) in [
         ("a push that fits", &[("blob", 2), ("blob", 1), ("blob", 1)][..], "kkk"),
-        ("the oldest is evicted", &[("blob", 3), ("blob", 3), ("blob", 1)], "ekk"),
-        ("images count", &[("image", 2), ("blob", 2), ("blob", 1), ("blob", 1)], "kekk"),
-        ("a reused blob is recent", &[("reused", 2), ("blob", 2), ("blob", 1), ("blob", 1)], "kekk"),
-        ("abandoned uploads", &[("paused", 3), ("paused", 3), ("blob", 1)], "ekk"),
+        ("the blob that crosses the limit is refused", &[("blob", 3), ("blob", 3), ("blob", 1)], "krk"),
+        ("the oldest abandoned one is evicted", &[("old blob", 2), ("old blob", 2), ("blob", 2)], "ekk"),
+        ("images count", &[("image", 2), ("blob", 2), ("blob", 1)], "kkr"),
+        ("a reused blob is recent", &[("reused", 2), ("old blob", 2), ("blob", 1)], "kek"),
+        ("a long upload keeps its push running", &[("blob", 3), ("old open", 1), ("blob", 2)], "kkr"),
+        ("abandoned uploads", &[("old paused", 3), ("paused", 3), ("blob", 2)], "ekk"),
+        ("paused uploads may go on", &[("paused", 3), ("paused", 3), ("blob", 1)], "kkw"),
         ("a running upload may be a known layer", &[("image", 3), ("blob", 1), ("open", 3), ("open", 1)], "kkkk"),
         ("too large: refused", &[("blob", 1), ("blob", 5)], "kr"),
         ("too much at once: wait", &[("open", 3), ("open", 3), ("blob", 1)], "kkw"),
         ("sparse: a push that fits", &[("blob", 2), ("blob", 1), ("blob", 1)], "kkk"),
-        ("sparse: refused, not evicted", &[("blob", 3), ("blob", 3), ("blob", 1)], "kkr"),
+        ("sparse: refused, not evicted", &[("old blob", 3), ("blob", 3), ("blob", 1)], "krk"),
     ] {
         let (test_disk, sparse) = (TestDisk::new(), case.starts_with("sparse"));
         let blobs = MemoryBlobs::new(Arc::new(test_disk.clock.clone()));
@@ -264,16 +269,22 @@ async fn pending_content_keeps_to_the_quota() {
             let bytes = Bytes::from(vec![number; units * UNIT]);
             let digest = Digest::sha256(&bytes);
             let info = uploads.begin(crate::uploads::testing::begin(digest.algorithm())).await.unwrap();
-            let refusal = store.charge_upload(&info, bytes.len() as u64, 4 * UNIT as u64).await.err();
+            let mut refusal = store.charge_upload(&info, bytes.len() as u64, LIMIT).await.err();
             let mut writer = uploads.open(&info.id).await.unwrap();
             writer.append(bytes.clone()).await.unwrap();
-            match *kind {
+            match kind.trim_start_matches("old ") {
                 "open" => open.push(writer),
                 "paused" => drop(writer.checkpoint().await.unwrap()),
                 _ => {
                     let staged = writer.finish(&digest).await.unwrap();
-                    store.commit_blob(staged, (&repository(), None), act()).await.unwrap();
+                    refusal = refusal.or(store.admit_blob(&staged, repository().project(), LIMIT).await.err());
+                    if refusal.is_none() {
+                        store.commit_blob(staged, (&repository(), None), act()).await.unwrap();
+                    }
                 }
+            }
+            if kind.starts_with("old ") {
+                test_disk.clock.step(Duration::from_secs(11 * 60));
             }
             if *kind == "image" {
                 image(&test_disk, &store, &bytes).await;

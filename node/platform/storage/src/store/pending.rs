@@ -1,14 +1,16 @@
-//! Pending content: unfinished uploads, and pushed blobs that no manifest names. It is evicted, least recently used
-//! first, when its project exceeds its quota or the disk is nearly full.
+//! Pending content: unfinished uploads, and pushed blobs that no manifest names. What is abandoned is evicted, least
+//! recently used first, when its project exceeds its quota or the disk is nearly full. What may belong to a running push
+//! stays, and the quota refuses the upload that crosses it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::{Digest, ProjectName, Timestamp};
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
+use crate::keep::{KeepReason, Remover};
 use crate::meta::{Candidate, Listing, MetaError, Pager};
-use crate::uploads::{SessionInfo, StagingError, UploadId};
+use crate::uploads::{SessionInfo, StagedBlob, StagingError, UploadId};
 
 /// Pending content that was used within this time may belong to a running push.
 const RUNNING: Duration = Duration::from_secs(600);
@@ -16,11 +18,20 @@ const RUNNING: Duration = Duration::from_secs(600);
 const SLACK: u64 = 256 << 10;
 /// A project's pending content is counted each time that it has received this fraction of its quota.
 const STEPS: u64 = 32;
-/// The most blobs that one pass can evict, and the most projects whose received bytes are remembered.
+/// The most blobs that one pass can evict, and the most projects whose credits are remembered.
 const MAX_LISTED: usize = 16_384;
 
 /// Bytes by project.
 pub(super) type ProjectBytes = BTreeMap<ProjectName, u64>;
+
+/// The bytes that a project may take before its pending content is counted again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct QuotaCredit {
+    uploads: u64,
+    blobs: u64,
+}
+
+pub(super) type QuotaCredits = BTreeMap<ProjectName, QuotaCredit>;
 
 struct Pending {
     project: ProjectName,
@@ -30,56 +41,97 @@ struct Pending {
     links: Vec<Candidate>,
     upload: Option<UploadId>,
     is_writing: bool,
+    /// Whether its push may still be running.
+    is_running: bool,
+}
+
+impl Pending {
+    fn may_go(&self, remover: Remover) -> bool {
+        // The other reasons are about images, and no manifest names this content.
+        remover.reason_to_keep(|reason| reason == KeepReason::RunningPush && self.is_running).is_none()
+    }
+}
+
+/// Takes bytes from a credit, if it covers them.
+fn spend(credit: &mut u64, bytes: u64) -> bool {
+    credit.checked_sub(bytes).map(|left| *credit = left).is_some()
 }
 
 impl Store {
-    /// Charges the next `bytes` of an upload to its project, and evicts the project's older pending content to fit them.
+    /// Charges the next `bytes` of an upload to its project.
     ///
     /// Running uploads are limited to the quota by themselves: until its digest is known, an upload may be a layer that
     /// the project has already.
     ///
     /// # Errors
-    /// [`MetaError::OverQuota`] if the blob can never fit, or a sparse project's pending blobs fill its quota.
-    /// [`StagingError::TooMany`] if it has to wait for others.
+    /// [`MetaError::OverQuota`] if the blob can never fit. [`StagingError::TooMany`] if it has to wait for others.
     pub async fn charge_upload(&self, upload: &SessionInfo, bytes: u64, limit: u64) -> Result<(), StoreError> {
-        let (project, adds) = (upload.repository.project(), upload.offset.saturating_add(bytes));
-        let is_due = self.received.lock().get_mut(&project).is_none_or(|received| {
-            *received = received.saturating_add(bytes);
-            *received > SLACK.max(limit / STEPS)
-        });
-        if is_due { Box::pin(self.enforce_quota(project, adds, limit)).await } else { Ok(()) }
+        let project = upload.repository.project();
+        if self.quota_credits.lock().get_mut(&project).is_some_and(|credit| spend(&mut credit.uploads, bytes)) {
+            return Ok(());
+        }
+        Box::pin(self.admit_upload(project, upload.offset.saturating_add(bytes), limit)).await
     }
 
-    async fn enforce_quota(&self, project: ProjectName, adds: u64, limit: u64) -> Result<(), StoreError> {
+    async fn admit_upload(&self, project: ProjectName, adds: u64, limit: u64) -> Result<(), StoreError> {
         let used = self.meta().quota_usage(&project)?;
         let allowed = limit.max(used).saturating_add(SLACK);
         if adds > allowed {
-            return Err(MetaError::OverQuota { used, adds, limit }.into());
+            return Err(MetaError::OverQuota { used, unfinished: 0, adds, limit }.into());
         }
         let pending = self.pending(Some(&project)).await?;
-        let writing = || pending.iter().filter(|it| it.is_writing);
-        if writing().map(|it| it.size).sum::<u64>() > allowed {
-            return Err(StagingError::TooMany { limit: writing().count() as u64 }.into());
+        let (running, rest): (Vec<_>, _) = pending.iter().partition(|it| it.upload.is_some() && it.is_running);
+        if running.iter().map(|it| it.size).sum::<u64>() > allowed {
+            return Err(StagingError::TooMany { limit: running.len() as u64 }.into());
         }
-        let blobs: u64 = pending.iter().filter(|it| it.upload.is_none()).map(|it| it.size).sum();
-        if blobs > allowed - used && self.keeps_pending_blobs(&project)? {
-            return Err(MetaError::OverQuota { used: used.saturating_add(blobs), adds, limit }.into());
+        let unfinished = self.evict_down_to(rest, allowed - used).await?;
+        self.grant_credit(project, limit, (allowed - used).saturating_sub(unfinished));
+        Ok(())
+    }
+
+    /// Checks that a finished upload fits into the quota, beside the project's images and its other unfinished pushes.
+    ///
+    /// # Errors
+    /// [`MetaError::OverQuota`].
+    #[base::boxed]
+    pub async fn admit_blob(&self, staged: &StagedBlob, project: ProjectName, limit: u64) -> Result<(), StoreError> {
+        if self.quota_credits.lock().get_mut(&project).is_some_and(|credit| spend(&mut credit.blobs, staged.size())) {
+            return Ok(());
         }
-        let (running, rest): (Vec<_>, _) = pending.iter().partition(|it| it.upload.is_some() && self.is_running(it));
-        for (items, allowed) in [(running, allowed), (rest, allowed - used)] {
-            let mut total: u64 = items.iter().map(|it| it.size).sum();
-            for item in items {
-                if total > allowed && self.evict(item, &mut GcReport::default()).await? {
-                    total -= item.size;
-                }
+        let adds = self.meta().added_bytes(&project, &[(*staged.digest(), staged.size())].into())?;
+        if adds == 0 {
+            return Ok(());
+        }
+        let used = self.meta().quota_usage(&project)?;
+        let room = limit.saturating_sub(used).saturating_add(SLACK);
+        let pending = self.pending(Some(&project)).await?;
+        // A repeated upload replaces its earlier copy.
+        let is_other = |it: &&Pending| it.links.iter().all(|link| link.digest != *staged.digest());
+        let others = pending.iter().filter(is_other).filter(|it| it.upload.is_none() || !it.is_running);
+        let unfinished = self.evict_down_to(others.collect(), room.checked_sub(adds).unwrap_or(room)).await?;
+        let left = room.checked_sub(unfinished.saturating_add(adds));
+        self.grant_credit(project, limit, left.unwrap_or(0));
+        left.map(drop).ok_or_else(|| MetaError::OverQuota { used, unfinished, adds, limit }.into())
+    }
+
+    /// Evicts abandoned items until all take at most `room` bytes, and returns the bytes that they then take.
+    async fn evict_down_to(&self, items: Vec<&Pending>, room: u64) -> Result<u64, StoreError> {
+        let mut total: u64 = items.iter().map(|it| it.size).sum();
+        for item in items.into_iter().filter(|it| it.may_go(Remover::Quota)) {
+            if total > room && self.evict(item, &mut GcReport::default()).await? {
+                total -= item.size;
             }
         }
-        let mut received = self.received.lock();
-        if received.len() >= MAX_LISTED {
-            received.clear();
+        Ok(total)
+    }
+
+    fn grant_credit(&self, project: ProjectName, limit: u64, room: u64) {
+        let step = SLACK.max(limit / STEPS);
+        let mut credits = self.quota_credits.lock();
+        if credits.len() >= MAX_LISTED {
+            credits.clear();
         }
-        received.insert(project, 0);
-        Ok(())
+        credits.insert(project, QuotaCredit { uploads: step, blobs: step.min(room) });
     }
 
     /// Evicts abandoned content while the disk is nearly full. [`GcMode::Now`] also evicts that of deleted projects.
@@ -88,7 +140,7 @@ impl Store {
             let scope = self.meta().scope(&item.project)?;
             let is_deleted =
                 scope.is_none() || item.links.iter().flat_map(|it| &it.link).any(|link| Some(link.project) != scope);
-            if is_deleted && mode == GcMode::Now || (is_deleted || !self.is_running(&item)) && self.is_tight() {
+            if is_deleted && mode == GcMode::Now || (is_deleted || item.may_go(Remover::Pressure)) && self.is_tight() {
                 self.evict(&item, report).await?;
             }
         }
@@ -106,14 +158,17 @@ impl Store {
         Ok(self.meta().project(project)?.is_some_and(|it| it.sparse))
     }
 
-    fn is_running(&self, item: &Pending) -> bool {
-        item.is_writing || self.now().since(item.used) < RUNNING
-    }
-
     /// Lists what counts for one project's quota, or else all that takes disk space; least recently used first.
     async fn pending(&self, of: Option<&ProjectName>) -> Result<Vec<Pending>, StoreError> {
         let (now, mut blobs) = (self.now(), BTreeMap::new());
         let before = |time: Timestamp, period| Timestamp(time.0.saturating_sub(Timestamp(0).plus(period).0));
+        let pushes = self.uploads().pushes(of);
+        // A large layer takes longer than `RUNNING`, and the blobs that came just before it belong to its push.
+        let mut running_since = BTreeMap::<&RepositoryName, Timestamp>::new();
+        for (info, _) in pushes.iter().filter(|(_, idle)| idle.is_none_or(|idle| idle < RUNNING)) {
+            let since = running_since.entry(&info.repository).or_insert(now);
+            *since = info.created.min(*since);
+        }
         // A leased link is a candidate at the end of its lease.
         let first = Candidate { due: now, digest: Digest::sha256(b""), link: None };
         let end = now.plus(self.leases.blob.max(self.leases.exists.saturating_mul(2)));
@@ -127,20 +182,23 @@ impl Store {
                 let used = before(candidate.due, self.leases.blob).max(before(reported, self.leases.exists));
                 let (project, digest) =
                     (link.repository.project(), (blobs.len() < MAX_LISTED).then_some(candidate.digest));
-                let new = Pending { project, size: 0, used, links: Vec::new(), upload: None, is_writing: false };
+                let links = Vec::new();
+                let new = Pending { project, size: 0, used, links, upload: None, is_writing: false, is_running: false };
                 let blob = blobs.entry((link.project, digest)).or_insert(new);
                 blob.size += if blob.links.is_empty() { size } else { 0 };
                 blob.used = blob.used.max(used);
+                blob.is_running |= running_since.get(&link.repository).unwrap_or(&now).since(used) < RUNNING;
                 blob.links.extend(digest.map(|_| candidate));
             }
         }
-        let uploads = self.uploads().pushes(of).into_iter().map(|(info, idle)| Pending {
+        let uploads = pushes.into_iter().map(|(info, idle)| Pending {
             project: info.repository.project(),
             size: info.offset,
             used: before(now, idle.unwrap_or_default()),
             links: Vec::new(),
             upload: Some(info.id),
             is_writing: idle.is_none(),
+            is_running: idle.is_none_or(|idle| idle < RUNNING),
         });
         let mut all = Vec::from_iter(blobs.into_values().chain(uploads).filter(|it| it.size > 0));
         all.sort_by_key(|it| it.used);

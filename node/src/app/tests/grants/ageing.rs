@@ -1,5 +1,7 @@
 //! The effect of wrong clocks and stale views on changes and on the deletion of untagged images.
 
+use std::collections::BTreeMap;
+
 use api_types::jobs::JobRequest;
 use protocol::{Digest, Manifest, Reference};
 use serde_json::{Value, json};
@@ -42,10 +44,15 @@ impl Running {
     }
 }
 
+/// The setting with which deletes do not wait for the shop.
+fn without_shop() -> BTreeMap<String, String> {
+    [("retention_without_sites".to_owned(), "shop".to_owned())].into()
+}
+
 async fn two_sites(calendar: &Calendar) -> (Running, Running) {
     let first = Running::start(calendar, None).await;
     let shop = Running::start(calendar, Some(first.invite("shop", false).await)).await;
-    first.make_project("app").await;
+    first.make_project_with("app", without_shop()).await;
     shop.learns_of("app").await;
     (first, shop)
 }
@@ -73,19 +80,20 @@ async fn an_untagged_image_ages_from_its_arrival_whatever_its_date() {
     let (right, slow) = (Calendar::new(), Calendar::new());
     let first = Running::start(&right, None).await;
     let shop = Running::start(&slow, Some(first.invite("shop", false).await)).await;
-    first.make_project("app").await;
+    first.make_project_with("app", without_shop()).await;
     shop.learns_of("app").await;
     let (dir, config, env) = first.stop().await;
     right.turn(40);
     let by_digest = shop.push("by digest", None, None).await.to_string();
     shop.push("old", Some("latest"), None).await;
+    shop.push("previous", Some("latest"), None).await;
     shop.push("new", Some("latest"), None).await;
     shop.push("last", Some("last"), None).await;
     let first = Running::open(dir, config, env).await;
     let history = async || {
         first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9)
     };
-    eventually("the pushes", async || first.lists(&by_digest) && history().await.unwrap().len() == 2).await;
+    eventually("the pushes", async || first.lists(&by_digest) && history().await.unwrap().len() == 3).await;
     eventually("all records", async || {
         let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
         let is_read = first.node.handles.store.meta().kept(picture.place, 1).unwrap().0.is_empty();

@@ -55,7 +55,7 @@ impl Writing<'_> {
         self.pushing = Some(*digest);
         self.write_record(Topic::manifest(scope, repository, digest), Some(&value), publish.due, &publish.act)?;
         self.pushing = None;
-        let created = self.keep_manifest(at, publish, size, now)?;
+        let created = self.keep_manifest((&scope, at), publish, size, now)?;
         self.keep_parts(at, publish)?;
         self.keep_referrer(at, publish, size)?;
         if self.tables.claimants.has(&tables::item(at, digest))? {
@@ -102,7 +102,7 @@ impl Writing<'_> {
         self.record_repository(at, now)?;
         let row = BlobRow { size, root: publish.root, committed: now, quarantined: None };
         self.hold(at, digest, Kind::Manifest, row)?;
-        self.keep_manifest(at, publish, size, Timestamp(0))?;
+        self.keep_manifest((scope, at), publish, size, Timestamp(0))?;
         self.keep_parts(at, publish)?;
         self.keep_referrer(at, publish, size)?;
         self.link_claimed(scope, at, publish)?;
@@ -160,7 +160,8 @@ impl Writing<'_> {
         publish: &PublishManifest,
     ) -> Result<(), Failure> {
         for claim in self.claims_of(&Topic::manifest(*scope, &at.name, &publish.digest))? {
-            let is_named = publish.blobs.iter().any(|needed| needed.digest == claim.digest);
+            let is_named = publish.blobs.iter().any(|needed| needed.digest == claim.digest)
+                || publish.optional_blobs.contains(&claim.digest);
             if !is_named || self.tables.links.has(&tables::item(at, &claim.digest))? {
                 continue;
             }
@@ -179,13 +180,17 @@ impl Writing<'_> {
         Ok(self.author.era(mode))
     }
 
-    /// Returns the claims for a manifest's record, on the required blobs that are here.
+    /// Returns the claims for a manifest's record: on its required blobs, and on the foreign layers that are here.
     fn claims(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Vec<BlobClaim>, Failure> {
         let mut claims = Vec::new();
         for needed in &publish.blobs {
             let here = self.tables.linked(at, &needed.digest)?;
             let here = here.map(|(_, blob)| blob).filter(|blob| blob.quarantined.is_none() && blob.size == needed.size);
             claims.push(BlobClaim { digest: needed.digest, size: needed.size, root: here.map(|blob| blob.root) });
+        }
+        for digest in &publish.optional_blobs {
+            let here = self.tables.linked(at, digest)?.map(|(_, blob)| blob).filter(|blob| blob.quarantined.is_none());
+            claims.extend(here.map(|blob| BlobClaim { digest: *digest, size: blob.size, root: Some(blob.root) }));
         }
         Ok(claims)
     }
@@ -243,7 +248,7 @@ impl Writing<'_> {
             return Ok(Ok(()));
         }
         let excess = self.excess(at.project, &[(digest, size)].into(), limit)?;
-        Ok(excess.map_or(Ok(()), |(used, adds)| Err(MetaError::OverQuota { used, adds, limit })))
+        Ok(excess.map_or(Ok(()), |(used, adds)| Err(MetaError::OverQuota { used, unfinished: 0, adds, limit })))
     }
 
     /// Returns a project's usage and the bytes that these sizes would add, if the sum exceeds the limit.
@@ -262,14 +267,14 @@ impl Writing<'_> {
     /// time.
     fn keep_manifest(
         &mut self,
-        at: &StoredRepository,
+        (scope, at): (&ScopeId, &StoredRepository),
         publish: &PublishManifest,
         size: u64,
         updated: Timestamp,
     ) -> Result<bool, Failure> {
         let key = tables::item(at, &publish.digest);
         let old: Option<ManifestRow> = self.tables.manifests.get(&key)?;
-        let total = self.total(at, publish, size)?;
+        let total = self.total((scope, at), publish, size)?;
         let (id, pushed) = match &old {
             Some(old) => (old.id, old.pushed),
             None => match self.end_absence(at, &publish.digest)? {
@@ -303,9 +308,20 @@ impl Writing<'_> {
         Ok(old.is_none())
     }
 
-    /// Returns the manifest's total size with its children and required blobs, each counted once.
-    fn total(&self, at: &StoredRepository, publish: &PublishManifest, size: u64) -> Result<u64, Failure> {
-        let blobs: BTreeMap<Digest, u64> = publish.blobs.iter().map(|needed| (needed.digest, needed.size)).collect();
+    /// Returns the manifest's total size with its children, required blobs and pushed foreign layers, each counted once.
+    fn total(
+        &mut self,
+        (scope, at): (&ScopeId, &StoredRepository),
+        publish: &PublishManifest,
+        size: u64,
+    ) -> Result<u64, Failure> {
+        let mut blobs: BTreeMap<Digest, u64> =
+            publish.blobs.iter().map(|needed| (needed.digest, needed.size)).collect();
+        if !publish.optional_blobs.is_empty() {
+            let claims = self.claims_of(&Topic::manifest(*scope, &at.name, &publish.digest))?;
+            let foreign = claims.into_iter().filter(|claim| publish.optional_blobs.contains(&claim.digest));
+            blobs.extend(foreign.map(|claim| (claim.digest, claim.size)));
+        }
         let total = blobs.values().fold(size, |total, size| total.saturating_add(*size));
         Ok(total.saturating_add(self.size_of_children(at, &publish.children)?))
     }

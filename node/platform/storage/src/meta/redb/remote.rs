@@ -472,6 +472,11 @@ impl MetaStore {
         std::mem::take(&mut *self.shared.images.lock())
     }
 
+    /// Adds a manifest to [`MetaStore::take_listing_changes`], because it turned out to have another part.
+    pub fn note_listing_change(&self, repository: RepositoryName, manifest: Digest) {
+        self.shared.listings.lock().record(repository, manifest);
+    }
+
     /// The manifests that appeared, disappeared, or gained or lost a tag since the last call. Kept in memory, for one
     /// caller. The feed lacks some of these: a cut deletes without a record of the image, and can remove unread records.
     pub fn take_listing_changes(&self) -> ImageChanges {
