@@ -68,6 +68,7 @@ pub use rollout::{RolloutOptions, RolloutQuery};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use site_state::Reach;
 pub use sync::MANUAL;
+pub use sync::cached::bare_image;
 pub use sync::job::ReplicateJob;
 pub use sync::sites::StatusQuery;
 
