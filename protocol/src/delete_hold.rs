@@ -1,4 +1,4 @@
-//! The delete hold: a site of a mesh keeps the bytes of an image for a while after it was deleted or became void.
+//! The delete hold: a site keeps the bytes of an image for a while after it was deleted or became void.
 //!
 //! This file decides when a hold starts and when it is over. The store keeps the holds.
 
@@ -19,9 +19,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3600);
 /// A step of the clock beyond this is a jump.
 const JUMP: Duration = Duration::from_secs(3600);
 
-/// Whether a node holds deletes, which it does only once its mesh has had a second site.
+/// Whether the mesh of a node has had a second site.
 #[must_use]
-pub fn holds_deletes(trust: &MeshTrust, me: NodeKey) -> bool {
+pub fn has_had_peers(trust: &MeshTrust, me: NodeKey) -> bool {
     trust.nodes().any(|node| node != me && node != *trust.root())
 }
 

@@ -10,6 +10,7 @@ pub mod byte_range;
 pub mod canonical;
 pub mod cut;
 pub mod delete_hold;
+pub mod deletion;
 pub mod descriptor;
 pub mod digest;
 pub mod doublestar;

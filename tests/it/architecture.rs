@@ -120,7 +120,7 @@ fn some_dependencies_are_for_certain_crates_only() {
 /// Items that are public for the features, and skip the check of a caller or reach ungated content.
 const UNCHECKED: &str = "by_provider( permit_of_rule .shown_as( VisibleModel::new Core::new node.store .model.read(
     .model().read( .audit.log() .audit.sink() .proxied( .shown( .let_go( .manifest_here( .manifest_for_addition(
-    .publish_or_hold( .delete_cached( .forget_labels(";
+    .publish_or_hold( .delete_cached(";
 
 #[test]
 fn handlers_take_no_short_cuts() {

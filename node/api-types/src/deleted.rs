@@ -1,4 +1,4 @@
-//! Deleted projects, and the images in a site's recycle bin.
+//! Deleted projects, the content of a site's recycle bin, and what a delete takes or a restore brings back.
 
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -10,8 +10,14 @@ use crate::JsonSchema;
 pub struct DeletedContent {
     /// Those with unseen pushes first, then the newest.
     pub projects: Vec<DeletedProject>,
-    /// The manifests in this site's recycle bin, newest first. The parts of a listed index are left out.
+    /// The manifests in this site's recycle bin, newest first. Those that went with another are left out.
     pub images: Vec<ImageOnHold>,
+    /// The tags that were deleted without their images, newest first.
+    #[serde(default)]
+    pub tags: Vec<DeletedTag>,
+    /// The repositories with which listed images were deleted, newest first.
+    #[serde(default)]
+    pub repositories: Vec<DeletedRepository>,
     /// Whether a list was cut at the limit.
     pub more: bool,
 }
@@ -61,8 +67,11 @@ pub struct ImageOnHold {
     pub repository: RepositoryName,
     #[schemars(with = "String")]
     pub digest: Digest,
-    /// Deleted tags that pointed to it last, and tags of its void pushes.
+    /// The tags that were deleted with it, or those of its void pushes.
     pub tags: Vec<String>,
+    /// All that its delete took along.
+    #[serde(default)]
+    pub took: DeletedItems,
     /// In bytes, with its layers and parts.
     pub size: u64,
     /// The bytes of it that this site stores. A layer that several parts share counts once.
@@ -74,6 +83,77 @@ pub struct ImageOnHold {
     /// The time when it leaves the recycle bin, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub until: Timestamp,
+}
+
+/// All that goes with an image, or comes back with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedItems {
+    pub tags: Vec<String>,
+    /// The digests of the manifests in its index.
+    #[schemars(with = "Vec<String>")]
+    pub platforms: Vec<Digest>,
+    #[schemars(with = "Vec<String>")]
+    pub signatures: Vec<Digest>,
+    /// The other referrers, such as SBOMs and attestations.
+    #[schemars(with = "Vec<String>")]
+    pub referrers: Vec<Digest>,
+    /// The names of its labels, and of those on its parts.
+    pub labels: Vec<String>,
+    /// Whether a list was cut at 1,000 entries.
+    pub more: bool,
+}
+
+/// The effect that the delete of an artifact would have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletionPreview {
+    #[schemars(with = "String")]
+    pub digest: Digest,
+    /// All that would go with it.
+    pub takes: DeletedItems,
+}
+
+/// The outcome of a restore. Its lists are empty if all was back already.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RestoredContent {
+    /// The manifest that was named; absent for a repository.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub digest: Option<Digest>,
+    /// How many of its parts this site does not store, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_here: Option<u64>,
+    /// The number of images that came back, without their parts.
+    pub images: u64,
+    /// All that came back with them.
+    pub restored: DeletedItems,
+    /// The tags that were left as they are, because they have been set to another image since. At most 1,000.
+    pub taken_tags: Vec<String>,
+    /// A sentence for each other kind of thing that did not come back.
+    pub warnings: Vec<String>,
+}
+
+/// A tag that was deleted without its image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedTag {
+    #[schemars(with = "String")]
+    pub repository: RepositoryName,
+    pub tag: String,
+    /// The manifest that it pointed to.
+    #[schemars(with = "String")]
+    pub digest: Digest,
+    pub deleted: ChangeOrigin,
+    /// The time when it leaves the list, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub until: Timestamp,
+}
+
+/// A repository that was deleted with all its images.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedRepository {
+    #[schemars(with = "String")]
+    pub repository: RepositoryName,
+    pub deleted: ChangeOrigin,
 }
 
 /// The amount of content in a site's recycle bin.

@@ -27,6 +27,9 @@ pub struct HistoryEntry {
     /// Whether versions before it were removed because they were older than `gc.history`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub earlier_removed: bool,
+    /// Whether the manifest is deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub image_deleted: bool,
     /// In a conflict that is not about a tag: what this version says where the versions differ. At most 20 fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<DifferingField>,
@@ -60,7 +63,7 @@ pub struct OpenConflict {
 }
 
 /// The version to keep or restore. To resolve a conflict, set `repository`, `tag` and `digest`, or only `record`. To
-/// undelete, set `repository` and either `tag` or `digest`.
+/// restore, set `repository` and one of `tag`, `digest` and `short_digest`, or none of them for the whole repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VersionReq {
@@ -70,6 +73,9 @@ pub struct VersionReq {
     pub tag: Option<Tag>,
     #[schemars(with = "Option<String>")]
     pub digest: Option<Digest>,
+    /// The first 7 or more hexadecimal digits of a digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_digest: Option<String>,
     /// The ID of a record, from the list of conflicts.
     pub record: Option<String>,
 }

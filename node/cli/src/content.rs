@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api_types::content::{
     Artifact as ArtifactInfo, NativeReportSummary, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq,
 };
+use api_types::deleted::DeletionPreview;
 use api_types::system::Statistic;
 use api_types::{Received, request_body};
 use clap::{Args, Subcommand};
@@ -15,8 +16,9 @@ use serde_json::json;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::format::bytes;
+use super::format::{bytes, count};
 use super::governed::Collection;
+use super::restore::items_text;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
 use super::typed::{Field, listing, or_empty, when};
 use super::{Session, findings, security, wait};
@@ -147,7 +149,7 @@ pub(super) enum ArtifactContent {
         /// PROJECT/REPOSITORY:TAG or @DIGEST.
         name: String,
     },
-    /// Delete an artifact with its tags.
+    /// Delete an artifact with its tags, platforms, signatures, other referrers and labels.
     Delete {
         /// PROJECT/REPOSITORY:TAG or @DIGEST.
         name: String,
@@ -203,7 +205,14 @@ impl Repository {
             }
             Self::Delete { name } => {
                 let path = repository(name)?;
-                session.sure(&format!("Delete the repository {name} and all its artifacts?"))?;
+                // A cache or a forwarding site may delete what it does not show.
+                let artifacts = node.get::<RepositoryInfo>(&path).ok().map_or_else(
+                    || "all its artifacts".to_owned(),
+                    |it| count(it.artifact_count.unsigned_abs(), "artifact", "artifacts"),
+                );
+                session.sure(&format!(
+                    "Delete the repository {name} with {artifacts}, and all their tags, signatures and labels?"
+                ))?;
                 node.delete(&path)?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
@@ -235,12 +244,7 @@ impl ArtifactContent {
             Self::Show { name } => {
                 session.print_item(&ARTIFACT, &node.read(&format!("{}?with_label=true", artifact(name)?))?)
             }
-            Self::Delete { name } => {
-                let path = artifact(name)?;
-                session.sure(&format!("Delete the artifact {name} with its tags?"))?;
-                node.delete(&path)?;
-                session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
-            }
+            Self::Delete { name } => delete_artifact(session, &node, name),
             Self::Copy { from, to } => {
                 copy(&node, from, to)?;
                 session.done(&format!("{from} is copied to {to}"), &json!({ "from": from, "to": to }))
@@ -307,6 +311,22 @@ fn artifacts<T: DeserializeOwned + PartialEq>(
         Some(Err(failure)) if failure.code == Code::NotFound => Err(failure),
         _ => Ok(all),
     }
+}
+
+/// Deletes an artifact after a question that names all that goes. A tag that moves meanwhile does not change the choice.
+fn delete_artifact(session: &mut Session<'_>, node: &Connection, name: &str) -> Result<Exit, Failure> {
+    let (mut path, mut along) = (artifact(name)?, Some("its tags".to_owned()));
+    // Neither a cached image nor a node of 0.6.0 has a preview. The delete itself reports any refusal.
+    let preview = node.get::<DeletionPreview>(&(path.replacen("/projects/", "/mesh/projects/", 1) + "/deletion")).ok();
+    if let Some(DeletionPreview { digest, takes }) = &preview {
+        path = artifact(&format!("{}@{digest}", image(name)?.0))?;
+        along = Some(items_text(takes).join(", ")).filter(|text| !text.is_empty());
+    }
+    let along = along.map(|text| format!(" with {text}")).unwrap_or_default();
+    session.sure(&format!("Delete the artifact {name}{along}?"))?;
+    node.delete(&path)?;
+    let took = preview.map(|preview| preview.takes);
+    session.done(&format!("{name} is deleted{along}"), &json!({ "deleted": name, "took": took }))
 }
 
 fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {

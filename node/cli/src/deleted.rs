@@ -1,7 +1,9 @@
 //! `portolan recycle-bin`: deleted projects, and the deleted images that a site holds.
 
 use api_types::Received;
-use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, HoldTotals, ImageOnHold};
+use api_types::deleted::{
+    ChangeOrigin, DeletedContent, DeletedItems, DeletedProject, DeletedTag, HoldTotals, ImageOnHold,
+};
 use api_types::node::GcReport;
 use clap::Subcommand;
 use protocol::ProjectName;
@@ -17,7 +19,7 @@ const PATH: &str = "/api/v2.0/mesh/node/deleted";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Deleted {
-    /// List deleted projects, and the images in this site's recycle bin.
+    /// List deleted projects, and the images and tags in this site's recycle bin.
     List {
         /// Only projects of this name.
         #[arg(long, value_name = "PROJECT")]
@@ -26,7 +28,7 @@ pub(super) enum Deleted {
         #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
         limit: u16,
     },
-    Restore(super::record::Undelete),
+    Restore(super::restore::Restore),
     /// Empty this site's recycle bin. Garbage collection then frees the space. Does not work with --site.
     Empty {
         /// Only projects of this name.
@@ -109,20 +111,29 @@ fn image_row(image: &ImageOnHold) -> Vec<String> {
         (None, None) => "its push is void, or its history was removed".into(),
     };
     let name = format!("{}@{}", image.repository, image.digest);
-    vec![name, image.tags.join(","), bytes(image.size), bytes(image.stored), deleted, moment(image.until)]
+    let parts = DeletedItems { tags: Vec::new(), ..image.took.clone() };
+    let (tags, parts) = (image.tags.join(","), super::restore::items_text(&parts).join(", "));
+    vec![name, tags, parts, bytes(image.size), bytes(image.stored), deleted, moment(image.until)]
+}
+
+fn tag_row(tag: &DeletedTag) -> Vec<String> {
+    vec![format!("{}:{}", tag.repository, tag.tag), tag.digest.to_string(), origin(&tag.deleted), moment(tag.until)]
 }
 
 fn list_text(list: &DeletedContent) -> String {
     let pushes = list.projects.iter().flat_map(|project| {
         project.pushes.iter().map(|push| vec![push.image.clone(), project.id.clone(), origin(&push.pushed)])
     });
-    let tables: [(&[&str], Vec<Vec<String>>); 3] = [
+    let repositories = list.repositories.iter().map(|it| vec![it.repository.to_string(), origin(&it.deleted)]);
+    let tables: [(&[&str], Vec<Vec<String>>); 5] = [
         (&["PROJECT", "ID", "DELETED", "NOTE"], list.projects.iter().map(project_row).collect()),
         (&["POSSIBLY UNSEEN PUSH", "PROJECT ID", "PUSHED"], pushes.collect()),
+        (&["REPOSITORY", "DELETED"], repositories.collect()),
         (
-            &["IMAGE", "TAGS", "SIZE", "STORED HERE", "DELETED", "KEPT UNTIL"],
+            &["IMAGE", "TAGS", "DELETED WITH", "SIZE", "STORED HERE", "DELETED", "KEPT UNTIL"],
             list.images.iter().map(image_row).collect(),
         ),
+        (&["TAG", "DIGEST", "DELETED", "KEPT UNTIL"], list.tags.iter().map(tag_row).collect()),
     ];
     let mut parts: Vec<_> =
         tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(head, rows)| table(head, rows)).collect();

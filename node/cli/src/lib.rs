@@ -59,6 +59,7 @@ mod refusal;
 mod release;
 mod repeat;
 mod replication;
+mod restore;
 mod retention;
 mod robot;
 mod role;

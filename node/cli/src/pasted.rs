@@ -81,6 +81,7 @@ mod tests {
             "artifact show",
             "artifact list",
             "artifact delete",
+            "recycle-bin restore",
             "artifact vulnerabilities",
             "scan",
             "prefetch",

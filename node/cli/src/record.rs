@@ -1,8 +1,8 @@
-//! `portolan tag history`, `conflicts` and `undelete`: reading a tag's records, and resolving them.
+//! `portolan tag history` and `conflicts`: reading a tag's records, and resolving them.
 
 use api_types::Received;
 use api_types::history::{ChosenManifest, ChosenRecord, HistoryEntry, OpenConflict, VersionReq};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use model::TypedImage;
 use protocol::{Digest, RepositoryName, Tag};
 use serde_json::json;
@@ -13,7 +13,6 @@ use super::content::{add_tag, delete_tag, list_tags};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::format::{moment, table};
-use super::transport::segment;
 
 /// A repository and tag, as users write them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,18 +74,6 @@ pub(super) enum Conflicts {
     },
 }
 
-/// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
-#[derive(Debug, Args)]
-pub(super) struct Undelete {
-    /// The tag, or the manifest: `library/app:latest`, `library/app@sha256:…`.
-    #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
-    name: String,
-    /// Copy the image from the deleted project with this ID (see `portolan recycle-bin list`) into the project that has
-    /// its name now.
-    #[arg(long, value_name = "ID")]
-    from: Option<String>,
-}
-
 fn usage(cause: String) -> Failure {
     Failure::new(Code::Usage, cause)
 }
@@ -101,7 +88,7 @@ impl Named {
     }
 }
 
-fn parse_repository(name: &str) -> Result<RepositoryName, Failure> {
+pub(super) fn parse_repository(name: &str) -> Result<RepositoryName, Failure> {
     name.parse().map_err(|error| usage(format!("{name:?} is not a valid repository name: {error}")))
 }
 
@@ -137,54 +124,12 @@ impl Conflicts {
                 let named = Named::parse(name.as_deref().unwrap_or_default())?;
                 let digest = digest.as_deref().unwrap_or_default();
                 let digest: Digest = digest.parse().map_err(|error| usage(format!("{digest:?}: {error}")))?;
-                let settled = settle(&session.connection()?, "conflicts", &named, Some(&digest))?;
+                let settled = settle(&session.connection()?, &named, digest)?;
                 answer(session, &named, &settled)?;
             }
         }
         Ok(Exit::Ok)
     }
-}
-
-impl Undelete {
-    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let route = self
-            .from
-            .as_ref()
-            .map_or_else(|| "undelete".into(), |id| format!("undelete?deleted_project={}", segment(id)));
-        let TypedImage { name: repository, digest: Some(digest), .. } = TypedImage::parse(&self.name) else {
-            let named = Named::parse(&self.name)?;
-            let settled = settle(&session.connection()?, &route, &named, None)?;
-            answer(session, &named, &settled)?;
-            self.warn_of_missing_parts(session, &settled);
-            return Ok(Exit::Ok);
-        };
-        let repository = parse_repository(repository)?;
-        let digest: Digest = digest.parse().map_err(|error| usage(format!("{digest:?}: {error}")))?;
-        let settled = undelete_manifest(&session.connection()?, &route, &repository, &digest)?;
-        let data = json!({ "repository": repository, "digest": settled.digest });
-        session.terminal.answer(&format!("{repository}@{} is restored\n", settled.digest), &data)?;
-        self.warn_of_missing_parts(session, &settled);
-        Ok(Exit::Ok)
-    }
-
-    fn warn_of_missing_parts(&self, session: &mut Session<'_>, restored: &ChosenManifest) {
-        if let Some(missing) = restored.not_here {
-            session.terminal.warn(&format!(
-                "this site lacks {missing} of the image's parts; see whether another site has them: portolan why stored {}",
-                self.name
-            ));
-        }
-    }
-}
-
-fn undelete_manifest(
-    node: &Connection,
-    route: &str,
-    repository: &RepositoryName,
-    digest: &Digest,
-) -> Result<Received<ChosenManifest>, Failure> {
-    let request = VersionReq { repository: Some(repository.clone()), digest: Some(*digest), ..VersionReq::default() };
-    node.call(&format!("/api/v2.0/mesh/node/{route}"), &request, SHORT)
 }
 
 fn answer(session: &mut Session<'_>, named: &Named, settled: &ChosenManifest) -> Result<(), Failure> {
@@ -199,15 +144,11 @@ fn history(connection: &Connection, named: &Named, limit: u16) -> Result<Receive
     connection.get(&format!("/api/v2.0/mesh/node/history?repository={repository}&tag={tag}&limit={limit}"))
 }
 
-fn settle(
-    connection: &Connection,
-    what: &str,
-    named: &Named,
-    digest: Option<&Digest>,
-) -> Result<Received<ChosenManifest>, Failure> {
+fn settle(connection: &Connection, named: &Named, digest: Digest) -> Result<Received<ChosenManifest>, Failure> {
     let Named { repository, tag } = named.clone();
-    let request = VersionReq { repository: Some(repository), tag: Some(tag), digest: digest.copied(), record: None };
-    connection.call(&format!("/api/v2.0/mesh/node/{what}"), &request, SHORT)
+    let request =
+        VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), ..VersionReq::default() };
+    connection.call("/api/v2.0/mesh/node/conflicts", &request, SHORT)
 }
 
 fn choose(connection: &Connection, record: &str) -> Result<Received<ChosenRecord>, Failure> {
@@ -292,17 +233,15 @@ mod tests {
         let versions = serde_json::to_string(&[said(Some(digest)), said(None)]).unwrap();
         let done = format!(r#"{{"digest":"{digest}"}}"#);
         let kept = r#"{"record":"ab"}"#;
-        let (connection, client) = canned(&[(200, &versions), (200, &done), (200, &done), (200, kept)]);
+        let (connection, client) = canned(&[(200, &versions), (200, &done), (200, kept)]);
         let named = Named::parse("library/app:v1").unwrap();
         assert_eq!(history(&connection, &named, 7).unwrap().len(), 2);
-        assert_eq!(settle(&connection, "conflicts", &named, Some(&digest)).unwrap().digest, digest);
-        settle(&connection, "undelete", &named, None).unwrap();
+        assert_eq!(settle(&connection, &named, digest).unwrap().digest, digest);
         assert_eq!(choose(&connection, "ab").unwrap().record, "ab");
         let asked = client.asked.lock().clone();
         assert_eq!(asked[0], "GET /api/v2.0/mesh/node/history?repository=library/app&tag=v1&limit=7");
         assert!(asked[1].starts_with("POST /api/v2.0/mesh/node/conflicts {") && asked[1].contains(&digest.to_string()));
-        assert_eq!(asked[3], r#"POST /api/v2.0/mesh/node/conflicts {"record":"ab"}"#);
-        assert!(asked[2].starts_with("POST /api/v2.0/mesh/node/undelete {") && !asked[2].contains("sha256"));
+        assert_eq!(asked[2], r#"POST /api/v2.0/mesh/node/conflicts {"record":"ab"}"#);
     }
 
     #[test]

@@ -166,8 +166,12 @@ pub(crate) fn body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 impl From<RecordsError> for Error {
     fn from(error: RecordsError) -> Self {
         match error {
-            RecordsError::Unknown => Self::absent("MANIFEST_UNKNOWN", error.to_string()),
+            RecordsError::Unknown | RecordsError::NoRepositoryDelete => {
+                Self::absent("MANIFEST_UNKNOWN", error.to_string())
+            }
             RecordsError::Settled
+            | RecordsError::TagTaken(..)
+            | RecordsError::Ambiguous(_)
             | RecordsError::NoHead
             | RecordsError::NeedsDigest(..)
             | RecordsError::ManifestGone(_)

@@ -4,16 +4,16 @@
 
 use std::time::Duration;
 
+use api_types::deleted::RestoredContent;
 use api_types::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
 use api_types::node::{AuditVerification, NodeStatus, OutboundProxyStatus, SnapshotReport};
 use auth::policy::AdminPermit;
 use base::config::Period;
-use lifecycle::UntaggedFilter;
+use lifecycle::{RestoreTarget, UntaggedFilter};
 use protocol::record::RecordId;
 use protocol::{ProjectName, Reference, RepositoryName, Tag};
 use server::Response;
 use server::query::Query;
-use storage::meta::Choice;
 use storage::store::GcMode;
 
 use crate::context::ApiContext;
@@ -75,12 +75,17 @@ pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response
     let asked: VersionReq = req.read().await?;
     let (call, permit) = (req.call, req.administrator()?);
     match asked {
-        VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
-            let digest =
-                call.services().artifacts.decide_tag(permit, repository, tag, Choice::Head(digest), &call.id).await?;
+        VersionReq {
+            repository: Some(repository),
+            tag: Some(tag),
+            digest: Some(digest),
+            short_digest: None,
+            record: None,
+        } => {
+            let digest = call.services().artifacts.decide_tag(permit, repository, tag, digest, &call.id).await?;
             ApiRequest::json(&ConflictResolution::Manifest(ChosenManifest { digest, not_here: None }))
         }
-        VersionReq { repository: None, tag: None, digest: None, record: Some(record) } => {
+        VersionReq { repository: None, tag: None, digest: None, short_digest: None, record: Some(record) } => {
             let record: RecordId = record.parse().map_err(|error| error::bad_request(format!("record: {error}")))?;
             if !call.services().admin.choose_version(permit, record, &call.id).await? {
                 call.services().artifacts.choose_head(permit, record, &call.id).await?;
@@ -94,31 +99,35 @@ pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response
 pub(super) async fn undelete(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: VersionReq = req.read().await?;
     let (call, permit) = (req.call, req.administrator()?);
-    let (repository, reference) = match asked {
-        VersionReq { repository: Some(name), tag: Some(tag), digest: None, record: None } => {
-            (name, Reference::Tag(tag))
-        }
-        VersionReq { repository: Some(name), tag: None, digest: Some(digest), record: None } => {
-            (name, Reference::Digest(digest))
-        }
-        VersionReq { .. } => return Err(error::bad_request("set repository, and either tag or digest")),
+    let usage = || error::bad_request("set repository, and at most one of tag, digest and short_digest");
+    let VersionReq { repository: Some(repository), tag, digest, short_digest, record: None } = asked else {
+        return Err(usage());
     };
-    let (services, from) = (call.services(), call.query()?.one("deleted_project")?.map(str::to_owned));
-    let digest = match (from, reference) {
-        (Some(id), reference) => {
-            services.lifecycle.undelete_from(permit, (&repository, reference), &id, &call.id).await?
+    let target = match (tag, digest, short_digest) {
+        (Some(tag), None, None) => RestoreTarget::Reference(Reference::Tag(tag)),
+        (None, Some(digest), None) => RestoreTarget::Reference(Reference::Digest(digest)),
+        (None, None, Some(hex)) if is_short_digest(&hex) => RestoreTarget::ShortDigest(hex),
+        (None, None, Some(_)) => {
+            return Err(error::bad_request("a short digest has 7 or more of the digits 0-9 and a-f"));
         }
-        (None, Reference::Tag(tag)) => {
-            services.artifacts.decide_tag(permit, repository.clone(), tag, Choice::Last, &call.id).await?
-        }
-        (None, Reference::Digest(digest)) => {
-            services.artifacts.undelete_manifest(permit, &repository, &digest, &call.id).await?;
-            digest
-        }
+        (None, None, None) => RestoreTarget::Repository,
+        _ => return Err(usage()),
     };
-    // The restore has happened, whether or not its parts can be counted.
+    let services = call.services();
+    let Some(id) = call.query()?.one("deleted_project")?.map(str::to_owned) else {
+        return ApiRequest::json(&services.lifecycle.restore(permit, &repository, target, &call.id).await?);
+    };
+    let RestoreTarget::Reference(reference) = target else {
+        return Err(error::bad_request("a copy from a deleted project needs a tag or a whole digest"));
+    };
+    let digest = services.lifecycle.undelete_from(permit, (&repository, reference), &id, &call.id).await?;
+    // The copy has happened, whether or not its parts can be counted.
     let not_here = services.placement.parts_not_here(permit, &repository, digest).await.ok().filter(|count| *count > 0);
-    ApiRequest::json(&ChosenManifest { digest, not_here })
+    ApiRequest::json(&RestoredContent { digest: Some(digest), not_here, images: 1, ..RestoredContent::default() })
+}
+
+fn is_short_digest(hex: &str) -> bool {
+    (7..=128).contains(&hex.len()) && hex.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 pub(super) async fn list_deleted(req: &ApiRequest<'_>) -> Result<Response, Error> {

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use api_types::content::{Accessory, Artifact, LabelReq, Repository, RepositoryReq, Tag, TagReq};
 use api_types::copies::{LastCopies, LastCopiesReq};
-use api_types::deleted::DeletedContent;
-use api_types::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
+use api_types::deleted::{DeletedContent, DeletionPreview, RestoredContent};
+use api_types::history::{ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
 use api_types::images::{ImageHolders, PrefetchReport, PullExplanation};
 use api_types::inspect::TagTargetReq;
 use api_types::membership::{
@@ -368,10 +368,10 @@ const LISTED: &[Route] = routes! { |req|
         post(Effect::Change, "/mesh/node/conflicts", "mesh", Administrator, "Resolves one conflict.")
             .takes(of::<VersionReq>, &["repository"]).gives(of::<ConflictResolution>);
     "undelete" => node::undelete(req).await,
-        post(Effect::Change, "/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
-            .takes(of::<VersionReq>, &["repository"]).with(&[Param::text("deleted_project", Names::Nothing)]).gives(of::<ChosenManifest>);
+        post(Effect::Change, "/mesh/node/undelete", "mesh", Administrator, "Undoes the last delete of an image, a tag or a repository.")
+            .takes(of::<VersionReq>, &["repository"]).with(&[Param::text("deleted_project", Names::Nothing)]).gives(of::<RestoredContent>);
     "listDeleted" => node::list_deleted(req).await,
-        get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the images in this site's recycle bin.")
+        get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the images and tags in this site's recycle bin.")
             .with(&[Param::text("project", Names::Project), Param::number("limit", Names::Nothing)]).gives(of::<DeletedContent>).list_queries();
     "releaseDeleted" => node::release_deleted(req).await,
         post(Effect::Maintenance, "/mesh/node/deleted/release", "mesh", Administrator, "Empties this site's recycle bin.")
@@ -443,12 +443,17 @@ const LISTED: &[Route] = routes! { |req|
             .takes(of::<GrantReq>, NO_PROJECT).creates().dry_run();
     "deleteGrant" => members::delete_grant(req).await,
         delete(Effect::Change, "/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Removes a right over single repositories.").dry_run();
+    "previewDeletion" => artifacts::preview_delete(req),
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/deletion", "mesh", project(R::Artifact, Delete), "All that a delete of the artifact would take.")
+            .gives(of::<DeletionPreview>).quoting(Quotes::Nothing);
     "getHolders" => artifacts::holders(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
             .gives(of::<ImageHolders>).quoting(Quotes::Nothing);
     "setTag" => tags::set(req).await,
         put(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}", "artifact", project(R::Repository, Push), "Points a tag at a manifest of the repository in one step, as a push would. The tag may exist.")
             .takes(of::<TagTargetReq>, NO_PROJECT);
+    "restoreTag" => tags::restore(req).await,
+        post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/restore", "artifact", project(R::Tag, Create), "Undoes the delete of a tag whose image is there. The tag keeps its age.");
     "prefetch" => mirrored::prefetch(req).await,
         post(Effect::Change, "/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>).audited().queued(Queue::Own);

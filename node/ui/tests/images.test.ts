@@ -275,7 +275,7 @@ test('tags and images are changed, deleted and brought back', async ({ page, sam
   await open(page, office, '/deleted');
   await expect(row(page, `shop/door@${short(first)}`)).toContainText(`ana at ${office.name}`);
   await press(page, `Restore shop/door@${short(first)}`);
-  await expect(page.getByText(/shop\/door:\w+ is back/)).toBeVisible();
+  await expect(page.getByText(/shop\/door@\w+ is back, with the tags live, stable/)).toBeVisible();
   await pull(office, 'shop/door', 'stable');
   expect(await live()).toBe(first.digest);
 
@@ -311,7 +311,7 @@ test('a single node with 10,000 tags lists, searches, sorts and restores them', 
   const lost = await pushImage(site, 'library/lost:1');
   await site.api('DELETE', `/projects/library/repositories/lost/artifacts/${lost.digest}`);
   await follow(page, 'Recycle bin');
-  await expect(main).toContainText('restore those by name');
+  await expect(row(page, `library/lost@${short(lost)}`)).toBeVisible();
   await press(page, 'Restore by name');
   await page.getByRole('dialog').getByLabel('Image').fill('library/lost:1');
   await agree(page, 'Restore');

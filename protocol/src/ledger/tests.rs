@@ -244,6 +244,7 @@ fn a_value_is_trimmed_where_no_view_depends_on_it_and_comes_back() {
     let pushed = ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: crate::MediaType::from_header("application/json").unwrap(),
         size: 1,
         root: crate::ContentRoot([1; 32]),

@@ -133,6 +133,7 @@ fn of_content() -> Vec<Row> {
     let pushed = ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: "a/b".parse().unwrap(),
         size: 9,
         root: ContentRoot([3; 32]),
@@ -161,6 +162,20 @@ fn of_content() -> Vec<Row> {
             25,
             TagValue { guarded: true, withdrawn: true, ..TagValue::new(None, 2, true) },
             "00 02 01 02 01 01 04 01 01",
+        ),
+        row(
+            25,
+            TagValue {
+                deletion: Some(crate::deletion::DeletionMark { id: 7, is_part: true, repository: Some(TIMES.0) }),
+                restored: Some(TIMES.0),
+                ..TagValue::new(None, 2, false)
+            },
+            "00 02 00 08 05 01 07 01 01 05 0a 02 01 05",
+        ),
+        row(
+            24,
+            ManifestValue { children: vec![], subject: None, blobs: vec![], ..pushed.clone() }.restoring(TIMES.0),
+            "'a/b 09 03*32 00 00 00 04 02 01 05 06 03 01 05 00",
         ),
         row(
             24,

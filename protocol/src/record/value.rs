@@ -6,6 +6,7 @@ use super::governed::Metadata;
 use super::layout::layout;
 pub use super::list::Value;
 use super::{FormatLevel, KindValue, RecordId};
+use crate::deletion::DeletionMark;
 use crate::tag_line::TagLine;
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
@@ -135,6 +136,10 @@ pub struct TagValue {
     pub withdrawn: bool,
     /// The tag's recent versions. No view reads it.
     pub line: TagLine,
+    /// For a delete: that of the image, if the tag went with one. No view reads it.
+    pub deletion: Option<DeletionMark>,
+    /// For a restore: when the deleted version was pushed. No view reads it.
+    pub restored: Option<Timestamp>,
 }
 
 layout!(TagValue {
@@ -142,13 +147,30 @@ layout!(TagValue {
     1 => guarded, level 2, optional;
     2 => withdrawn, level 2, optional;
     3 => line, level 2, optional;
+    4 => deletion, level 2, optional;
+    5 => restored, level 2, optional;
 });
 
 impl TagValue {
     /// A version that every level reads.
     #[must_use]
     pub fn new(digest: Option<Digest>, epoch: u32, home: bool) -> Self {
-        Self { digest, epoch, home, guarded: false, withdrawn: false, line: TagLine::default() }
+        Self {
+            digest,
+            epoch,
+            home,
+            guarded: false,
+            withdrawn: false,
+            line: TagLine::default(),
+            deletion: None,
+            restored: None,
+        }
+    }
+
+    /// The time that gives the age of this version, whose record has the time `written`.
+    #[must_use]
+    pub fn pushed(&self, written: Timestamp) -> Timestamp {
+        self.restored.map_or(written, |pushed| pushed.min(written))
     }
 }
 
@@ -190,13 +212,48 @@ pub struct ManifestValue {
     /// Without children and blobs: a delete that counts only if its author wrote what it removes.
     pub withdrawn: bool,
     /// For a copy: when it was pushed or built at its source. No view reads it, so older sites may ignore it.
+    /// A restore sets it too, so read it by [`ManifestValue::copied`].
     pub source_pushed: Option<Timestamp>,
+    /// For a restore: the times of the deleted version. No view reads it.
+    pub restored: Option<RestoredTimes>,
+}
+
+/// The times that a restored manifest had before its delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredTimes {
+    /// Its last push.
+    pub pushed: Timestamp,
+    /// The time from its source, if it was a copy.
+    pub copied: Option<Timestamp>,
+}
+
+impl ManifestValue {
+    /// The time of the push that this version stands for. Its record has the time `written`.
+    #[must_use]
+    pub fn pushed(&self, written: Timestamp) -> Timestamp {
+        self.restored.map_or(written, |times| times.pushed.min(written))
+    }
+
+    /// For a copy: when it was pushed or built at its source.
+    #[must_use]
+    pub fn copied(&self) -> Option<Timestamp> {
+        self.restored.map_or(self.source_pushed, |times| times.copied)
+    }
+
+    /// The version that restores this one, whose record has the time `written`. A site of 0.6.0 takes it for a copy of
+    /// that age, so that its retention does not count the image as the newest.
+    #[must_use]
+    pub fn restoring(self, written: Timestamp) -> Self {
+        let times = RestoredTimes { pushed: self.pushed(written), copied: self.copied() };
+        Self { source_pushed: times.copied.or(Some(times.pushed)), restored: Some(times), ..self }
+    }
 }
 
 layout!(ManifestValue {
     base: [media_type, size, root, children, subject, blobs];
     1 => withdrawn, level 2, optional;
     2 => source_pushed, level 2, optional;
+    3 => restored, level 2, optional;
 });
 
 impl KindValue for ManifestValue {

@@ -81,6 +81,7 @@ pub(super) fn manifest(children: Vec<Digest>) -> Step<ManifestValue> {
         blobs: Vec::new(),
         withdrawn: false,
         source_pushed: None,
+        restored: None,
     })
 }
 

@@ -29,7 +29,12 @@ def image_and_project(world: World) -> None:
 
     first.run(delete)
     first.type("recycle-bin restore shop/till@sha256:…", fill={"sha256:…": image.digest})
-    images.pull(first, f"shop/till@{image.digest}", image)
+    images.pull(first, "shop/till:1.4", image)
+
+    scale = images.push(first, "shop/scale:2")
+    first.run("portolan repository delete shop/scale --yes")
+    first.type("recycle-bin restore shop/scale").has("1 image", "the tag 2")
+    images.pull(first, "shop/scale:2", scale)
 
     first.run("portolan project delete shop --full --yes")
     first.run(f"portolan artifact show shop/till@{image.digest}", code=3)
@@ -69,7 +74,8 @@ def multi_platform(world: World) -> None:
     box.run(f"curl -fsS -u {ADMIN} -T index -H 'Content-Type: {kind}' {nodes.LOCAL}/v2/shop/till/manifests/1.4")
     box.run("portolan artifact delete shop/till:1.4 --yes")
     box.eventually(f"portolan audit list --operation delete | grep {image.digest}")
-    box.type("recycle-bin restore shop/till:1.4")
+    box.type("recycle-bin list").has("shop/till", "1 platform")
+    box.type("recycle-bin restore shop/till:1.4").has("1 platform")
     images.pull(box, "shop/till:1.4", image)
     box.run("portolan artifact delete shop/till:1.4 --yes")
     box.type("recycle-bin restore shop/till@sha256:…", fill={"sha256:…": image.digest})

@@ -39,6 +39,7 @@ mod publishing;
 mod push_copies;
 mod rebuild;
 mod recovery;
+mod restore;
 mod retention;
 mod retention_rules;
 mod rollback;

@@ -86,8 +86,9 @@ fn an_undelete_says_when_the_site_lacks_layers() {
         node.cli(&["artifact", "delete", &name, "--yes"]).expect_success();
         let output = node.cli(&["recycle-bin", "restore", &name]).expect_success().everything();
         assert_eq!(output.contains("this site lacks"), lacks_layers, "{output}");
+        tests::mesh::outcomes::agree(&hub, &plant);
         wait::until("all records", SOON, || {
-            (counts(&hub)["tags"] == 0 && counts(&hub)["manifests"] == 1).then_some(())
+            (counts(&hub)["tags"] == 1 && counts(&hub)["manifests"] == 1).then_some(())
         });
     }
 }

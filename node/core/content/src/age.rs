@@ -47,9 +47,9 @@ impl ManifestPushes {
         Self(heads.into_iter().filter_map(push).collect())
     }
 
-    /// The time of the latest push.
+    /// The time of the latest push. A restore is none.
     pub fn pushed(&self) -> Option<Timestamp> {
-        self.0.first().map(|(head, _)| head.record.time().moment())
+        self.0.iter().map(|(head, value)| value.pushed(head.record.time().moment())).max()
     }
 
     /// The manifests that it names.
@@ -59,7 +59,7 @@ impl ManifestPushes {
 
     /// The time from the source, if all pushes were copies.
     fn source_pushed(&self) -> Option<Timestamp> {
-        self.0.iter().map(|(_, value)| value.source_pushed).reduce(|one, other| Some(one?.max(other?)))?
+        self.0.iter().map(|(_, value)| value.copied()).reduce(|one, other| Some(one?.max(other?)))?
     }
 
     /// The time that gives the age of an image that was last pushed or tagged at `pushed`.

@@ -77,6 +77,9 @@ pub enum ArtifactError {
     /// The repository has no such artifact.
     #[error("this repository has no such artifact")]
     UnknownArtifact,
+    /// The artifact was deleted.
+    #[error("that image is deleted. An administrator can bring it back: portolan recycle-bin restore {0}@{1}")]
+    Deleted(RepositoryName, Digest),
     /// The artifact has no such tag.
     #[error("this artifact has no such tag")]
     UnknownTag,

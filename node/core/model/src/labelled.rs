@@ -135,15 +135,6 @@ impl ModelTransaction<'_> {
         Ok(())
     }
 
-    /// Removes all labels from a deleted manifest. Writes no audit event, because the delete had one.
-    pub fn forget_labels_of(&mut self, repository: &RepositoryName, digest: &Digest) {
-        let Some(scope) = self.snapshot.project(&repository.project()).map(|project| project.scope) else { return };
-        for label in self.snapshot.labelled().on(scope, repository, digest) {
-            let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
-            self.delete(Topic { scope, kind: RecordKind::LABELLED, key: key.to_key() });
-        }
-    }
-
     /// Removes at most `most` assignments of a label that is being deleted, and returns their number.
     pub fn forget_places_of(&mut self, label: u32, most: usize) -> usize {
         let places = {

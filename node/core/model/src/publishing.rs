@@ -25,7 +25,7 @@ ways! {
     Push,
     /// A copy from another repository. Its request always names the project.
     Copy,
-    /// A copy out of a deleted project, into the one that has its name now.
+    /// A restore, or a copy out of a deleted project into the one that has its name now.
     Restore,
     /// An import from a registry.
     RegistryImport,
@@ -108,7 +108,7 @@ impl std::fmt::Display for WouldPublish {
                 write!(f, "the name has no project, so the image would go to {project}, from which anybody can pull")
             }
             WayIn::Restore => {
-                write!(f, "the deleted project was private, and the new {project} is public: first run {close}")
+                write!(f, "the image was private when it was deleted, and {project} is public now: first run {close}")
             }
             WayIn::RegistryImport | WayIn::HarborImport => write!(
                 f,

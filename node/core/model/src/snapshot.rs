@@ -689,7 +689,7 @@ impl ModelSnapshot {
     }
 
     /// A label that can be used in a project: one of the system, or its own.
-    pub(super) fn label(&self, project: ScopeId, id: u32) -> Option<ScopedValue<&Label>> {
+    pub fn label(&self, project: ScopeId, id: u32) -> Option<ScopedValue<&Label>> {
         [None, Some(project)].into_iter().find_map(|scope| {
             let Value::Label(is) = self.items.get(RecordKind::LABEL, scope, id)? else { return None };
             (is.id == id).then_some(ScopedValue { scope, is })

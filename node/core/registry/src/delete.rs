@@ -5,10 +5,8 @@ use std::sync::Arc;
 use auth::Actor;
 use auth::policy::{DeleteRight, Permit};
 use content::{BlobError, ManifestError};
-use model::ModelError;
-use model::draft::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::meta::{AuditContext, DeletedManifest, UnlinkedBlob};
+use storage::meta::{DeletedManifest, UnlinkedBlob};
 
 use crate::Registry;
 
@@ -22,7 +20,7 @@ pub struct Deleted {
 }
 
 impl Registry {
-    /// Deletes a manifest and the tags that name it.
+    /// Deletes a manifest with its tags and labels.
     ///
     /// # Errors
     /// `ManifestError::Unknown`.
@@ -37,10 +35,10 @@ impl Registry {
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
-        let outcome = self.store.meta().delete_manifest(permit.repository(), digest, due, act.clone()).await?;
+        let outcome = self.store.meta().delete_manifest(permit.repository(), digest, due, act).await?;
         match outcome {
             DeletedManifest::Done { tags, kept_by } => {
-                self.forget_labels(permit.repository(), digest, &act).await;
+                self.refresh_labels();
                 Ok(Deleted { tags, kept_by })
             }
             DeletedManifest::Absent => {
@@ -98,19 +96,10 @@ impl Registry {
         Ok(true)
     }
 
-    /// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
-    /// on the invisible manifest.
-    pub async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &AuditContext) {
-        let has_any = self.model.read(|snapshot| snapshot.labels_on(repository, digest).next().is_some());
-        if !has_any {
-            return;
-        }
-        let decide = |draft: &mut ModelTransaction<'_>| {
-            draft.forget_labels_of(repository, digest);
-            Ok::<_, ModelError>(())
-        };
-        if let Err(error) = self.model.change(act, decide).await {
-            tracing::warn!(%repository, %digest, %error, "labels of a deleted manifest were not removed");
+    /// Updates the model after the store has removed or restored labels with their manifests, so that the caller sees it.
+    pub fn refresh_labels(&self) {
+        if let Err(error) = self.model.refresh() {
+            tracing::warn!(%error, "the changed labels of a manifest can't be read yet");
         }
     }
 }

@@ -99,7 +99,7 @@ impl ReplaySource<'_> {
                 let is_there = there.iter().any(|head| pushed_as(head).is_some());
                 Ok((!is_there && !self.was_said(&there, held)?).then(|| (topic, value.to_vec())))
             }
-            Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
+            Ok(Value::Tagged(TagValue { digest: Some(digest), restored, .. })) => {
                 let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };
                 let names_one = there.iter().any(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
                 if !there.is_empty() {
@@ -111,7 +111,7 @@ impl ReplaySource<'_> {
                     }
                 }
                 let home = matches!(project.settings.mode, TagMode::Home(_));
-                let tagged = TagValue::new(Some(digest), project.settings.epoch, home);
+                let tagged = TagValue { restored, ..TagValue::new(Some(digest), project.settings.epoch, home) };
                 Ok(Some((topic, tagged.to_bytes())))
             }
             _ => Ok(None),

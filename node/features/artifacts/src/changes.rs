@@ -1,4 +1,4 @@
-//! Changes of artifacts by the administration API: adding, moving and removing a tag, and deleting with accessories.
+//! Changes of artifacts by the administration API: adding, moving, removing and restoring a tag.
 
 use std::sync::Arc;
 
@@ -6,18 +6,15 @@ use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use client::SourceTime;
 use content::{ArtifactError, ManifestError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest};
+use storage::meta::deletion::{Deletion, FoundDelete, RestoreDeletions, RestoreOutcome};
+use storage::meta::{DeletedTag, PublishManifest, StoredManifest};
 
 use crate::Artifacts;
-use crate::listing::{MAX_ACCESSORIES, parse};
+use crate::listing::parse;
 
-const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
 const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
 const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
 const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
-
-/// The maximum depth to which nested accessories are followed.
-const MAX_DEPTH: usize = 4;
 
 /// The intent with which a tag is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,16 +64,21 @@ impl Artifacts {
     ) -> Result<(), ArtifactError> {
         proven(permit, PUSH, name)?;
         self.is_own(name)?;
-        let stored = self.content.pushed_manifest(name, &Reference::Digest(digest)).await?;
-        self.publish_stored(
-            permit,
-            name,
-            stored.ok_or(ArtifactError::UnknownArtifact)?,
-            (vec![tag], how),
-            None,
-            request,
-        )
-        .await
+        let Some(stored) = self.content.pushed_manifest(name, &Reference::Digest(digest)).await? else {
+            let is_deleted = self.is_deleted(name, &digest)?;
+            return Err(if is_deleted {
+                ArtifactError::Deleted(name.clone(), digest)
+            } else {
+                ArtifactError::UnknownArtifact
+            });
+        };
+        self.publish_stored(permit, name, stored, (vec![tag], how), None, request).await
+    }
+
+    /// Whether a manifest was deleted, and nothing keeps it alive.
+    pub(super) fn is_deleted(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, ArtifactError> {
+        let is_listed = self.content.lists(name, &Reference::Digest(*digest))?;
+        Ok(!is_listed && self.store.meta().deleted_manifest(name, digest)?.is_some())
     }
 
     /// Publishes a stored manifest of this or another repository in `name`, optionally requiring the tags to be new.
@@ -113,6 +115,43 @@ impl Artifacts {
         Ok(())
     }
 
+    /// Undoes the delete of a tag whose image is there. The tag keeps its age, which a new one would not.
+    ///
+    /// # Errors
+    /// `ArtifactError::UnknownTag` if it was not deleted; `ArtifactError::TagExists` if another image has had it since;
+    /// `ArtifactError::Deleted`; `ArtifactError::NotHome`.
+    pub async fn restore_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        tag: Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ArtifactError> {
+        proven(permit, CREATE_TAG, name)?;
+        let digest = match self.store.meta().last_delete(name, &Reference::Tag(tag.clone()))? {
+            FoundDelete::Found(past) => past.image,
+            FoundDelete::TagTaken(_) => return Err(ArtifactError::TagExists(tag)),
+            FoundDelete::Unknown | FoundDelete::NotDeleted => return Err(ArtifactError::UnknownTag),
+        };
+        if !self.content.lists(name, &Reference::Digest(digest))? {
+            return Err(ArtifactError::Deleted(name.clone(), digest));
+        }
+        self.store.make_room();
+        let restore = RestoreDeletions {
+            repository: name.clone(),
+            project: permit.project().scope,
+            deletions: vec![Deletion { tags: vec![(tag.clone(), digest)], ..Deletion::default() }],
+            due: self.store.due(),
+            act: self.audit.act(permit.actor(), request),
+        };
+        match self.store.meta().restore(restore).await? {
+            RestoreOutcome::Done { taken_tags, .. } if taken_tags.is_empty() => Ok(()),
+            RestoreOutcome::Done { .. } => Err(ArtifactError::TagExists(tag)),
+            RestoreOutcome::NoProject => Err(ArtifactError::UnknownTag),
+            RestoreOutcome::NotHome(site) => Err(ArtifactError::NotHome(site)),
+        }
+    }
+
     /// Removes a tag of an artifact; the artifact stays.
     ///
     /// # Errors
@@ -146,75 +185,5 @@ impl Artifacts {
             DeletedTag::Absent => Err(ArtifactError::UnknownTag),
             DeletedTag::NotHome(site) => Err(ArtifactError::NotHome(site)),
         }
-    }
-
-    /// Deletes an artifact with its tags, its accessories and the untagged children of an index. A manifest that
-    /// another index still needs keeps its accessories. A proxy cache evicts the artifact, and the next pull fetches it
-    /// again.
-    ///
-    /// # Errors
-    /// `ArtifactError::UnknownArtifact`; `ArtifactError::Needed` for the child of an index; `ArtifactError::NotHome`.
-    pub async fn delete_artifact(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-        request: &Arc<str>,
-    ) -> Result<(), ArtifactError> {
-        proven(permit, DELETE, name)?;
-        let root = match self.resolve(name, reference) {
-            Err(ArtifactError::UnknownArtifact) => {
-                let was_cached = self.registry.delete_cached(permit.actor(), name, Some(reference), request).await?;
-                return if was_cached { Ok(()) } else { Err(ArtifactError::UnknownArtifact) };
-            }
-            found => found?,
-        };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest)? {
-            return Err(ArtifactError::Needed(index));
-        }
-        self.store.make_room();
-        let mut doomed = vec![(root.digest, 0_usize)];
-        while let Some((digest, depth)) = doomed.pop() {
-            if !self.projects.keeps_name(permit.project().scope, permit.name())? {
-                return Err(ArtifactError::UnknownArtifact);
-            }
-            if let Err(refusal) = self.registry.check_delete(permit.holder(), name, Some(&digest)) {
-                if depth == 0 {
-                    return Err(refusal.into());
-                }
-                continue;
-            }
-            let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
-            let act = self.audit.act(permit.actor(), request);
-            let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
-            let gone = if depth > 0 { projects::or_skipped(gone, DeletedManifest::Absent) } else { gone };
-            let gone = gone?;
-            if matches!(gone, DeletedManifest::Done { .. }) {
-                self.registry.forget_labels(name, &digest, &act).await;
-            }
-            match gone {
-                DeletedManifest::Done { kept_by: None, .. } => {
-                    let detached =
-                        if depth < MAX_DEPTH { self.content.detach(name, &digest, &act).await? } else { Vec::new() };
-                    doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
-                }
-                DeletedManifest::Done { kept_by: Some(_), .. } => {}
-                DeletedManifest::Absent if depth > 0 => {}
-                DeletedManifest::Absent => return Err(ArtifactError::UnknownArtifact),
-                DeletedManifest::NotHome(site) => return Err(ArtifactError::NotHome(site)),
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the manifests to delete with an artifact: its accessories and its untagged children.
-    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ArtifactError> {
-        let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
-        for child in self.content.parts_named(name, digest)?.1 {
-            if self.store.meta().tags_of(name, &child, 1)?.is_empty() {
-                goes.push(child);
-            }
-        }
-        Ok(goes)
     }
 }

@@ -6,15 +6,12 @@ use api_types::history::HistoryEntry;
 use auth::policy::AdminPermit;
 use content::ManifestError;
 use protocol::delete_hold::ForwardingSite;
-use protocol::record::value::ManifestValue;
-use protocol::record::{MAX_PREV, RecordId, StoredRecord, ValueLayout as _};
+use protocol::deletion::DeletionMark;
+use protocol::record::{RecordId, StoredRecord};
 use protocol::trust::{Judge as _, MeshTrust};
-use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
+use protocol::{Digest, ProjectName, RepositoryName, Tag};
 use storage::error::InternalError;
-use storage::meta::{
-    AuditContext, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, LinkOf, MetaError,
-    PublishManifest, TagVersion, Topic,
-};
+use storage::meta::{ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, MetaError, TagVersion};
 
 use crate::Artifacts;
 
@@ -35,6 +32,20 @@ pub enum RecordsError {
         "there is nothing to restore or resolve: it is neither deleted nor in conflict (`portolan conflicts list`)"
     )]
     Settled,
+    /// The deleted tag has been set to another image since. This is the image that it named.
+    #[error(
+        "the tag {1} has been set to another image since, and stays as it is. To restore the image that it named: \
+         portolan recycle-bin restore {0}@{2}"
+    )]
+    TagTaken(RepositoryName, Tag, Digest),
+    /// These two digests, and maybe more, begin with a short one.
+    #[error("several digests begin so, such as {} and {}: give more of it", .0[0], .0[1])]
+    Ambiguous(Box<[Digest; 2]>),
+    /// No record is marked as part of a delete of the whole repository.
+    #[error(
+        "this site knows of no delete of that whole repository: name a tag or a digest from `portolan recycle-bin list`"
+    )]
+    NoRepositoryDelete,
     /// The choice matches no side of the conflict.
     #[error("no side of the conflict names that digest: choose one that `portolan conflicts list` shows")]
     NoHead,
@@ -54,7 +65,7 @@ pub enum RecordsError {
     /// There is no project to copy an image into.
     #[error("the project {0} is deleted: restore it (`portolan project restore {0}`), or create it again")]
     ProjectDeleted(ProjectName),
-    /// The copy would publish a private image.
+    /// The restore or the copy would publish a private image.
     #[error(transparent)]
     WouldPublish(#[from] model::publishing::WouldPublish),
     /// Content that the manifest needs is no longer here.
@@ -94,17 +105,18 @@ storage::wraps_internal!(RecordsError);
 /// Converts a record to a history entry, with the names of its sites.
 pub fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
     let (record, body) = (&held.record, held.record.body());
-    let signed = body.map_or("", |body| body.actor.as_str());
-    let (actor, via) = forwarded_by(trust, signed).unzip();
+    let signed = DeletionMark::strip(body.map_or("", |body| body.actor.as_str()));
+    let (actor, via) = forwarded_by(trust, &signed).unzip();
     HistoryEntry {
         digest: TagVersion::read(held).ok().and_then(|version| version.digest),
-        actor: actor.unwrap_or(signed).to_owned(),
+        actor: actor.unwrap_or(&signed).to_owned(),
         at: record.time().moment(),
         record: record.id().to_string(),
         site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
         via,
         void: trust.evaluate(record, None, None).is_err(),
         earlier_removed: false,
+        image_deleted: false,
         differences: Vec::new(),
     }
 }
@@ -153,7 +165,7 @@ impl Artifacts {
         Ok(versions)
     }
 
-    /// Decides the digest that a tag points to, and returns it.
+    /// Resolves the conflict of a tag in favor of a digest, and returns it.
     ///
     /// # Errors
     /// [`RecordsError`]; then nothing was written.
@@ -162,22 +174,12 @@ impl Artifacts {
         permit: &AdminPermit,
         repository: RepositoryName,
         tag: Tag,
-        choice: Choice,
+        digest: Digest,
         request: &Arc<str>,
     ) -> Result<Digest, RecordsError> {
         let act = self.audit.act(permit.actor(), request);
         let due = self.store.due();
-        let decide = DecideTag { repository, tag, choice, due, act };
-        let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
-        // The tag was deleted with its image, so restore both.
-        if let (DecideTagOutcome::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
-            match self.undelete_manifest(permit, &decide.repository, digest, request).await {
-                Ok(()) => decided = self.store.meta().decide_tag(decide).await?,
-                Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        match decided {
+        match self.store.meta().decide_tag(DecideTag { repository, tag, digest, due, act }).await? {
             DecideTagOutcome::Done(digest) => Ok(digest),
             DecideTagOutcome::Unknown => Err(RecordsError::Unknown),
             DecideTagOutcome::Settled => Err(RecordsError::Settled),
@@ -214,80 +216,5 @@ impl Artifacts {
         if let Err(error) = self.model.refresh() {
             tracing::warn!(%error, "account changes can't be read yet");
         }
-    }
-
-    /// Restores a deleted or void manifest by pushing its bytes again, while they are still stored. Platforms that were
-    /// deleted with an index are restored before it.
-    ///
-    /// # Errors
-    /// [`RecordsError`]; platforms that were already restored stay.
-    pub async fn undelete_manifest(
-        &self,
-        permit: &AdminPermit,
-        repository: &RepositoryName,
-        digest: &Digest,
-        request: &Arc<str>,
-    ) -> Result<(), RecordsError> {
-        /// Levels of nested indexes restored in one call.
-        const LEVELS: u8 = 4;
-        self.publish_again(repository, digest, self.audit.act(permit.actor(), request), LEVELS).await
-    }
-
-    async fn publish_again(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        act: AuditContext,
-        levels: u8,
-    ) -> Result<(), RecordsError> {
-        let meta = self.store.meta();
-        let project = meta.project(&repository.project())?.ok_or(RecordsError::Unknown)?;
-        let scope = meta.scope(&project.name)?.ok_or(RecordsError::Unknown)?;
-        let hold = meta.hold_of(&LinkOf { repository: repository.clone(), project: scope }, digest)?;
-        // This site may never have fetched some parts. The sites that hold them restore them when they receive this
-        // change.
-        let is_held = hold.is_some();
-        let Some(media_type) = meta.deleted_manifest(repository, digest)?.or(hold.map(|hold| hold.media_type)) else {
-            let is_here = meta.manifest(repository, &Reference::Digest(*digest))?.is_some();
-            return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
-        };
-        self.store.take_from_trash((repository, scope, scope), digest, &act, &self.scope).await?;
-        let body = self
-            .store
-            .read_whole(digest, manifest::MAX_BYTES as u64, &self.scope)
-            .await?
-            .ok_or(RecordsError::BytesGone)?;
-        let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
-        for child in parsed.children().iter().filter(|_| levels > 0) {
-            match Box::pin(self.publish_again(repository, &child.digest, act.clone(), levels - 1)).await {
-                Ok(()) | Err(RecordsError::Settled | RecordsError::Unknown) => {}
-                Err(RecordsError::BytesGone) if is_held => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act);
-        if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish)? {
-            return Err(RecordsError::BytesGone);
-        }
-        Ok(self
-            .content
-            .publish(PublishManifest { project: Some(scope), sparse: project.sparse || is_held, ..publish })
-            .await?)
-    }
-
-    /// Whether a recent version names the root of these bytes. A forged one could name the digest of a private manifest.
-    fn was_pushed(&self, manifest: &Topic, publish: &PublishManifest) -> Result<bool, RecordsError> {
-        const GENERATIONS: usize = 8;
-        let mut versions = self.store.meta().heads(manifest)?;
-        for _ in 0..GENERATIONS {
-            let mut values = versions.iter().filter_map(|held| ManifestValue::decode(held.value.as_deref()?).ok());
-            if values.any(|(value, _)| value.root == publish.root) {
-                return Ok(true);
-            }
-            let earlier = versions.iter().filter_map(|held| held.record.body()).flat_map(|body| &body.prev);
-            let earlier = earlier.copied().take(MAX_PREV).collect();
-            versions = self.store.meta().held_records(earlier)?;
-        }
-        Ok(false)
     }
 }

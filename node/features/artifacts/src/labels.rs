@@ -5,8 +5,7 @@ use std::sync::Arc;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb, recheck_permit};
 use content::{ArtifactError, proven};
 use model::ModelTransaction;
-use protocol::{Digest, Reference, RepositoryName};
-use storage::meta::AuditContext;
+use protocol::{Reference, RepositoryName};
 
 use crate::Artifacts;
 
@@ -55,16 +54,5 @@ impl Artifacts {
             draft.take_label_off(repository, &digest, label)
         };
         Ok(self.model.change(&act, decide).await?)
-    }
-
-    /// As `Registry::forget_labels`, for all manifests of a repository.
-    pub(super) async fn forget_all_labels(&self, repository: &RepositoryName, act: &AuditContext) {
-        let digests: Vec<Digest> = self.model.read(|snapshot| {
-            let scope = snapshot.project(&repository.project()).map(|project| project.scope);
-            scope.iter().flat_map(|scope| snapshot.labelled().manifests(scope, repository)).copied().collect()
-        });
-        for digest in digests {
-            self.registry.forget_labels(repository, &digest, act).await;
-        }
     }
 }

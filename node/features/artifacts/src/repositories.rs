@@ -276,12 +276,10 @@ impl Artifacts {
         let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let was_cached = self.registry.delete_cached(permit.actor(), name, None, request).await?;
-        let (this, gone, by) = (self.clone(), name.clone(), act.clone());
+        let (this, gone, by) = (self.clone(), name.clone(), act);
         let work = async move {
             let deleted = delete_in_steps(this.store.meta(), &gone, STEP, this.store.due(), &by).await;
-            if matches!(deleted, Ok(DeletedRepository::Done)) {
-                this.forget_all_labels(&gone, &by).await;
-            }
+            this.registry.refresh_labels();
             deleted
         };
         // This continues if the client disconnects.

@@ -1,22 +1,27 @@
-//! The list of deleted projects and of images on hold, and the operator's order to release the holds.
+//! The list of deleted projects, of images on hold and of deleted tags, and the operator's order to release the holds.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
+use api_types::deleted::{
+    ChangeOrigin, DeletedContent, DeletedItems, DeletedProject, DeletedProjectPush, DeletedRepository, DeletedTag,
+    ImageOnHold,
+};
 use api_types::history::HistoryEntry;
 use artifacts::history_entry;
 use auth::policy::AdminPermit;
 use base::workers::yield_now;
 use jobs::{JobError, JobWaitError};
+use protocol::deletion::DeletionMark;
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::view::Topic;
-use protocol::{Digest, Manifest, ProjectName, RepositoryName, manifest};
+use protocol::{Digest, Manifest, ProjectName, RepositoryName, Timestamp, manifest};
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::error::InternalError;
 use storage::meta::closed::ClosedProject;
+use storage::meta::deletion::{BinnedImage, BinnedTag, PastDelete};
 use storage::meta::holds::ManifestHold;
 use storage::meta::{MetaError, Operation, Page, Pager};
 use storage::store::{GcMode, GcReport};
@@ -26,7 +31,7 @@ use crate::Lifecycle;
 /// The newest tags of a deleted project, among which the pushes of other sites are looked for.
 const NEWEST_TAGS: usize = 10_000;
 
-/// Versions of a tag in which its last digest is looked for.
+/// Versions of a tag among which void ones are looked for.
 const VERSIONS: usize = 100;
 
 /// Manifests and layers of one image whose sizes are added up.
@@ -71,41 +76,68 @@ impl Lifecycle {
         list.more |= list.projects.len() > limit;
         list.projects.truncate(limit);
 
-        let (mut newest, mut holds) = (VecDeque::new(), meta.walk_holds());
-        while let Some((hold, is_part)) = holds.next().await? {
-            if !is_part && is_meant(hold.repository.project_str()) {
-                newest.push_front(hold);
-            }
-            list.more |= newest.len() > limit;
-            newest.truncate(limit);
+        self.list_images(&mut list, &closed, project, limit).await?;
+
+        let period = self.store.hold_period();
+        let since = Timestamp(self.clock.now().0.saturating_sub(u64::try_from(period.as_millis()).unwrap_or(u64::MAX)));
+        let tags = meta.binned_tags(project, since, limit)?;
+        list.more |= tags.more;
+        for BinnedTag { repository, tag, digest, record } in tags.items {
+            let deleted = self.change_origin(&record);
+            let until = deleted.at.plus(period);
+            list.tags.push(DeletedTag { repository, tag: tag.to_string(), digest, deleted, until });
         }
-        let mut tags = BTreeMap::new();
-        for hold in newest {
+        Ok(list)
+    }
+
+    /// Adds the images on hold to a list, and the repositories with which they went.
+    async fn list_images(
+        &self,
+        list: &mut DeletedContent,
+        closed: &[ClosedProject],
+        project: Option<&ProjectName>,
+        limit: usize,
+    ) -> Result<(), InternalError> {
+        let meta = self.store.meta();
+        let images = meta.binned_images(project, limit)?;
+        list.more |= images.more;
+        let mut void_tags = BTreeMap::new();
+        for BinnedImage { hold, delete } in images.items {
             let (until, stored) = (self.store.hold_end(&hold), self.stored_size(&hold).await?);
             let ManifestHold { project, repository, digest, size, .. } = hold;
             let deleted_project = closed.iter().any(|closed| closed.scope == project).then(|| project_id(&project));
-            let mut image = ImageOnHold {
+            let (mut tags, mut took, mut deleted) = (Vec::new(), DeletedItems::default(), None);
+            if let Some(PastDelete { record: Some(record), mut deletion, taken_tags, .. }) = delete {
+                deletion.tags.extend(taken_tags.into_iter().map(|tag| (tag, digest)));
+                took = self.artifacts.name_items(project, &deletion);
+                tags.extend(deletion.tags.iter().filter(|(_, of)| *of == digest).map(|(tag, _)| tag.to_string()));
+                tags.sort_unstable();
+                let origin = deleted.insert(self.change_origin(&record));
+                if DeletionMark::of(&record).is_some_and(|mark| mark.repository.is_some())
+                    && list.repositories.iter().all(|listed| listed.repository != repository)
+                {
+                    list.repositories
+                        .push(DeletedRepository { repository: repository.clone(), deleted: origin.clone() });
+                }
+            } else if meta.scope(&repository.project())? == Some(project) {
+                if !void_tags.contains_key(&repository) {
+                    void_tags.insert(repository.clone(), self.void_tags(&repository).await?);
+                }
+                tags = void_tags.get_mut(&repository).and_then(|tags| tags.remove(&digest)).unwrap_or_default();
+            }
+            list.images.push(ImageOnHold {
                 repository,
                 digest,
-                tags: Vec::new(),
+                tags,
+                took,
                 size,
                 stored,
-                deleted: None,
+                deleted,
                 deleted_project,
                 until,
-            };
-            let repository = &image.repository;
-            if meta.scope(&repository.project())? == Some(project) {
-                if !tags.contains_key(repository) {
-                    tags.insert(repository.clone(), self.last_tags(repository).await?);
-                }
-                image.tags = tags.get_mut(repository).and_then(|tags| tags.remove(&digest)).unwrap_or_default();
-                let deletes = meta.heads(&Topic::manifest(project, repository, &digest))?;
-                image.deleted = deletes.first().map(|delete| self.change_origin(delete));
-            }
-            list.images.push(image);
+            });
         }
-        Ok(list)
+        Ok(())
     }
 
     /// The bytes of an image that are on this site's disk.
@@ -162,8 +194,8 @@ impl Lifecycle {
         ChangeOrigin { actor, site, via, at }
     }
 
-    /// The deleted tags of a repository, by the digest that each pointed to last, and the tags of void pushes.
-    async fn last_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Vec<String>>, MetaError> {
+    /// The tags of a repository's void pushes, by digest.
+    async fn void_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Vec<String>>, MetaError> {
         let mut found = BTreeMap::<Digest, Vec<String>>::new();
         let mut tags = Pager::new(|last, limit| self.store.meta().tags_ever(repository, Page::after(last, limit)));
         while let Some(tag) = &tags.next().await? {
@@ -172,12 +204,8 @@ impl Lifecycle {
                 Err(MetaError::Damaged(_)) => continue,
                 versions => versions?,
             };
-            let (void, valid): (Vec<_>, Vec<_>) = versions.into_iter().partition(|version| version.void);
-            let mut digests: BTreeSet<Digest> = void.iter().filter_map(|version| version.digest).collect();
-            if valid.first().is_some_and(|newest| newest.digest.is_none()) {
-                digests.extend(valid.iter().find_map(|version| version.digest));
-            }
-            for digest in digests {
+            let void = versions.iter().filter(|version| version.void);
+            for digest in BTreeSet::from_iter(void.filter_map(|version| version.digest)) {
                 found.entry(digest).or_default().push(tag.to_string());
             }
         }

@@ -46,7 +46,7 @@ impl Lifecycle {
     /// Adds those that have arrived since the last call.
     pub(super) async fn read_late_records(&self, late: &mut LateRecords) -> Result<(), MetaError> {
         let meta = self.store.meta();
-        if !self.holds_deletes() {
+        if !self.has_had_peers() {
             return Ok(());
         }
         let mut visit = |_, StoredRecord { record, .. }: &StoredRecord| {
@@ -67,7 +67,7 @@ impl Lifecycle {
     }
 
     /// Whether this node's mesh has had a second site.
-    pub(super) fn holds_deletes(&self) -> bool {
-        protocol::delete_hold::holds_deletes(&self.store.meta().trust(), self.store.meta().author())
+    pub(super) fn has_had_peers(&self) -> bool {
+        protocol::delete_hold::has_had_peers(&self.store.meta().trust(), self.store.meta().author())
     }
 }

@@ -60,7 +60,7 @@ impl Lifecycle {
     /// found any there.
     async fn restore_content(&self, scope: ScopeId, act: &AuditContext) -> Result<(Undeleted, bool), InternalError> {
         let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
-        let in_mesh = self.holds_deletes();
+        let in_mesh = self.has_had_peers();
         let (mut seen, mut records) = (BTreeSet::new(), self.store.meta().walk_scope(scope));
         while let Some(page) = records.next_page().await? {
             for (repository, digest, pushed) in page.iter().filter_map(push_of) {
@@ -87,9 +87,9 @@ impl Lifecycle {
         Ok((back, found_any))
     }
 
-    /// Finds a manifest of a restored project on the disk or in the trash, and links its blobs again. `None` if the manifest
+    /// Finds a deleted manifest on the disk or in the trash, and links its blobs again. `None` if the manifest
     /// is gone, or a blob that it was pushed with.
-    async fn find_on_disk(
+    pub(super) async fn find_on_disk(
         &self,
         (repository, from): (&RepositoryName, ScopeId),
         digest: Digest,

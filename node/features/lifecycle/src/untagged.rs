@@ -4,7 +4,7 @@
 //! manifest. A manifest that never had a tag may be part of an index that is still being pushed, so it gets the same
 //! grace period as a blob.
 //!
-//! In a mesh such a delete loses to a tag that another site set concurrently. So signatures and other attachments of
+//! Such a delete can be undone, and loses to a tag that another site set concurrently. So signatures and other attachments of
 //! the deleted image stay for the period of a hold. An image stays if a site uses it, or serves it in place of its
 //! tag's newest version.
 
@@ -173,9 +173,6 @@ impl Lifecycle {
         digest: &Digest,
         late: &LateRecords,
     ) -> Result<bool, InternalError> {
-        if !self.holds_deletes() {
-            return Ok(false);
-        }
         let view = self.store.meta().artifact(repository, &Reference::Digest(*digest))?;
         let Some(subject) = view.and_then(|view| view.subject) else { return Ok(false) };
         Ok(self.fate_of(repository, &subject, Duration::ZERO, late)? == SubjectFate::MayBeUsed)
@@ -227,7 +224,7 @@ impl Lifecycle {
         let Some(deleted) = heads.iter().map(|head| head.record.time().moment()).max() else {
             return Ok(SubjectFate::Unknown);
         };
-        let wait = if self.holds_deletes() { wait.max(self.store.hold_period()) } else { wait };
+        let wait = wait.max(self.store.hold_period());
         let is_gone = deleted.plus(wait) <= self.clock.now() && !late.any_between(repository, deleted, deleted);
         Ok(if is_gone { SubjectFate::Gone } else { SubjectFate::MayBeUsed })
     }
@@ -250,7 +247,7 @@ impl Lifecycle {
         Ok(left)
     }
 
-    /// Deletes a manifest if it is still unreferenced. Its children follow, and on a single node its attachments.
+    /// Deletes a manifest if it is still unreferenced. Its children follow.
     async fn delete_one(
         &self,
         repository: &RepositoryName,
@@ -260,20 +257,15 @@ impl Lifecycle {
     ) -> Result<bool, InternalError> {
         let meta = self.store.meta();
         let (_, children) = self.content.parts_named(repository, digest)?;
-        let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY })?;
         self.store.make_room();
         let act = AuditContext { at: self.clock.now(), ..act.clone() };
-        let deleted = meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await;
+        let deleted = meta.delete_untagged(repository, digest, pushed, self.store.due(), act).await;
         if !projects::or_skipped(deleted, false)? {
             return Ok(false);
         }
         // A part that was pushed again since may be meant for another index.
         along.extend(children.into_iter().map(|child| (child, pushed)));
-        if !self.holds_deletes() {
-            let detached = self.content.detach(repository, digest, &act).await?;
-            along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
-        }
-        self.registry.forget_labels(repository, digest, &act).await;
+        self.registry.refresh_labels();
         Ok(true)
     }
 }

@@ -305,6 +305,12 @@ pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&holders)
 }
 
+/// Names all that a delete of the artifact would take.
+pub(crate) fn preview_delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (name, reference) = (repository(req)?, reference(req)?);
+    ApiRequest::json(&req.call.services().artifacts.preview_delete(req.project()?, &name, &reference)?)
+}
+
 /// Deletes an artifact with all its tags.
 pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (name, reference) = (repository(req)?, reference(req)?);

@@ -93,6 +93,14 @@ fn compare(sort: &[SortKey], a: &TagView, b: &TagView) -> Ordering {
     asked.fold(Ordering::Equal, Ordering::then).then_with(|| (b.pushed, b.id).cmp(&(a.pushed, a.id)))
 }
 
+/// Undoes the delete of a tag.
+pub(crate) async fn restore(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let tag = req.matched.param("tag_name").unwrap_or_default();
+    let tag = tag.parse().map_err(|_| error::not_found("tag"))?;
+    req.call.services().artifacts.restore_tag(req.project()?, &repository(req)?, tag, &req.call.id).await?;
+    Ok(ApiRequest::done())
+}
+
 /// Removes a tag.
 pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let tag = req.matched.param("tag_name").unwrap_or_default();

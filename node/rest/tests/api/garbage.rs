@@ -57,19 +57,19 @@ async fn images_that_a_tag_left_behind_go_with_what_belongs_to_them_alone() {
         ("untagged=true&older_than=1h", 0),
         ("untagged=true&project=open", 0),
         ("untagged=true&project=sho", 0),
-        ("untagged=true&project=shop", 3),
+        ("untagged=true&project=shop", 2),
         ("untagged=true", 0),
     ] {
         let answer = edge.gc(query).await;
         assert_eq!((answer.status, &answer.json()["untagged"]), (200, &json!(deleted)), "{query}");
     }
-    for (digest, status) in [(part, 404), (index, 404), (signature, 404), (latest, 200), (signed, 200), (coming, 200)] {
+    for (digest, status) in [(part, 404), (index, 404), (signature, 200), (latest, 200), (signed, 200), (coming, 200)] {
         let found = edge.admin("GET", &format!("/v2/shop/app/manifests/{digest}"), "", b"").await;
         assert_eq!(found.status, status, "{digest}");
     }
     edge.drain().await;
     let told = edge.admin("GET", "/api/v2.0/auditlog-exts?q=operation=delete", "", b"").await.json();
-    assert_eq!(told.as_array().map(Vec::len), Some(3), "{told}");
+    assert_eq!(told.as_array().map(Vec::len), Some(2), "{told}");
 }
 
 #[tokio::test]
@@ -100,7 +100,9 @@ async fn what_was_collected_comes_back_while_it_is_in_the_trash() {
     ] {
         assert!(edge.admin("DELETE", delete, "", b"").await.status < 300, "{delete}");
         edge._test_disk.clock.step(Duration::from_secs(2 * 3600));
-        assert_eq!(edge.gc("").await.json()["freed"], 2, "{delete}");
+        assert_eq!(edge.gc("").await.json()["freed"], 0, "{delete}: it is in the recycle bin");
+        let emptied = edge.admin("POST", "/api/v2.0/mesh/node/deleted/release", "", b"").await;
+        assert_eq!(emptied.json()["freed"], 2, "{delete}");
         let back = edge.admin("POST", undelete, "Content-Type: application/json\r\n", body.as_bytes()).await;
         assert_eq!(back.status, 200, "{back:?}");
         for path in [&image, &format!("/v2/shop/app/blobs/{layer}")] {
@@ -119,7 +121,10 @@ async fn a_signature_tag_goes_once_its_image_is_deleted_and_stays_if_the_image_w
     }
     assert_eq!(edge.gc("untagged=true").await.json()["untagged"], 0);
     assert_eq!(edge.admin("DELETE", &format!("/v2/shop/app/manifests/{image}"), "", b"").await.status, 202);
-    for (query, deleted) in [("older_than=1h", 0), ("dry_run=true", 0), ("older_than=0s", 1)] {
+    assert_eq!(edge.gc("untagged=true&older_than=0s").await.json()["untagged"], 0, "the image may be restored");
+    edge._test_disk.clock.step(Duration::from_secs(31 * 24 * 3600));
+    edge.gc("now=true").await;
+    for (query, deleted) in [("older_than=60d", 0), ("dry_run=true", 0), ("older_than=0s", 1)] {
         assert_eq!(edge.gc(&format!("untagged=true&{query}")).await.json()["untagged"], deleted, "{query}");
     }
     assert_eq!(edge.admin("GET", "/v2/shop/app/tags/list", "", b"").await.json()["tags"], json!([tags[1]]));

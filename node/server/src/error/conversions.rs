@@ -375,6 +375,7 @@ impl From<ArtifactError> for Error {
         match error {
             ArtifactError::UnknownRepository
             | ArtifactError::UnknownArtifact
+            | ArtifactError::Deleted(..)
             | ArtifactError::UnknownTag
             | ArtifactError::Unreadable(_) => Self::absent("NOT_FOUND", message),
             ArtifactError::TooLong { .. } | ArtifactError::NoAddition(_) | ArtifactError::TooMany { .. } => {

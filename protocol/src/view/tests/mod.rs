@@ -139,6 +139,7 @@ fn pushed(children: &[u64], blobs: u64) -> Vec<u8> {
         blobs: (0..blobs).map(|n| BlobClaim { digest: digest(1000 + n), size: 10, root: None }).collect(),
         withdrawn: false,
         source_pushed: None,
+        restored: None,
     }
     .to_bytes()
 }

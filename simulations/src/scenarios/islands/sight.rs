@@ -53,6 +53,7 @@ pub(crate) fn pushed(size: u64, children: &[Digest]) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: protocol::MediaType::from_header("application/vnd.oci.image.manifest.v1+json").unwrap(),
         size,
         root: ContentRoot([3; 32]),

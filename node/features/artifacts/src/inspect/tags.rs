@@ -75,6 +75,7 @@ impl Artifacts {
             self.look_up(name, &Reference::Tag(tag.clone())).await?;
         }
         for version in &mut versions {
+            version.image_deleted = version.digest.map_or(Ok(false), |digest| self.is_deleted(name, &digest))?;
             if !knows_members {
                 version.actor.clear();
             }

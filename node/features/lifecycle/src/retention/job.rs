@@ -216,13 +216,10 @@ async fn delete_batch(
     lifecycle: &Lifecycle,
     expire: ExpireImages,
 ) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
-    let (name, act) = (expire.repository.clone(), expire.act.clone());
     // The store spares images pulled since the run began.
     lifecycle.placement.record_pulls().await?;
     lifecycle.store.make_room();
     let deleted = lifecycle.store.meta().expire_images(expire).await?;
-    for digest in &deleted {
-        lifecycle.registry.forget_labels(&name, digest, &act).await;
-    }
+    lifecycle.registry.refresh_labels();
     Ok(deleted.into_iter().collect())
 }

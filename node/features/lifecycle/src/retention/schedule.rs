@@ -59,7 +59,7 @@ impl Lifecycle {
             roster.administers(site) && roster.may_hold(site, &project.scope) && self.site.may_delete(site)
         };
         let key = format!("retention {}", project.scope);
-        !self.holds_deletes() || is_executor(&self.site, self.store.meta().author(), &key, is_candidate).await
+        !self.has_had_peers() || is_executor(&self.site, self.store.meta().author(), &key, is_candidate).await
     }
 
     /// Starts the runs that are due. Runs that were missed while the node was down become one.

@@ -482,7 +482,7 @@ pub struct Gc {
     pub exists_lease: Period,
     /// The time that removed blobs stay in the trash, if disk space allows.
     pub trash_ttl: Period,
-    /// In a mesh: how long this site keeps the content of deleted or void images, if disk space allows.
+    /// How long this site keeps the content of deleted or void images, if disk space allows.
     pub delete_hold: Period,
     /// The running time for which overwritten and deleted versions are kept, so that a revocation can restore them.
     pub history: Period,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::RwLock;
+use protocol::deletion::DeletionMark;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Entropy;
 use protocol::record::FormatLevel;
@@ -297,6 +298,34 @@ pub(super) fn released(digest: Digest, era: Era, line: TagLine) -> Vec<u8> {
     TagValue { line, ..TagValue::new(Some(digest), era.epoch, era.home) }.to_bytes()
 }
 
+/// The same for the delete of a tag that goes with an image.
+pub(super) fn untagged_with(mark: DeletionMark, era: Era) -> Vec<u8> {
+    TagValue { deletion: Some(mark), ..TagValue::new(None, era.epoch, era.home) }.to_bytes()
+}
+
+/// The same for the restore of a tag that was pushed at this time.
+pub(super) fn restored(digest: Digest, era: Era, line: TagLine, pushed: Timestamp) -> Vec<u8> {
+    TagValue { line, restored: Some(pushed), ..TagValue::new(Some(digest), era.epoch, era.home) }.to_bytes()
+}
+
+/// Encodes the value of a manifest record that has grown, without the last claims if it would be too large.
+pub(super) fn fitted(mut value: ManifestValue) -> Vec<u8> {
+    loop {
+        let bytes = value.to_bytes();
+        if bytes.len() <= MAX_VALUE || value.blobs.pop().is_none() {
+            return bytes;
+        }
+    }
+}
+
+/// The context in which a record without a value is signed as a part of a delete.
+pub(super) fn marked(act: &AuditContext, mark: DeletionMark) -> AuditContext {
+    let suffix = mark.actor_suffix();
+    let forwarded = act.via.forwarded_by.map_or(0, |site| site.actor_suffix().len());
+    let name = shortened(&act.actor, MAX_ACTOR - suffix.len() - forwarded);
+    AuditContext { actor: format!("{name}{suffix}").into(), ..act.clone() }
+}
+
 /// Encodes the value of a manifest record, with as many `claims` as fit. Returns `None` if it has too many children.
 pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item = BlobClaim>) -> Option<Vec<u8>> {
     if publish.children.len() > MAX_CHILDREN {
@@ -311,6 +340,7 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
         blobs: Vec::new(),
         withdrawn: false,
         source_pushed: publish.source_pushed,
+        restored: None,
     };
     let bare = pushed.to_bytes().len();
     if bare > MAX_VALUE {

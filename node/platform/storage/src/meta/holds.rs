@@ -1,6 +1,6 @@
 //! The rows of the delete hold ([`protocol::delete_hold`]).
 //!
-//! In a mesh, a stored manifest that stops being alive goes on hold, with the blobs that its repository had for it. A
+//! A stored manifest that stops being alive goes on hold, with the blobs that its repository had for it. A
 //! hold retains the rows of these bytes but is not a link, so nothing in it is served, mounted or counted. The
 //! transaction that makes the manifest alive again restores all of it and ends the hold.
 
@@ -29,7 +29,7 @@ pub struct ManifestHold {
     pub pushed: Timestamp,
     /// The hold period counts from this time.
     pub start: Timestamp,
-    /// Whether it was deleted directly at this site, and not through another one.
+    /// Whether it was deleted directly at this site, and not through another one. On a lone node all deletes are.
     pub is_own: bool,
     /// Whether a retention rule deleted it.
     pub by_retention: bool,

@@ -270,24 +270,15 @@ pub enum UnlinkedBlob {
     },
 }
 
-/// A user's choice of a tag's target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
-    /// The digest of one of the conflicting heads.
-    Head(Digest),
-    /// The last target of a deleted tag.
-    Last,
-}
-
-/// Intent: a user decides a tag's target.
+/// Intent: a user resolves the conflict of a tag.
 #[derive(Clone, Debug)]
 pub struct DecideTag {
     /// The repository.
     pub repository: RepositoryName,
     /// The tag.
     pub tag: Tag,
-    /// The chosen target.
-    pub choice: Choice,
+    /// The target of the chosen head.
+    pub digest: Digest,
     /// As in [`PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.
@@ -326,7 +317,7 @@ pub enum DecideTagOutcome {
     Done(Digest),
     /// The tag has no records.
     Unknown,
-    /// There is no conflict, or it is not deleted. Nothing was written.
+    /// There is no conflict. Nothing was written.
     Settled,
     /// No head has that digest. Nothing was written.
     NoHead,

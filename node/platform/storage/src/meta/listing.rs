@@ -246,13 +246,15 @@ pub struct ProjectTotals {
 pub enum DeletedTo {
     /// Nothing is deleted.
     Nothing,
-    /// The tags up to this one.
+    /// The tags up to this one whose manifests have no record.
     Tag(Tag),
-    /// All tags, and the manifests up to this one.
-    Manifest(Digest),
+    /// Those, and the images up to this one, each with its parts and tags.
+    Image(Option<Digest>),
+    /// All images, and the remaining manifests up to this one.
+    Manifest(Option<Digest>),
 }
 
-/// Deletes a repository, in transactions of at most `most` tags and manifests each.
+/// Deletes a repository, in transactions of whole images. Each ends once it has `most` tags and manifests.
 ///
 /// # Errors
 /// [`MetaError`]; then a part may be deleted. [`DeletedRepository::NotHome`] also after a part, when tags went to another

@@ -18,6 +18,7 @@ pub mod check;
 pub mod closed;
 #[cfg(test)]
 mod contract;
+pub mod deletion;
 pub mod entry;
 mod event;
 mod feed;
@@ -53,7 +54,7 @@ pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
 pub use feed::RecordFeed;
 pub use intent::{
-    AdoptManifest, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
+    AdoptManifest, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
     ExpireImages, ExpiredImage, Ingested, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, UnlinkedBlob,
 };
 pub use listing::{
@@ -148,10 +149,10 @@ pub fn account_name(actor: &str) -> &str {
     actor.rsplit_once(REPLICATED_MARK).map_or(actor, |(name, _)| name)
 }
 
-/// The actor of a record without the mark of a forwarded change.
+/// The actor of a record without the marks of a delete and of a forwarded change.
 #[must_use]
 pub fn actor_name(actor: &str) -> &str {
-    actor.rsplit_once(VIA_MARK).map_or(actor, |(name, _)| name)
+    actor.split_once(VIA_MARK).map_or(actor, |(name, _)| name)
 }
 
 /// The credential of an actor and the origin of its request.

@@ -29,7 +29,7 @@ pub(super) struct TagRow {
     pub(super) digest: Digest,
     /// Its number.
     pub(super) id: u32,
-    /// The time of its live record.
+    /// The time of its last push. A restore does not change it.
     pub(super) pushed: Timestamp,
     /// The last recorded pull by this tag.
     pub(super) pulled: Option<Timestamp>,

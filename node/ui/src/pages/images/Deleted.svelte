@@ -1,4 +1,4 @@
-<!-- Deleted projects, and the deleted images that a site still holds. -->
+<!-- Deleted projects, repositories and tags, and the deleted images that a site still holds. -->
 <script lang="ts">
   import { api, at, body } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
@@ -6,10 +6,10 @@
   import { address } from '@/frame/router.svelte';
   import { Field, FormDialog, Load, Notice, Page, SitePicker } from '@/parts';
   import words from '@text/images';
+  import DeletedNames from './DeletedNames.svelte';
   import DeletedProjects from './DeletedProjects.svelte';
   import HeldImages from './HeldImages.svelte';
-  import { splitImageName } from './image';
-  import { restoreImage } from './restore';
+  import { readTarget, restore } from './restore';
 
   const t = words.deleted;
   const site = $derived(address.value('site'));
@@ -24,9 +24,7 @@
   let name = $state<string>();
 
   async function restoreByName() {
-    const image = splitImageName(name!.trim());
-    if (!image) throw new Error(t.badName);
-    notify(await restoreImage(image.repository, [image.reference], { site }));
+    notify(await restore(await readTarget(name!, found.data?.images ?? []), { site }));
   }
 </script>
 
@@ -36,9 +34,10 @@
     <button onclick={() => (name = '')}>{t.byName}</button>
   {/snippet}
   <Load from={found}>
-    {#snippet children({ projects, images, more })}
+    {#snippet children({ projects, images, tags, repositories, more })}
       {#if more}<Notice tone="info">{t.cut}</Notice>{/if}
       <HeldImages {images} {projects} {site} />
+      <DeletedNames tags={tags ?? []} repositories={repositories ?? []} {site} />
       <DeletedProjects {projects} />
     {/snippet}
   </Load>

@@ -7,7 +7,7 @@
   import common from '@text/frame';
   import words from '@text/images';
   import { siteName } from './image';
-  import { restoreImage } from './restore';
+  import { restore } from './restore';
 
   type Image = Api['ImageOnHold'];
   let { images, projects, site }: { images: Image[]; projects: Api['DeletedProject'][]; site: string } = $props();
@@ -17,14 +17,9 @@
   const replaced = $derived(new Set(projects.filter((project) => project.name_taken).map(({ id }) => id)));
   const nameOf = ({ repository, digest }: Image) => `${repository}@${shortDigest(digest)}`;
 
-  /** The tags of a void push were never valid, so they do not come back. */
-  async function restore({ repository, digest, tags, deleted, deleted_project }: Image) {
-    const source = { site, deleted_project: deleted_project ?? undefined };
-    notify(await restoreImage(repository, [digest, ...(deleted && !deleted_project ? tags : [])], source));
-  }
-
   function ask(image: Image) {
-    const action = () => restore(image);
+    const source = { site, deleted_project: image.deleted_project ?? undefined };
+    const action = async () => notify(await restore({ repository: image.repository, digest: image.digest }, source));
     const name = nameOf(image);
     if (image.deleted_project) confirm({ title: t.copyNamed(name), text: t.copyText, submit: t.copy, action });
     else if (image.deleted) void attempt(action);
@@ -49,6 +44,8 @@
           {image.tags.slice(0, SHOWN_TAGS).join(', ')}
           {#if image.tags.length > SHOWN_TAGS}{words.more(image.tags.length - SHOWN_TAGS)}{/if}
         </div>
+        {const parts = $derived(image.took && words.items({ ...image.took, tags: [] }))}
+        {#if parts}<div class="muted small">{t.deletedWith(parts)}</div>{/if}
       </td>
       <td>
         {#if image.deleted}

@@ -11,7 +11,7 @@
   import words from '@text/images';
   import DigestLink from './DigestLink.svelte';
   import { loadArtifact, siteName, type Place } from './image';
-  import { restoreImage } from './restore';
+  import { restore } from './restore';
 
   let { place, tag }: { place: Place; tag: string } = $props();
 
@@ -38,24 +38,21 @@
     { topics: ['images', 'mesh'] },
   );
 
-  async function move(digest: string) {
+  async function move(digest: string, isDeleted: boolean) {
     const params = { path: { ...repositoryPath(repository), tag_name: tag } };
-    const setTag = () => api.PUT(TAG, { params, body: { digest } });
-    // The image may be deleted. An administrator can bring it back.
-    await setTag().catch(async (error) => {
-      if (error.status !== 404 || !session.isAdmin) throw error;
-      await restoreImage(repository, [digest]);
-      await setTag();
-    });
+    if (isDeleted) await restore({ repository, digest });
+    // The restore may have brought the tag back, with its age.
+    const current = isDeleted ? await loadArtifact(repository, tag).catch(absent) : undefined;
+    if (current?.digest !== digest) await api.PUT(TAG, { params, body: { digest } });
     notify(t.done(tag, shortDigest(digest)));
   }
 
-  const restore = (to: string) =>
+  const ask = (to: string, isDeleted: boolean) =>
     confirm({
       title: t.question(tag, shortDigest(to)),
-      text: t.text,
+      text: isDeleted ? `${t.restoresImage} ${t.text}` : t.text,
       submit: words.restore,
-      action: () => move(to),
+      action: () => move(to, isDeleted),
     });
 </script>
 
@@ -74,6 +71,7 @@
             <div class="row">
               {#if digest}<DigestLink {repository} {digest} />{:else}{t.deleted}{/if}
               {#if version === inForce}<Badge tone="good">{t.current}</Badge>{/if}
+              {#if version.image_deleted}<Badge>{t.imageDeleted}</Badge>{/if}
               {#if version.void}<Badge tone="error">{t.isVoid}</Badge>{/if}
             </div>
           </td>
@@ -83,7 +81,7 @@
           <td class="end">
             {#if digest && digest !== current && !version.void}
               <div class="row">
-                {#if current}
+                {#if current && !version.image_deleted}
                   <a
                     class="button small"
                     aria-label={t.compareNamed(shortDigest(digest))}
@@ -92,11 +90,13 @@
                     {t.compare}
                   </a>
                 {/if}
-                {#if mayRestore}
+                {#if mayRestore && version.image_deleted && !session.isAdmin}
+                  <span class="muted small">{t.askAdministrator}</span>
+                {:else if mayRestore}
                   <button
                     class="small"
                     aria-label={words.restoreNamed(shortDigest(digest))}
-                    onclick={() => restore(digest)}
+                    onclick={() => ask(digest, !!version.image_deleted)}
                   >
                     {words.restore}
                   </button>

@@ -1,19 +1,22 @@
 // Asks before a tag, an artifact or a repository is deleted, and offers the way back.
-import { api, repositoryPath, type Api } from '@/api/client';
-import { confirm, notify } from '@/frame/feedback.svelte';
+import { api, ApiError, body, repositoryPath, type Api } from '@/api/client';
+import { attempt, confirm, notify } from '@/frame/feedback.svelte';
 import { shortDigest } from '@/frame/format';
 import { projectLink } from '@/frame/links';
 import { go } from '@/frame/router.svelte';
 import { session } from '@/frame/session.svelte';
 import common from '@text/frame';
 import words from '@text/images';
-import { addTag, ARTIFACT, artifactPath, deleteTag, type Place } from './image';
-import { restoreImage } from './restore';
+import { ARTIFACT, artifactPath, deleteTag, type Place } from './image';
+import { restore } from './restore';
 
 const t = words.remove;
 
 export function removeTag({ repository, may }: Place, digest: string, tag: string, then?: () => void) {
-  const undo = may('tag', 'create') ? () => addTag(repository, digest, tag) : undefined;
+  const params = { path: { ...repositoryPath(repository), tag_name: tag } };
+  const restoreTag = () =>
+    api.POST('/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/restore', { params });
+  const undo = may('tag', 'create') ? restoreTag : undefined;
   confirm({
     title: t.tag(tag),
     text: t.tagText,
@@ -26,18 +29,27 @@ export function removeTag({ repository, may }: Place, digest: string, tag: strin
   });
 }
 
+/** The node has no preview of what it has only cached. */
+function onlyCached(error: unknown): undefined {
+  if (!(error instanceof ApiError && error.status === 404)) throw error;
+}
+
 export function removeArtifact({ repository, isCache }: Place, { digest, tags }: Api['Artifact'], then?: () => void) {
-  const undo = () => restoreImage(repository, [digest, ...tags.map(({ name }) => name)]);
   const name = tags.length ? `${repository}:${tags[0].name}` : shortDigest(digest);
-  confirm({
-    title: t.artifact(name),
-    text: isCache ? t.cachedText : t.artifactText(tags.length),
-    submit: common.delete,
-    async action() {
-      await api.DELETE(ARTIFACT, { params: { path: artifactPath(repository, digest) } });
-      then?.();
-      notify(t.artifactDone(name), session.isAdmin && !isCache ? undo : undefined);
-    },
+  const params = { path: artifactPath(repository, digest) };
+  return attempt(async () => {
+    const asked = body(api.GET(`/mesh${ARTIFACT}/deletion`, { params }));
+    const preview = await (isCache ? asked.catch(onlyCached) : asked);
+    confirm({
+      title: t.artifact(name),
+      text: preview ? t.artifactText(words.items(preview.takes)) : t.cachedText,
+      submit: common.delete,
+      async action() {
+        await api.DELETE(ARTIFACT, { params });
+        then?.();
+        notify(t.artifactDone(name), session.isAdmin && preview ? () => restore({ repository, digest }) : undefined);
+      },
+    });
   });
 }
 
@@ -51,7 +63,7 @@ export function removeRepository({ repository, isCache }: Place, artifacts: numb
     async action() {
       await api.DELETE('/projects/{project_name}/repositories/{repository_name}', { params: { path } });
       go(projectLink(path.project_name));
-      notify(t.repositoryDone(repository));
+      notify(t.repositoryDone(repository), session.isAdmin && !isCache && artifacts ? () => restore({ repository }) : undefined);
     },
   });
 }

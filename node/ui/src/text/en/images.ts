@@ -1,5 +1,27 @@
 // The words of repositories, images, conflicts and deleted content.
-import { counted } from './frame';
+import common, { counted } from './frame';
+
+/** The most tags or labels that a sentence names. */
+const MOST_NAMES = 20;
+
+function named(kind: string, names: string[]): string {
+  const rest = names.length - MOST_NAMES;
+  const shown = names.slice(0, MOST_NAMES).join(', ') + (rest > 0 ? ` and ${counted(rest, 'other')}` : '');
+  return `the ${kind}${names.length > 1 ? 's' : ''} ${shown}`;
+}
+
+/** All that goes or comes back with an image; empty if there is nothing. */
+function items(all: Record<'tags' | 'platforms' | 'signatures' | 'referrers' | 'labels', string[]> & { more: boolean }) {
+  const phrases = [
+    all.tags.length && named('tag', all.tags),
+    all.platforms.length && counted(all.platforms.length, 'platform'),
+    all.signatures.length && counted(all.signatures.length, 'signature'),
+    all.referrers.length && counted(all.referrers.length, 'other attachment'),
+    all.labels.length && named('label', all.labels),
+    all.more && 'more',
+  ];
+  return new Intl.ListFormat(common.locale).format(phrases.filter((phrase) => typeof phrase === 'string'));
+}
 
 export default {
   projects: 'Projects',
@@ -32,9 +54,13 @@ export default {
   via: (site: string, via: string) => `${site}, for ${via}`,
   restore: 'Restore',
   restoreNamed: (name: string) => `Restore ${name}`,
-  restored: (name: string) => `${name} is back.`,
-  restoredPartly: (name: string, parts: number) =>
-    `${name} is back, but this site lacks ${counted(parts, 'part')} of it. If no site has them, push it again.`,
+  items,
+  restored: (name: string, along?: string) => (along ? `${name} is back, with ${along}.` : `${name} is back.`),
+  wasBack: (name: string) => `${name} is back already.`,
+  takenTags: (tags: string[]) => `Not restored, because another image has had the name since: ${named('tag', tags)}.`,
+  lacksParts: (name: string, parts: number) =>
+    `This site lacks ${counted(parts, 'part')} of ${name}. If no site has them, push it again.`,
+  sentence: (text: string) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`,
 
   repository: {
     tabs: { tags: 'Tags', sites: 'What runs where', artifacts: 'Artifacts', compare: 'Compare' },
@@ -58,14 +84,14 @@ export default {
     open: 'Delete this image',
     openArtifact: 'Delete this artifact',
     artifact: (name: string) => `Delete the artifact ${name}`,
-    artifactText: (tags: number) =>
-      `It is deleted at all sites, with ${counted(tags, 'tag')}, its labels and all that is attached to it. For a limited time an administrator can restore it and its tags.`,
+    artifactText: (along: string) =>
+      `It is deleted at all sites${along && `, with ${along}`}. For a limited time an administrator can undo this in the recycle bin.`,
     artifactDone: (name: string) => `Artifact ${name} deleted.`,
     cachedText: 'It is removed from the cache at this site. The next pull downloads it again.',
     openRepository: 'Delete repository',
     repository: (name: string) => `Delete the repository ${name}`,
     repositoryText: (artifacts: number) =>
-      `It is deleted at all sites, with ${counted(artifacts, 'artifact')}. For a limited time an administrator can restore its images one by one.`,
+      `It is deleted at all sites, with ${counted(artifacts, 'artifact')} and all their tags, signatures and labels. For a limited time an administrator can undo this in the recycle bin.`,
     repositoryDone: (name: string) => `Repository ${name} deleted.`,
   },
 
@@ -261,6 +287,9 @@ export default {
     none: 'The tag has no history.',
     question: (tag: string, digest: string) => `Point ${tag} to ${digest} again?`,
     text: 'Pulls of the tag get this image at all sites.',
+    imageDeleted: 'Image deleted',
+    askAdministrator: 'An administrator can restore it from the recycle bin.',
+    restoresImage: 'The deleted image comes back, with all that its delete took.',
     done: (tag: string, digest: string) => `${tag} now points to ${digest}.`,
   },
 
@@ -293,7 +322,7 @@ export default {
 
   deleted: {
     title: 'Recycle bin',
-    lead: 'Bring back what was deleted by mistake. In a mesh, each site keeps its copy of a deleted image for a while.',
+    lead: 'Bring back what was deleted by mistake. Each site keeps its copy of a deleted image for a while.',
     cut: 'Only the newest are listed. Others can be restored by name.',
     projects: 'Deleted projects',
     project: 'Project',
@@ -322,13 +351,18 @@ export default {
     voidText:
       'The site that pushed this image lost its rights, or the image’s history was removed. Restore it only if you trust its content. It returns without tags.',
     projectFirst: 'Restore its project first',
-    noImages:
-      'No image is in the recycle bin at this site. Tags that were deleted alone are not listed, nor is anything on a node outside a mesh: restore those by name.',
+    noImages: 'No image is in the recycle bin at this site.',
+    deletedWith: (parts: string) => `With ${parts}`,
+    tags: 'Deleted tags',
+    repositories: 'Deleted repositories',
+    repository: 'Repository',
     copy: 'Copy',
     copyNamed: (name: string) => `Copy ${name} into the new project`,
     copyText: 'Another project has the name now. Everybody who may pull from it can pull the copy.',
     byName: 'Restore by name',
-    byNameHint: 'Such as shop/till:1.4, or shop/till@sha256:…',
-    badName: 'Write PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST.',
+    byNameHint: 'Such as shop/till:1.4 or shop/till@sha256:…, or shop/till for a whole repository',
+    badName: 'Write PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST, for an image of this registry.',
+    noDigest: 'No listed image has this digest. Write PROJECT/REPOSITORY@DIGEST.',
+    severalDigests: 'Several listed images have this digest. Write PROJECT/REPOSITORY@DIGEST.',
   },
 };

@@ -26,6 +26,7 @@ fn pushed(publish: &PublishManifest, claims: &[(&str, bool)]) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: publish.media_type.clone(),
         size: publish.bytes.len() as u64,
         root: publish.root,

@@ -191,6 +191,7 @@ fn pushed(manifest: &PublishManifest) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: manifest.media_type.clone(),
         size: manifest.bytes.len() as u64,
         root: root(&manifest.bytes),

@@ -289,7 +289,7 @@ async fn a_deleted_repository_takes_all_along(site: Site) {
     let done = delete_in_steps(&site.meta, &a, 1, at(90), &act(30)).await.unwrap();
     assert_eq!(done, DeletedRepository::Done);
     let told = site.events();
-    assert_eq!(told.len(), before + 1);
+    assert_eq!(told.len(), before + 4, "the repository and its three manifests");
     assert_eq!(told[before].what, EventDetail::RepositoryDeleted { repository: a.clone(), manifests: 3, tags: 2 });
     assert_eq!(site.meta.repository(&a).unwrap(), None);
     assert_eq!(site.meta.tags(&a, all()).unwrap(), None);
@@ -324,13 +324,14 @@ async fn a_repository_is_deleted_in_bounded_steps(site: Site) {
             assert_eq!(step, DeletedRepository::Done);
             break;
         };
-        if matches!((&from, &to), (DeletedTo::Tag(_), DeletedTo::Manifest(_))) {
-            site.push("p/a", "meanwhile", &["a"], 21).await;
+        if let (DeletedTo::Image(_), DeletedTo::Manifest(Some(passed))) = (&from, &to) {
+            let name = (0..).map(|n| format!("meanwhile{n}")).find(|name| blob(name) < *passed).unwrap();
+            site.push("p/a", &name, &["a"], 21).await;
             left += 2;
         }
         from = to;
     }
-    assert!((5..=8).contains(&steps), "{steps}");
+    assert!((5..=12).contains(&steps), "{steps}");
     let stays = site.meta.tags(&a, all()).unwrap().unwrap().items;
     assert_eq!((stays, left), (vec![tag("a")], 2), "what came meanwhile, with its tag");
     let told = site.events();

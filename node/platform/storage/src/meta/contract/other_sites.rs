@@ -25,8 +25,8 @@ use super::{Site, act, at, blob, checks, manifest, repository, tag};
 use crate::meta::check::rows_follow_records;
 use crate::meta::redate::redate;
 use crate::meta::{
-    Author, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
-    EventDetail, Ingested, LinkOf, MetaStore, PublishManifest, PublishOutcome, tests_author,
+    Author, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag, EventDetail,
+    Ingested, LinkOf, MetaStore, PublishManifest, PublishOutcome, tests_author,
 };
 
 checks! {
@@ -224,8 +224,8 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     assert_eq!(gone, DeletedManifest::Done { tags: vec![], kept_by: None });
     assert!(site.serves("n"));
     let decide = |name| {
-        let (repository, tag, choice) = (a.clone(), t.clone(), Choice::Head(blob(name)));
-        site.meta.decide_tag(DecideTag { repository, tag, choice, due: at(90), act: act(80) })
+        let (repository, tag, digest) = (a.clone(), t.clone(), blob(name));
+        site.meta.decide_tag(DecideTag { repository, tag, digest, due: at(90), act: act(80) })
     };
     assert_eq!(decide("m").await.unwrap(), DecideTagOutcome::NoHead);
     assert_eq!(decide("absent").await.unwrap(), DecideTagOutcome::ManifestGone(blob("absent")));

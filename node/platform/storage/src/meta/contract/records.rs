@@ -6,8 +6,9 @@ use protocol::{Digest, ProjectName, Reference};
 
 use super::{Site, act, at, blob, checks, manifest, needed, repository, tag};
 use crate::meta::check::rows_follow_records;
+use crate::meta::deletion::{FoundDelete, RestoreDeletions};
 use crate::meta::{
-    Choice, DecideTag, DecideTagOutcome, DeletedTag, EventDetail, PublishOutcome, RecordAt, Topic, tests_author,
+    DecideTag, DecideTagOutcome, DeletedTag, EventDetail, PublishOutcome, RecordAt, Topic, tests_author,
 };
 
 checks! {
@@ -219,21 +220,27 @@ async fn an_index_with_too_many_children_is_refused_by_name(site: Site) {
 async fn a_deleted_tag_comes_back_when_someone_says_so(site: Site) {
     site.project("p").await;
     let (a, t) = (repository("p/a"), tag("t"));
-    let decide = |choice, ms| {
+    let decide = |digest, ms| {
         let (repository, tag) = (a.clone(), t.clone());
-        site.meta.decide_tag(DecideTag { repository, tag, choice, due: at(90), act: act(ms) })
+        site.meta.decide_tag(DecideTag { repository, tag, digest, due: at(90), act: act(ms) })
     };
-    assert_eq!(decide(Choice::Last, 5).await.unwrap(), DecideTagOutcome::Unknown);
+    let last_delete = || site.meta.last_delete(&a, &Reference::Tag(t.clone())).unwrap();
+    assert!(matches!(last_delete(), FoundDelete::Unknown));
+    assert_eq!(decide(blob("m"), 5).await.unwrap(), DecideTagOutcome::Unknown);
     for name in ["m", "n"] {
         let mut push = manifest("p/a", name);
         push.tags = vec![t.clone()];
         site.published(push).await;
     }
-    assert_eq!(decide(Choice::Last, 20).await.unwrap(), DecideTagOutcome::Settled, "it is there");
-    assert_eq!(decide(Choice::Head(blob("m")), 20).await.unwrap(), DecideTagOutcome::Settled, "there is no conflict");
+    assert!(matches!(last_delete(), FoundDelete::NotDeleted));
+    assert_eq!(decide(blob("m"), 20).await.unwrap(), DecideTagOutcome::Settled, "there is no conflict");
     assert!(site.meta.conflicts(9).unwrap().is_empty());
     site.meta.delete_tag(&a, &t, at(90), act(30)).await.unwrap();
-    assert_eq!(decide(Choice::Last, 40).await.unwrap(), DecideTagOutcome::Done(blob("n")));
+    let FoundDelete::Found(past) = last_delete() else { panic!("the delete is not found") };
+    let project = site.meta.scope(&a.project()).unwrap().unwrap();
+    let deletions = vec![past.deletion];
+    let restore = RestoreDeletions { repository: a.clone(), project, deletions, due: at(90), act: act(40) };
+    site.meta.restore(restore).await.unwrap();
     let found = site.meta.manifest(&a, &Reference::Tag(t.clone())).unwrap();
     assert_eq!(found.map(|manifest| manifest.digest), Some(blob("n")));
     let history = site.meta.tag_history(&a, &t, 2).unwrap();
@@ -248,6 +255,6 @@ async fn a_deleted_tag_comes_back_when_someone_says_so(site: Site) {
     assert_eq!((deleted("n").await, deleted("never").await), (None, None));
     site.meta.delete_manifest(&a, &blob("n"), at(90), act(50)).await.unwrap();
     assert_eq!(deleted("n").await, Some(manifest("p/a", "n").media_type));
-    assert_eq!(decide(Choice::Last, 60).await.unwrap(), DecideTagOutcome::ManifestGone(blob("n")));
+    assert!(matches!(last_delete(), FoundDelete::Found(past) if past.deletion.has(&blob("n"))));
     site.check().await;
 }

@@ -73,7 +73,7 @@ impl Open {
 }
 
 impl Writing<'_> {
-    /// Updates the rows after a view change. Content that is no longer alive is leased until `due`, and in a mesh goes
+    /// Updates the rows after a view change. Content that is no longer alive is leased until `due`, and goes
     /// on hold ([`super::holds`]).
     pub(super) fn follow(&mut self, changed: &ViewChanges, due: Timestamp) -> Result<(), Failure> {
         let mut open = Open::default();
@@ -218,7 +218,7 @@ impl Writing<'_> {
         } else {
             (None, BTreeSet::new())
         };
-        let (old, live) = self.put_tag(&at, tag, live)?;
+        let (old, live) = self.put_tag(scope, &at, tag, live)?;
         // A crash must not bring back a deleted tag, whose earlier versions may be stored.
         if old.is_some() && live.is_none() {
             self.sync = self.sync.max(SyncMode::IfChanged);
@@ -245,26 +245,33 @@ impl Writing<'_> {
     /// Writes a tag's target and time. Returns the old and the new target.
     fn put_tag(
         &mut self,
+        scope: ScopeId,
         at: &StoredRepository,
         tag: &Tag,
-        live: Option<(Digest, Timestamp)>,
+        live: Option<LiveTag>,
     ) -> Result<(Option<Digest>, Option<Digest>), Failure> {
         let key = tables::tag(at, tag);
         let row: Option<TagRow> = self.tables.tags.get(&key)?;
-        let (old, new) = (row.as_ref().map(|row| row.digest), live.map(|(digest, _)| digest));
-        if let Some((digest, pushed)) = live
-            && row.as_ref().map(|row| (row.digest, row.pushed)) != live
+        let (old, new) = (row.as_ref().map(|row| row.digest), live.map(|live| live.digest));
+        if let Some(LiveTag { digest, pushed, is_restored }) = live
+            && row.as_ref().map(|row| (row.digest, row.pushed)) != Some((digest, pushed))
         {
+            let mut earlier = row.clone();
+            if earlier.is_none() && is_restored {
+                self.restore_repository_row(at)?;
+                earlier = self.tables.deleted_tag_row(at, tag)?.map(|deleted| deleted.row);
+            }
             // Another site's record may be the first mention of the repository.
             self.record_repository(at, Timestamp(0))?;
-            let (id, pulled) = match &row {
+            let (id, pulled) = match earlier {
                 Some(row) => (row.id, row.pulled),
                 None => (self.next_id()?, None),
             };
             self.tables.tags.put(&key, &TagRow { digest, id, pushed, pulled })?;
             self.move_tag(at, tag, row.as_ref(), Some((pushed, id)))?;
-        } else if live.is_none() {
-            self.move_tag(at, tag, row.as_ref(), None)?;
+        } else if let (None, Some(row)) = (live, row) {
+            self.move_tag(at, tag, Some(&row), None)?;
+            self.save_tag_row(scope, at, tag, row)?;
         }
         if old == new {
             return Ok((old, new));
@@ -312,6 +319,9 @@ impl Writing<'_> {
             let is_here = self.tables.manifests.has(&key)?;
             if is_alive != (is_here || self.tables.absent.remote(&at, &digest)?.is_some()) {
                 self.listings.record(at.name.clone(), digest);
+                if is_held && !is_alive {
+                    self.save_manifest_row(&at, &digest, is_here)?;
+                }
             }
             self.follow_remote(&scope, &at, &digest, is_alive)?;
             let (item, changes) = ((scope, at.clone(), digest), if is_here { &mut over } else { &mut missing });
@@ -432,22 +442,29 @@ fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option
     Some(StoredProject { name: project.name, public, sparse, created })
 }
 
-/// Returns the target and time of a tag's live version, and the targets of its other heads.
-fn named_by(
-    view: &View<&Set<'_, '_>>,
-    set: &Set<'_, '_>,
-    topic: &Topic,
-) -> (Option<(Digest, Timestamp)>, BTreeSet<Digest>) {
+/// The live version of a tag.
+#[derive(Clone, Copy, Debug)]
+struct LiveTag {
+    digest: Digest,
+    pushed: Timestamp,
+    is_restored: bool,
+}
+
+/// Returns a tag's live version, and the targets of its other heads.
+fn named_by(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, topic: &Topic) -> (Option<LiveTag>, BTreeSet<Digest>) {
     let heads = view.heads(topic);
     let mut named = heads.iter().filter_map(|id| {
         let held = set.get(id)?;
         match Value::read(topic.kind, held.value.as_deref()?) {
-            Ok(Value::Tagged(tagged)) => Some((tagged.digest?, held.record.time().moment())),
+            Ok(Value::Tagged(tagged)) => {
+                let pushed = tagged.pushed(held.record.time().moment());
+                Some(LiveTag { digest: tagged.digest?, pushed, is_restored: tagged.restored.is_some() })
+            }
             _ => None,
         }
     });
     let live = named.next();
-    let losers = named.map(|(digest, _)| digest).filter(|digest| live.is_none_or(|(live, _)| live != *digest));
+    let losers = named.map(|head| head.digest).filter(|digest| live.is_none_or(|live| live.digest != *digest));
     (live, losers.collect())
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use api_types::deleted::HoldTotals;
-use protocol::delete_hold::{HoldCause, holds_deletes};
+use protocol::delete_hold::{HoldCause, has_had_peers};
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::{ProjectFacts, Topic};
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{Digest, Timestamp};
 use redb::ReadableTable;
 
 use super::failure::Failure;
@@ -14,7 +14,7 @@ use super::tables::{StoredRepository, Tables, View};
 use super::writing::Writing;
 use super::{MetaStore, tables};
 use crate::meta::closed::ClosedProject;
-use crate::meta::holds::{HoldParts, ManifestHold, by_retention, hold_key};
+use crate::meta::holds::{HoldParts, ManifestHold, hold_key};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
 use crate::meta::{
     AuditContext, EventDetail, GovernedChange, GovernedKind, LinkOf, MetaError, MetaFuture, Operation, rows,
@@ -28,25 +28,10 @@ impl Writing<'_> {
         digest: &Digest,
         due: Timestamp,
     ) -> Result<(), Failure> {
-        if holds_deletes(&self.trust, self.author.key()) && self.tables.manifests.has(&tables::item(at, digest))? {
+        if self.tables.manifests.has(&tables::item(at, digest))? {
             self.keep_until(digest, due.max(self.author_state.last.moment()))?;
         }
         Ok(())
-    }
-
-    /// Deletes an untagged manifest with a record that attributes the delete to a retention rule.
-    pub(super) fn delete_by_retention(
-        &mut self,
-        (repository, scope): (&RepositoryName, ScopeId),
-        digest: &Digest,
-        due: Timestamp,
-        act: &AuditContext,
-    ) -> Result<(), Failure> {
-        self.emit(
-            act,
-            EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: Vec::new() },
-        )?;
-        self.write_record(Topic::manifest(scope, repository, digest), None, due, &by_retention(act)).map(drop)
     }
 
     /// Puts a stored manifest on hold, before its rows are dropped.
@@ -58,9 +43,6 @@ impl Writing<'_> {
         due: Timestamp,
     ) -> Result<(), Failure> {
         let me = self.author.key();
-        if !holds_deletes(&self.trust, me) {
-            return Ok(());
-        }
         let Some(manifest) = self.tables.manifest_bytes.raw(&digest.to_key())? else { return Ok(()) };
         if let Some(earlier) = self.tables.delete_holds.get(&hold_key(&scope, &at.name, digest))? {
             self.end_hold(&earlier)?;
@@ -90,7 +72,7 @@ impl Writing<'_> {
                 self.author_state.last.moment(),
                 stored.keep.max(stored.blob.committed).max(row.pushed),
             ),
-            is_own: cause.is_own && self.is_local_act,
+            is_own: cause.is_own && self.is_local_act || !has_had_peers(&self.trust, me),
             by_retention: cause.by_retention,
         };
         for kept in hold.kept(&parts) {
@@ -124,6 +106,11 @@ impl Writing<'_> {
             for blob in &parts.blobs {
                 let row: HeldRow = self.tables.held.promised(&blob.to_key())?;
                 self.link(&at, blob, row.blob, due, hold.pushed)?;
+            }
+            // A new push writes the manifest's rows itself, with its own time.
+            if self.pushing == Some(hold.digest) {
+                self.end_hold(&hold)?;
+                continue;
             }
             let before: HeldRow = self.tables.held.promised(&hold.digest.to_key())?;
             if self.receive(&hold.project, &at, &publish)? {

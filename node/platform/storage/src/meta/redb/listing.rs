@@ -1,6 +1,6 @@
 //! The rows of repositories, and lookups of single repositories, artifacts and tags.
 
-use protocol::record::{RecordKind, ScopeId};
+use protocol::record::ScopeId;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
@@ -11,8 +11,8 @@ use super::writing::{SyncMode, Writing};
 use super::{records, tables};
 use crate::meta::rows::{ManifestRow, RepositoryRow, TagRow, UsageRow};
 use crate::meta::{
-    ArtifactView, AuditContext, DeletedRepository, DeletedTo, EventDetail, GovernedKind, Listing, MAX_ID,
-    ManifestPulls, ProjectTotals, RepositoryView, TagView, author,
+    ArtifactView, AuditContext, EventDetail, GovernedKind, MAX_ID, ManifestPulls, ProjectTotals, RepositoryView,
+    TagView,
 };
 
 impl Writing<'_> {
@@ -59,7 +59,7 @@ impl Writing<'_> {
     }
 
     /// Removes the rows of a repository.
-    fn forget_repository(&mut self, at: &StoredRepository, id: u32) -> Result<(), Failure> {
+    pub(super) fn forget_repository(&mut self, at: &StoredRepository, id: u32) -> Result<(), Failure> {
         self.name_repository(at, id, false)?;
         let entry = self.tables.repositories.get(&at.key())?.as_ref().map(GroupEntry::of);
         self.regroup(at.project, at, entry, None)?;
@@ -141,79 +141,6 @@ impl Writing<'_> {
             self.emit(act, what.replacing(GovernedKind::Repository, "description", Some([old, description.into()])))?;
         }
         Ok(there)
-    }
-
-    /// See [`crate::meta::MetaStore::delete_repository`].
-    pub(super) fn delete_repository(
-        &mut self,
-        name: &RepositoryName,
-        (from, most): (&DeletedTo, usize),
-        due: Timestamp,
-        act: &AuditContext,
-    ) -> Result<DeletedRepository, Failure> {
-        let Some((scope, at)) = self.tables.named(name)? else { return Ok(DeletedRepository::Absent) };
-        let row: Option<RepositoryRow> = self.tables.repositories.get(&at.key())?;
-        let Some(RepositoryRow { id, manifests, tags, .. }) = row else {
-            return Ok(DeletedRepository::Absent);
-        };
-        let era = match self.tagging(scope, tags > 0)? {
-            Ok(era) => era,
-            Err(site) => return Ok(DeletedRepository::NotHome(site)),
-        };
-        if *from == DeletedTo::Nothing {
-            self.view(|view, set, _| view.check_all_deletable(set, &scope, Some(name)))??;
-            self.emit(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
-        }
-        let most = most.max(1);
-        let (named, after) = match from {
-            DeletedTo::Nothing => (self.tags_after(&at, None, most)?, None),
-            DeletedTo::Tag(tag) => (self.tags_after(&at, Some(tag), most)?, None),
-            DeletedTo::Manifest(digest) => (Listing { items: Vec::new(), more: false }, Some(digest)),
-        };
-        for tag in &named.items {
-            self.write_record(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
-        }
-        let left = most - named.items.len();
-        if let Some(last) = named.items.last().filter(|_| named.more || left == 0) {
-            return Ok(DeletedRepository::More(DeletedTo::Tag(last.clone())));
-        }
-        let said = self.manifests_said_after(scope, name, after, left)?;
-        for digest in &said.items {
-            let topic = Topic::manifest(scope, name, digest);
-            if self.view(|view, _, _| view.topic(&topic).live.is_some())? {
-                self.write_record(topic, None, due, act)?;
-            }
-        }
-        if let Some(last) = said.items.last().filter(|_| said.more) {
-            return Ok(DeletedRepository::More(DeletedTo::Manifest(*last)));
-        }
-        if self.tables.repositories.promised::<RepositoryRow>(&at.key())?.manifests == 0 {
-            self.forget_repository(&at, id)?;
-        }
-        Ok(DeletedRepository::Done)
-    }
-
-    fn tags_after(&self, at: &StoredRepository, after: Option<&Tag>, most: usize) -> Result<Listing<Tag>, Failure> {
-        let after = after.map(|tag| tag.as_str().as_bytes());
-        self.tables.tags.page(&tables::repository(at), after, most, |tag, _| tag_name(tag).map(Some))
-    }
-
-    /// Lists the manifests of a repository that have records, alive or not.
-    fn manifests_said_after(
-        &self,
-        scope: ScopeId,
-        name: &RepositoryName,
-        after: Option<&Digest>,
-        most: usize,
-    ) -> Result<Listing<Digest>, Failure> {
-        let prefix = tables::join(&[&records::of_kind(&scope, RecordKind::MANIFEST), name.as_str().as_bytes(), b"\0"]);
-        let after = after.map(|digest| records::topic(&Topic::manifest(scope, name, digest)));
-        let after = after.as_ref().and_then(|key| key.strip_prefix(prefix.as_slice()));
-        self.tables.topics.page(&prefix, after, most, |rest, _| {
-            let topic = records::read_topic(&tables::join(&[&prefix, rest]));
-            let manifest = topic.and_then(|topic| topic.key.as_manifest());
-            manifest.map(|(_, digest)| Some(digest)).ok_or_else(|| "the topic can't be read".into())
-        })
     }
 
     /// See [`crate::meta::MetaStore::record_pulls`].

@@ -13,15 +13,15 @@ use redb::ReadableTable;
 
 use super::failure::Failure;
 use super::intents::is_meant;
+use super::listing::tag_name;
 use super::tables;
 use super::tables::{Kind, ProjectNumber, StoredRepository, Tables, View};
 use super::writing::Writing;
 use crate::meta::author::Era;
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow, UsageRow};
 use crate::meta::{
-    AdoptManifest, AuditContext, BlobRow, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome,
-    DeletedManifest, DeletedTag, EventDetail, GovernedKind, MetaError, PublishManifest, PublishOutcome, Referrer,
-    TagVersion, author, called,
+    AdoptManifest, AuditContext, BlobRow, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedTag,
+    EventDetail, GovernedKind, MetaError, PublishManifest, PublishOutcome, Referrer, TagVersion, author, called,
 };
 
 impl Writing<'_> {
@@ -270,10 +270,16 @@ impl Writing<'_> {
         let key = tables::item(at, &publish.digest);
         let old: Option<ManifestRow> = self.tables.manifests.get(&key)?;
         let total = self.total(at, publish, size)?;
+        let mut pulled = old.as_ref().and_then(|old| old.pulled);
         let (id, pushed) = match &old {
             Some(old) => (old.id, old.pushed),
             None => match self.end_absence(at, &publish.digest)? {
-                Some(remote) => (remote.id, remote.pushed.min(publish.act.at)),
+                Some(remote) => {
+                    let deleted = self.tables.deleted_manifest_row(at, &publish.digest)?;
+                    let restored = deleted.filter(|row| row.id == remote.id);
+                    pulled = restored.and_then(|row| row.pulled);
+                    (remote.id, remote.pushed.min(publish.act.at))
+                }
                 None => {
                     self.resize_parents(at, &publish.digest, |sum| sum.saturating_add(total))?;
                     (self.next_id()?, publish.act.at)
@@ -286,7 +292,7 @@ impl Writing<'_> {
             subject: publish.subject,
             id,
             pushed,
-            pulled: old.as_ref().and_then(|old| old.pulled),
+            pulled,
             artifact_type: publish.artifact_type.clone(),
             total,
         };
@@ -345,32 +351,18 @@ impl Writing<'_> {
 
     /// See [`crate::meta::MetaStore::decide_tag`].
     pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<DecideTagOutcome, Failure> {
-        let DecideTag { repository, tag, choice, due, act } = decide;
+        let DecideTag { repository, tag, digest, due, act } = decide;
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DecideTagOutcome::Unknown) };
         let topic = Topic::tag(scope, repository, tag);
         let (heads, view) = self.view(|view, _, _| (view.heads(&topic), view.topic(&topic)))?;
-        let digest = match choice {
-            Choice::Head(_) if heads.len() < 2 && view.said.is_some() => return Ok(DecideTagOutcome::Settled),
-            Choice::Head(digest) => {
-                let mut said = heads.iter();
-                loop {
-                    match said.next() {
-                        Some(head) if self.said(head)? == Some(*digest) => break *digest,
-                        Some(_) => {}
-                        None if heads.is_empty() => return Ok(DecideTagOutcome::Unknown),
-                        None => return Ok(DecideTagOutcome::NoHead),
-                    }
-                }
-            }
-            Choice::Last if view.live.is_some() => return Ok(DecideTagOutcome::Settled),
-            Choice::Last => match view.said {
-                Some(last) => match self.said(&last.id)? {
-                    Some(digest) => digest,
-                    None => return Ok(DecideTagOutcome::Unknown),
-                },
-                None => return Ok(DecideTagOutcome::Unknown),
-            },
-        };
+        if heads.len() < 2 {
+            return Ok(if view.said.is_some() { DecideTagOutcome::Settled } else { DecideTagOutcome::Unknown });
+        }
+        let digest = *digest;
+        let targets = heads.iter().map(|head| self.said(head)).collect::<Result<Vec<_>, _>>()?;
+        if !targets.contains(&Some(digest)) {
+            return Ok(DecideTagOutcome::NoHead);
+        }
         if self.tables.listed(&at, &digest)?.is_none() {
             return Ok(DecideTagOutcome::ManifestGone(digest));
         }
@@ -435,46 +427,18 @@ impl Writing<'_> {
         Ok(DeletedTag::Done(digest))
     }
 
-    /// See [`crate::meta::MetaStore::delete_manifest`].
-    pub(super) fn delete_manifest(
-        &mut self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        due: Timestamp,
-        act: &AuditContext,
-    ) -> Result<DeletedManifest, Failure> {
-        let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DeletedManifest::Absent) };
-        let key = tables::item(&at, digest);
-        if self.tables.listed(&at, digest)?.is_none() {
-            return Ok(DeletedManifest::Absent);
-        }
-        let tags = self.tags_of(&at, digest)?;
-        let era = match self.tagging(scope, !tags.is_empty())? {
-            Ok(era) => era,
-            Err(site) => return Ok(DeletedManifest::NotHome(site)),
-        };
-        let what = EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: tags.clone() };
-        self.emit(act, what)?;
-        for tag in &tags {
-            self.write_record(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
-        }
-        self.write_record(Topic::manifest(scope, repository, digest), None, due, act)?;
-        let kept_by = self.tables.parents.digests(&key)?.pop_first();
-        Ok(DeletedManifest::Done { tags, kept_by })
-    }
-
     /// The tags that name a manifest, in order.
     pub(super) fn tags_of(&self, at: &StoredRepository, digest: &Digest) -> Result<Vec<Tag>, Failure> {
-        let prefix = tables::item(at, digest);
-        let listing = self.tables.tags_of.page(&prefix, None, usize::MAX, |tag, _| {
-            let tag = tables::text(tag).and_then(|tag| tag.parse().ok());
-            tag.map(Some).ok_or_else(|| "the tag can't be read".into())
-        })?;
-        Ok(listing.items)
+        self.tables.tags_naming(at, digest)
     }
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    /// See [`Writing::tags_of`].
+    pub(super) fn tags_naming(&self, at: &StoredRepository, digest: &Digest) -> Result<Vec<Tag>, Failure> {
+        Ok(self.tags_of.page(&tables::item(at, digest), None, usize::MAX, |tag, _| tag_name(tag).map(Some))?.items)
+    }
+
     pub(super) fn quota_usage(&self, project: ProjectNumber) -> Result<u64, Failure> {
         let usage: UsageRow = self.usage.get(&project.key())?.unwrap_or_default();
         Ok(usage.bytes.saturating_add(self.claims.remote_bytes(project)?))

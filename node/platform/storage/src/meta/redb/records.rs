@@ -2,6 +2,7 @@
 //!
 //! Records and authors get numbers that are never reused, so that the many keys that reference them are short.
 
+use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::record::{
     FormatLevel, HybridTime, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord,
@@ -101,6 +102,11 @@ impl VersionRow {
 /// The key prefix of one record kind in a scope.
 pub(super) fn of_kind(scope: &ScopeId, kind: RecordKind) -> Vec<u8> {
     tables::join(&[&scope.0, &kind.0.to_be_bytes()])
+}
+
+/// The key prefix of the topics of a repository's manifests. The digest follows.
+pub(super) fn manifests_of(scope: &ScopeId, name: &RepositoryName) -> Vec<u8> {
+    tables::join(&[&of_kind(scope, RecordKind::MANIFEST), name.as_str().as_bytes(), b"\0"])
 }
 
 /// The key of a topic.

@@ -193,8 +193,8 @@ impl Writing<'_> {
         let Some(id) = view.live.or(view.said.map(|said| said.id)) else { return Ok(None) };
         let NumberRow { number: record, .. } = self.tables.numbers.promised(&id.0)?;
         let held = self.tables.library().promised(record)?;
-        let (time, is_own) = (held.record.time().moment(), held.record.author() == self.author.key());
-        Ok(manifest_value(&held).map(|value| Description { record, time, is_own, value }))
+        let (written, is_own) = (held.record.time().moment(), held.record.author() == self.author.key());
+        Ok(manifest_value(&held).map(|value| Description { record, time: value.pushed(written), is_own, value }))
     }
 
     /// Whether a blob is `linked` here that the record's author lacked, or is not although the author had it.
@@ -220,9 +220,16 @@ impl Writing<'_> {
         old: Option<RemoteRow>,
     ) -> Result<(), Failure> {
         let Description { record, time, is_own, ref value } = *new;
+        let mut earlier = old.map(|old| (old.id, old.pushed));
+        let mut updated = time;
+        if earlier.is_none() && value.restored.is_some() {
+            self.restore_repository_row(at)?;
+            earlier = self.tables.deleted_manifest_row(at, digest)?.map(|row| (row.id, row.pushed));
+            updated = earlier.map_or(time, |(_, pushed)| pushed);
+        }
         self.record_repository(at, time)?;
-        let (id, pushed) = match old {
-            Some(old) => (old.id, old.pushed),
+        let (id, pushed) = match earlier {
+            Some(earlier) => earlier,
             None => (self.next_id()?, time),
         };
         let total = recorded_size(value).saturating_add(self.size_of_children(at, &value.children)?);
@@ -234,7 +241,7 @@ impl Writing<'_> {
             let entry = Referrer { digest: *digest, media_type, size: row.size, artifact_type: None, annotations };
             self.tables.referrers.put(&tables::referrer(at, subject, digest), &entry)?;
         }
-        self.count_remote(at, 1, time)?;
+        self.count_remote(at, 1, updated)?;
         self.resize_parents(at, digest, |sum| sum.saturating_add(total))?;
         if is_own || self.tables.held.has(&digest.to_key())? || self.has_blob_against_record(at, value, true)? {
             self.want(at, digest)?;

@@ -250,7 +250,7 @@ tables! {
     delete_hold_pins = "delete_hold_pins_1";
     /// The hold key of a manifest, and the digest of an index on hold that names it → nothing.
     delete_hold_children = "delete_hold_children_1";
-    /// The state and the open work of [`super::history`].
+    /// The state and the open work of [`super::history`], and the [`super::deleted_rows`].
     history = "history_1";
     /// Scope and cut → the stamp since which it has counted, if it does.
     cuts = "cuts_1";

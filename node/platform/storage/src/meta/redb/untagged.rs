@@ -1,10 +1,10 @@
 //! Finds unreferenced manifests, and deletes those that are still unreferenced at that time.
 
 use protocol::record::RecordKind;
-use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use redb::ReadableTable;
 
+use super::deletion::DeleteCause;
 use super::failure::Failure;
 use super::tables::{StoredRepository, Tables, View};
 use super::writing::Writing;
@@ -45,17 +45,15 @@ impl View {
         after: Option<&Digest>,
         limit: usize,
     ) -> Result<Listing<(Digest, Timestamp)>, Failure> {
-        let (tables, kept) = (self.all()?, self.kept()?);
+        let tables = self.all()?;
         let mut listing = Listing { items: Vec::new(), more: false };
         let Some((scope, at)) = tables.named(repository)? else { return Ok(listing) };
         let is_untagged = |digest: &Digest, row: &ManifestRow| tables.is_missed_by_nobody(&at, digest, row);
         let found = self.listed_page(&at, &ManifestLocation::BOTH, (after, limit), is_untagged)?;
         listing.more = found.more;
         for (digest, row) in found.items {
-            let topic = self.topic(&Topic::manifest(scope, repository, &digest))?;
-            let said = topic.map_or(Ok(None), |topic| kept.view_of(topic))?.and_then(|view| view.said);
             let left = tables.untagged_times.get(&tables::item(&at, &digest))?.unwrap_or(Timestamp(0));
-            listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment()).max(left)));
+            listing.items.push((digest, tables.last_push(scope, &at, &digest, &row)?.max(left)));
         }
         Ok(listing)
     }
@@ -76,12 +74,11 @@ impl Writing<'_> {
         if !self.tables.is_missed_by_nobody(&at, digest, &row)? {
             return Ok(false);
         }
-        let topic = Topic::manifest(scope, repository, digest);
-        let said = self.view(|view, _, _| view.topic(&topic).said)?;
-        if said.map_or(row.pushed, |said| said.time.moment()) > pushed {
+        if self.tables.last_push(scope, &at, digest, &row)? > pushed {
             return Ok(false);
         }
-        self.delete_by_retention((repository, scope), digest, due, act)?;
+        let deletion = self.planner(scope, &at)?.alone(*digest)?;
+        self.delete_all((scope, &at), &[deletion], DeleteCause::Untagged, due, act)?;
         Ok(true)
     }
 }

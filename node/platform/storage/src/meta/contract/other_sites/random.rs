@@ -26,6 +26,7 @@ fn pushed(name: &str) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
         source_pushed: None,
+        restored: None,
         media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
         size: name.len() as u64,
         root: root(name.as_bytes()),

@@ -163,6 +163,7 @@ impl Writing<'_> {
             return Ok(());
         }
         self.tables.history.remove(&former(topic))?;
+        self.forget_deleted_rows(topic)?;
         // The row of the latest change stays: amendments are based on its number.
         if let Some(EntryRow { at, value: None }) = self.tables.entries.get(&entry::key(topic))?
             && at < self.totals.entries

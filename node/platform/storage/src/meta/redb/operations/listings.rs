@@ -44,7 +44,7 @@ impl MetaStore {
     ///
     /// The steps delete all tags and manifests by records, as [`MetaStore::delete_manifest`] does, and then remove the
     /// repository and its description. Links stay until their leases end. The repository stays if content remains in
-    /// it: held by another project of the same name, or pushed meanwhile. The first step emits the only event, which
+    /// it: held by another project of the same name, or pushed meanwhile. The first step emits an event that
     /// describes the repository at that time.
     pub fn delete_repository<'a>(
         &'a self,

@@ -149,7 +149,7 @@ impl MetaStore {
         self.write(move |writing| writing.delete_tag(&repository, &tag, due, &act))
     }
 
-    /// Deletes a manifest and its tags. It is removed at once, unless live manifests of the repository reference it:
+    /// Deletes a manifest, its tags and its labels. It is removed at once, unless live manifests of the repository reference it:
     /// then it is served until the last of them is removed.
     ///
     /// Its referrers entry and its pins are removed with it. The content it referenced, and its own bytes if no

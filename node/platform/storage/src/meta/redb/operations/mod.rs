@@ -1,6 +1,7 @@
 //! The operations of [`super::MetaStore`], by subject. Each is one transaction or one read.
 
 mod blobs;
+mod deletes;
 mod listings;
 mod locals;
 mod manifests;

@@ -116,7 +116,7 @@ impl MetaStore {
         self.read(|view| view.conflicts(limit))
     }
 
-    /// Points a tag at the digest that a user chose, with a record that follows all heads. Also writes the row and an
+    /// Points a tag in conflict at the digest that a user chose, with a record that follows all heads. Also writes the row and an
     /// event.
     pub fn decide_tag(&self, decide: DecideTag) -> MetaFuture<'_, DecideTagOutcome> {
         self.write(move |writing| writing.decide_tag(&decide))
