@@ -50,6 +50,7 @@ fn config() -> Config {
     config.storage.metadata_cache = ByteSize(1 << 20);
     config.gc.blob_lease = Period(Duration::from_secs(3600));
     config.gc.exists_lease = Period(Duration::from_secs(60));
+    config.gc.delete_hold = Period(Duration::from_millis(1));
     config.gc.trash_ttl = Period(Duration::from_secs(3600));
     config
 }

@@ -217,8 +217,8 @@ fn kills_lose_nothing_acknowledged() {
     let mut rng = Rng::from_seed(seed);
     let program = PathBuf::from(env!("CARGO_BIN_EXE_portolan-killed"));
     // Short leases, so that GC has something to do while the node is being killed.
-    let config =
-        "[gc]\nblob_lease = \"2s\"\nexists_lease = \"200ms\"\ntrash_ttl = \"100ms\"\n[storage]\nballast = \"1MiB\"\n";
+    let config = "[gc]\nblob_lease = \"2s\"\nexists_lease = \"200ms\"\ntrash_ttl = \"100ms\"\ndelete_hold = \"1ms\"\n\
+         [storage]\nballast = \"1MiB\"\n";
     let setup = Setup { program: Some(program), config: config.into(), ..Setup::default() };
     let mut node = TestNode::with(setup);
     let mut known = Known::default();

@@ -11,7 +11,8 @@ use tests::{push, wait};
 
 /// Starts a node whose leases are short enough to wait for, and long enough for a push.
 fn impatient() -> TestNode {
-    let config = "[gc]\nblob_lease = \"300ms\"\nexists_lease = \"300ms\"\ntrash_ttl = \"100ms\"\n";
+    let config =
+        "[gc]\nblob_lease = \"300ms\"\nexists_lease = \"300ms\"\ntrash_ttl = \"100ms\"\ndelete_hold = \"1ms\"\n";
     TestNode::with(Setup { config: config.into(), ..Setup::default() })
 }
 
@@ -32,17 +33,20 @@ fn what_no_manifest_names_any_more_is_freed_and_the_rest_stays() {
     let shared = push::blob(&web, "shop/app", &kept.layers[0]);
     let loose = push::blob(&web, "shop/app", b"nobody ever names this");
     let before = status(&web)["counts"]["blobs"].as_u64().unwrap();
-    web.send("DELETE", &format!("/v2/shop/app/manifests/{}", gone.digest), &[], &[]).expect(202);
     // A dry run reports what would be deleted, and changes nothing.
     let planned = wait::until("garbage to be due", Duration::from_secs(20), || {
         let report = gc(&web, true);
-        (report["freed"].as_u64() == Some(4)).then_some(report)
+        (report["freed"].as_u64() == Some(1)).then_some(report)
     });
     assert_eq!(status(&web)["counts"]["blobs"].as_u64().unwrap(), before);
     let done = gc(&web, false);
     assert_eq!(done["freed"], planned["freed"]);
     assert_eq!(done["freed_bytes"], planned["freed_bytes"]);
-    assert_eq!(status(&web)["counts"]["blobs"].as_u64().unwrap(), before - 4);
+    web.send("DELETE", &format!("/v2/shop/app/manifests/{}", gone.digest), &[], &[]).expect(202);
+    wait::until("the image to leave the recycle bin", Duration::from_secs(20), || {
+        gc(&web, false);
+        (status(&web)["counts"]["blobs"].as_u64() == Some(before - 4)).then_some(())
+    });
     for digest in [&loose, &digest_of(&gone.config), &digest_of(&gone.layers[0])] {
         web.get(&format!("/v2/shop/app/blobs/{digest}")).expect(404);
     }
@@ -156,7 +160,7 @@ fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64) -> Vec<Strin
 fn pushes_beside_collections_lose_nothing() {
     let node = {
         // Leases about as long as a push, so that collection races pushes as closely as it may.
-        let config = "[gc]\nblob_lease = \"15s\"\nexists_lease = \"5s\"\ntrash_ttl = \"1ms\"\n";
+        let config = "[gc]\nblob_lease = \"15s\"\nexists_lease = \"5s\"\ntrash_ttl = \"1ms\"\ndelete_hold = \"1ms\"\n";
         TestNode::with(Setup { config: config.into(), ..Setup::default() })
     };
     let web = node.admin();

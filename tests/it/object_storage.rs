@@ -125,6 +125,7 @@ fn redirects_need_a_permit_and_end_while_the_bucket_is_away(store: &ObjectStore)
 fn deleted_images_come_back_until_one_request_deletes_them(store: &ObjectStore) {
     let mut setup = store.setup("trash");
     setup.set("PORTOLAN__GC__EXISTS_LEASE", "1s");
+    setup.set("PORTOLAN__GC__DELETE_HOLD", "1ms");
     let node = TestNode::with(setup);
     let web = node.admin();
     let image = push::image(&web, APP, "1", "one");

@@ -29,6 +29,7 @@ fn collect_against_pushes(races: u32) {
         setup.set("PORTOLAN__GC__BLOB_LEASE", &format!("{}s", LEASE.as_secs()));
         setup.set("PORTOLAN__GC__EXISTS_LEASE", "100ms");
         setup.set("PORTOLAN__GC__TRASH_TTL", "100ms");
+        setup.set("PORTOLAN__GC__DELETE_HOLD", "1ms");
     });
     let (web, image, freed) = (site.admin(), Image::new(TAG, 1), AtomicU64::new(0));
     // A push that outlasts the lease of its blobs is refused.

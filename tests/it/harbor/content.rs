@@ -99,7 +99,7 @@ fn a_copy_has_the_tags_and_the_signatures_of_its_source() {
 }
 
 #[test]
-fn signatures_go_when_their_image_is_deleted_or_collected() {
+fn signatures_go_with_a_deleted_image_and_wait_for_a_collected_one() {
     let node = TestNode::plain();
     let admin = node.admin();
     let [deleted, replaced, current] = [("old", "a"), ("latest", "b"), ("latest", "c")].map(|(tag, seed)| {
@@ -112,7 +112,7 @@ fn signatures_go_when_their_image_is_deleted_or_collected() {
     api(&admin, "DELETE", &format!("{TILL}/old"), &Value::Null).expect(200);
     assert_eq!([&deleted, &replaced].map(are_there), [[false, true], [true, true]]);
     api(&admin, "POST", "/mesh/node/gc?untagged=true", &Value::Null).expect(200);
-    assert_eq!([&deleted, &replaced, &current].map(are_there), [[false, true], [false, false], [true, true]]);
+    assert_eq!([&deleted, &replaced, &current].map(are_there), [[false, true], [true, true], [true, true]]);
 }
 
 #[test]

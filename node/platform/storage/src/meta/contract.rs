@@ -137,6 +137,17 @@ pub(crate) fn image(repo: &str) -> PublishManifest {
 }
 
 impl Site {
+    /// Deletes a manifest and takes it out of the recycle bin, for the checks of what happens to its bytes then.
+    pub(super) async fn delete_for_good(&self, repo: &str, name: &str, due: u64, now: u64) {
+        self.meta.delete_manifest(&repository(repo), &blob(name), at(due), act(now)).await.unwrap();
+        for (hold, _) in self.meta.holds(None, 99).unwrap() {
+            self.meta.release_hold(hold, None).await.unwrap();
+        }
+        for candidate in self.due(0) {
+            self.meta.collect(&candidate, at(0)).await.unwrap();
+        }
+    }
+
     pub(super) fn new() -> Self {
         Self { meta: Arc::new(MetaStore::in_memory()) }
     }

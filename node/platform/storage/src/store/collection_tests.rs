@@ -116,6 +116,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
             assert!(store.hold(&repository(), &layer).await.unwrap().is_some());
         }
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
+        store.release_holds(None).await.unwrap();
         if is_full {
             test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
         }
@@ -139,6 +140,7 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
         let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
         let pushed = image(&test_disk, &store, b"a layer").await;
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
+        store.release_holds(None).await.unwrap();
         test_disk.clock.step(Duration::from_secs(3600));
         assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().coming.trash.blobs, 3);
         if emptied {

@@ -63,7 +63,10 @@ export function removeRepository({ repository, isCache }: Place, artifacts: numb
     async action() {
       await api.DELETE('/projects/{project_name}/repositories/{repository_name}', { params: { path } });
       go(projectLink(path.project_name));
-      notify(t.repositoryDone(repository), session.isAdmin && !isCache && artifacts ? () => restore({ repository }) : undefined);
+      notify(
+        t.repositoryDone(repository),
+        session.isAdmin && !isCache && artifacts ? () => restore({ repository }) : undefined,
+      );
     },
   });
 }

@@ -11,7 +11,9 @@ function named(kind: string, names: string[]): string {
 }
 
 /** All that goes or comes back with an image; empty if there is nothing. */
-function items(all: Record<'tags' | 'platforms' | 'signatures' | 'referrers' | 'labels', string[]> & { more: boolean }) {
+function items(
+  all: Record<'tags' | 'platforms' | 'signatures' | 'referrers' | 'labels', string[]> & { more: boolean },
+) {
   const phrases = [
     all.tags.length && named('tag', all.tags),
     all.platforms.length && counted(all.platforms.length, 'platform'),

@@ -97,7 +97,7 @@ async fn unpinned_blobs_stay_until_due_whatever_older_candidates_say(site: Site)
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.pin("p/a", "m", &["x"]).await;
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
+    site.delete_for_good("p/a", "m", 200, 100).await;
     assert!(site.has_blob("p/a", "x"));
     assert_eq!(site.collect(&site.of_link(50, "p/a", "x"), 100).await, GcDecision::Leased(at(200)));
     assert_eq!(site.due(199), []);
@@ -114,7 +114,7 @@ async fn a_second_manifest_keeps_the_pin(site: Site) {
     for name in ["x", "y"] {
         assert_eq!(site.collect(&site.of_link(50, "p/a", name), 50).await, GcDecision::Needed);
     }
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
+    site.delete_for_good("p/a", "m", 200, 100).await;
     let due = site.due(1000);
     let links: Vec<_> = due.iter().filter(|candidate| candidate.link.is_some()).collect();
     assert_eq!(links, [&site.of_link(200, "p/a", "y")]);
@@ -123,10 +123,7 @@ async fn a_second_manifest_keeps_the_pin(site: Site) {
 async fn bytes_of_a_deleted_manifest_are_freed_when_due(site: Site) {
     site.project("p").await;
     site.published(manifest("p/a", "four")).await;
-    let delete = |due, now| {
-        let meta = std::sync::Arc::clone(&site.meta);
-        async move { meta.delete_manifest(&repository("p/a"), &blob("four"), at(due), act(now)).await.unwrap() }
-    };
+    let delete = |due, now| site.delete_for_good("p/a", "four", due, now);
     delete(50, 20).await;
     site.published(manifest("p/a", "four")).await;
     delete(90, 40).await;
@@ -165,7 +162,7 @@ async fn candidates_are_paged_in_their_order(site: Site) {
         site.link(repo, name, lease).await;
     }
     site.published(manifest("p/a", "m")).await;
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(50), act(20)).await.unwrap();
+    site.delete_for_good("p/a", "m", 50, 20).await;
     let whole = site.due(50);
     assert!(whole.len() == 5 && whole.is_sorted(), "{whole:?}");
     let mut paged = Vec::new();
@@ -184,7 +181,7 @@ async fn the_lease_of_a_push_ends_with_its_manifest(site: Site) {
     site.link("p/a", "x", 5000).await;
     site.link("p/b", "x", 5000).await;
     site.pin("p/a", "m", &["x"]).await;
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
+    site.delete_for_good("p/a", "m", 200, 100).await;
     assert_eq!(site.collect(&site.of_link(200, "p/a", "x"), 199).await, GcDecision::Leased(at(200)));
     assert_eq!(site.collect(&site.of_link(200, "p/a", "x"), 200).await, GcDecision::Unlink);
     assert!(site.has_blob("p/b", "x"), "no manifest came there: that push has its lease");
@@ -196,7 +193,7 @@ async fn a_push_after_the_manifest_has_a_lease_of_its_own(site: Site) {
     site.link("p/a", "x", 50).await;
     site.pin("p/a", "m", &["x"]).await;
     site.link("p/a", "x", 500).await;
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
+    site.delete_for_good("p/a", "m", 200, 100).await;
     assert!(site.due(499).iter().all(|candidate| candidate.link.is_none()));
     assert_eq!(site.collect(&site.of_link(500, "p/a", "x"), 300).await, GcDecision::Leased(at(500)));
     assert!(!site.meta.end_keep(&blob("x"), at(500)).await.unwrap(), "a lease is no matter of deletes");
@@ -210,7 +207,7 @@ async fn what_a_delete_left_goes_at_once_unless_it_is_leased(site: Site) {
         site.link("p/a", name, 50).await;
     }
     site.pin("p/a", "m", &["x", "y"]).await;
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
+    site.delete_for_good("p/a", "m", 200, 100).await;
     site.meta.hold_blob(&repository("p/a"), &blob("y"), at(190), at(300)).await.unwrap();
     for (name, verdict) in [("x", GcDecision::Free { size: 1 }), ("y", GcDecision::Leased(at(300)))] {
         assert!(!site.meta.end_keep(&blob(name), at(199)).await.unwrap(), "another delete may have come");
@@ -228,7 +225,7 @@ async fn what_waits_is_told_once_and_without_what_is_needed(site: Site) {
     let waiting = Waiting { blobs: 1, bytes: 4, until: Some(at(50)), more: false };
     assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
     assert_eq!(site.meta.waiting(at(50), 99).unwrap(), Waiting::default(), "that goes with the next run");
-    site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(90), act(10)).await.unwrap();
+    site.delete_for_good("p/a", "m", 90, 10).await;
     let waiting = Waiting { blobs: 3, bytes: 7, until: Some(at(90)), more: false };
     assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
     assert!(site.meta.waiting(at(49), 1).unwrap().more);

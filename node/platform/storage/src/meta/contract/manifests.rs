@@ -216,8 +216,9 @@ async fn deleting_a_manifest_takes_its_tags_along(site: Site) {
     assert_eq!(history.iter().map(|version| version.digest).collect::<Vec<_>>(), [None, Some(digest)]);
     let told = site.events().pop().unwrap().what;
     assert_eq!(told, EventDetail::ManifestDeleted { repository: a, digest, tags: vec![tag("t"), tag("u")] });
-    assert_eq!(site.due(89), [], "its bytes wait");
-    assert_eq!(site.due(90).iter().map(|c| (c.digest, &c.link)).collect::<Vec<_>>(), [(digest, &None)]);
+    let holds = site.meta.holds(None, 9).unwrap();
+    assert_eq!(Vec::from_iter(holds.iter().map(|(hold, _)| (hold.digest, hold.start))), [(digest, at(90))]);
+    assert_eq!(site.due(1000), [], "its bytes wait in the recycle bin");
 }
 
 async fn a_manifest_deleted_here_stays_elsewhere(site: Site) {
