@@ -3,7 +3,7 @@
   import type { Api } from '@/api/client';
   import { attempt, notify } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
-  import { Card, LocalTable, Time } from '@/parts';
+  import { Card, Empty, LocalTable, Time } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
   import { siteName } from './image';
@@ -56,6 +56,7 @@
         <td><Time at={until} /></td>
         {@render button({ repository, tag })}
       {/snippet}
+      {#snippet empty()}<Empty text={t.nothing} />{/snippet}
     </LocalTable>
   </Card>
 {/if}
@@ -74,6 +75,7 @@
         {@render origin(deleted)}
         {@render button({ repository })}
       {/snippet}
+      {#snippet empty()}<Empty text={t.nothing} />{/snippet}
     </LocalTable>
   </Card>
 {/if}

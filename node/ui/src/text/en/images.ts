@@ -355,6 +355,7 @@ export default {
     projectFirst: 'Restore its project first',
     noImages: 'No image is in the recycle bin at this site.',
     deletedWith: (parts: string) => `With ${parts}`,
+    nothing: 'Nothing is left to restore.',
     tags: 'Deleted tags',
     repositories: 'Deleted repositories',
     repository: 'Repository',
