@@ -42,6 +42,7 @@ mod push_copies;
 mod rebuild;
 mod recovery;
 mod removers;
+mod restore;
 mod retention;
 mod retention_rules;
 mod rollback;
