@@ -26,8 +26,6 @@ pub struct FleetAuditEntry {
     /// The id of the request, which is the same at all sites that handled it.
     #[serde(default)]
     pub request: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub project: Option<String>,
     /// The client's address, for system administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,

@@ -61,9 +61,18 @@ pub struct AuditLogExt {
     /// The time of the first of those repeats, for pulls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// The manifest that was pulled.
+    /// The manifest that the entry is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// The tags that the entry is about, such as those that went with a deleted manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// The name of the entry's project at that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Why the request was refused. Callers who may not see the words get the code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// A type of audit event.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use api_types::Received;
 use api_types::audit::{AuditLines, FieldChange, FleetAuditEntry, LackingSite};
 use api_types::node::AuditVerification;
+use api_types::system::AuditLogExt;
 use clap::{Args, Subcommand};
 use protocol::{ProjectName, Timestamp};
 use serde_json::{Value, json};
@@ -68,7 +69,7 @@ pub(super) struct List {
     /// Only this operation: `create`, `update`, `delete`, `pull`, `login`, …
     #[arg(long, value_name = "WORD")]
     operation: Option<String>,
-    /// Only resources whose name contains this text.
+    /// Only resources whose name contains this text. An image has the names REPOSITORY:TAG and REPOSITORY@DIGEST.
     #[arg(long, value_name = "TEXT")]
     resource: Option<String>,
     /// Only this event type, such as `create_artifact`.
@@ -80,7 +81,7 @@ pub(super) struct List {
     /// Latest time, in UTC.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only entries of this project.
+    /// Only entries of this project. It may have been deleted.
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
     /// Only entries of this site, or of a selector. It may be offline or removed.
@@ -273,8 +274,11 @@ fn warn_of(session: &mut Session<'_>, lacking: &[LackingSite]) -> Exit {
 
 /// An old and a new value. Long ones are cut to the part in which they begin to differ.
 fn difference(values: [&Value; 2]) -> String {
-    let [old, new] = values.map(|value| {
-        value.as_str().map_or_else(|| if value.is_null() { "none".into() } else { value.to_string() }, str::to_owned)
+    let [old, new] = values.map(|value| match value {
+        Value::Null => "none".into(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) if items.len() == 1 && items[0].is_string() => items[0].as_str().unwrap_or_default().into(),
+        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
     });
     let common = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
     let is_long = old.chars().count().max(new.chars().count()) > 40;
@@ -288,9 +292,11 @@ fn difference(values: [&Value; 2]) -> String {
     [old, new].map(short).join(" -> ")
 }
 
-/// The first changed values, shortened. The fields of a new or deleted item are left to the JSON output.
+/// The first changed values, shortened. The fields of a new or deleted item are left to the JSON output, apart from a role.
 fn changed(act: &FleetAuditEntry) -> String {
-    let is_shown = |it: &&FieldChange| act.entry.operation == "update" || !(it.old.is_null() || it.new.is_null());
+    let is_shown = |it: &&FieldChange| {
+        act.entry.operation == "update" || it.field == "roles" || !(it.old.is_null() || it.new.is_null())
+    };
     let mut all = Vec::from_iter(
         act.changes.iter().filter(is_shown).map(|it| format!("{}: {}", it.field, difference([&it.old, &it.new]))),
     );
@@ -301,16 +307,33 @@ fn changed(act: &FleetAuditEntry) -> String {
     all.join(", ")
 }
 
+/// The resource, with the other names of its image, and with its project unless the name shows that.
+fn name(act: &AuditLogExt) -> String {
+    const MAX_TAGS: usize = 5;
+    let is_other = |name: &&String| act.resource.split_once([':', '@']).is_none_or(|(_, named)| named != *name);
+    let mut others = Vec::from_iter(act.tags.iter().filter(is_other).cloned());
+    if others.len() > MAX_TAGS {
+        let more = others.drain(MAX_TAGS - 1..).count();
+        others.push(format!("{more} more"));
+    }
+    let digest = act.digest.as_ref().filter(is_other);
+    others.extend(digest.and_then(|digest| digest.get(.."sha256:".len() + 12)).map(str::to_owned));
+    let is_shown = |project: &&String| {
+        act.resource.starts_with(&format!("{project}/")) || act.resource_type == "project" && act.resource == **project
+    };
+    let project = act.project.as_ref().filter(|project| !is_shown(project));
+    let others = if others.is_empty() { String::new() } else { format!(" ({})", others.join(", ")) };
+    format!("{}{others}{}", act.resource, project.map(|project| format!(" in {project}")).unwrap_or_default())
+}
+
 fn rows(acts: &[Entry]) -> String {
     let row = |full: &Entry| {
         let (act, site) = (&full.entry, format!("{}{}", full.site, if full.suspect { " (stolen)" } else { "" }));
         let ended = if act.operation_result { "success" } else { "refused" };
         let times = act.count.filter(|count| *count > 1).map(|count| format!(", {count} times")).unwrap_or_default();
         let what = format!("{} {}{times}", act.operation, act.resource_type);
-        let digest = act.digest.as_ref().filter(|digest| !act.resource.ends_with(*digest));
-        let short = digest.and_then(|digest| digest.get(.."sha256:".len() + 12));
-        let name = short.map_or_else(|| act.resource.clone(), |short| format!("{} ({short})", act.resource));
-        vec![act.op_time.to_string(), act.username.clone(), what, name, ended.to_owned(), site, changed(full)]
+        let change = act.reason.clone().unwrap_or_else(|| changed(full));
+        vec![act.op_time.to_string(), act.username.clone(), what, name(act), ended.to_owned(), site, change]
     };
     table(&["TIME", "USER", "EVENT", "NAME", "RESULT", "SITE", "CHANGE"], &acts.iter().map(row).collect::<Vec<_>>())
 }

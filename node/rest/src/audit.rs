@@ -1,5 +1,6 @@
 //! Handlers for the audit log and its retention.
 
+pub(crate) mod attempt;
 pub(crate) mod fleet;
 pub(crate) mod orders;
 pub(crate) mod purge;
@@ -11,7 +12,8 @@ use auth::policy::{Permission, Resource, Verb};
 use protocol::Timestamp;
 use server::Response;
 use storage::audit::{
-    AuditEntry, AuditError, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType, TextMatch,
+    AuditEntry, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType,
+    TextMatch,
 };
 use storage::meta::Operation;
 
@@ -20,6 +22,13 @@ use crate::error::Error;
 use crate::paged::Paged;
 use crate::q::{Field, Filter, ListQuery, Pattern, time};
 use crate::request::ApiRequest;
+use crate::route::ProjectKey;
+
+/// The conversion of an entry for a caller.
+type Show<T> = fn(&ApiRequest<'_>, &AuditEntry) -> T;
+
+/// The right to the whole log.
+const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
 
 pub(super) async fn get_logs(req: &ApiRequest<'_>) -> Result<Response, Error> {
     in_project(req, old).await
@@ -43,7 +52,7 @@ pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
 }
 
 /// Entries of the project of the path.
-async fn in_project<T: serde::Serialize>(req: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+async fn in_project<T: serde::Serialize>(req: &ApiRequest<'_>, show: Show<T>) -> Result<Response, Error> {
     let list = req.list()?;
     let found = req.call.services().audit.project_entries(req.project()?, asked(&list)?).await.map_err(failed)?;
     respond(req, &list, &found, show)
@@ -51,8 +60,7 @@ async fn in_project<T: serde::Serialize>(req: &ApiRequest<'_>, show: fn(&AuditEn
 
 /// Lists all entries for callers who may read the system's log, or else those of the projects whose log the caller may
 /// read.
-async fn everywhere<T: serde::Serialize>(req: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
-    const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
+async fn everywhere<T: serde::Serialize>(req: &ApiRequest<'_>, show: Show<T>) -> Result<Response, Error> {
     let list = req.list()?;
     req.logged_in()?;
     let services = req.call.services();
@@ -67,19 +75,19 @@ fn respond<T: serde::Serialize>(
     req: &ApiRequest<'_>,
     list: &ListQuery,
     found: &AuditPage,
-    show: fn(&AuditEntry) -> T,
+    show: Show<T>,
 ) -> Result<Response, Error> {
-    let items = found.entries.iter().map(show).collect();
+    let items = found.entries.iter().map(|entry| show(req, entry)).collect();
     Paged { items, total: found.total, page: list.page }.respond(&req.call.head.uri)
 }
 
 /// Converts an entry to Harbor's older format, which has no outcome.
-fn old(entry: &AuditEntry) -> AuditLog {
-    let AuditLogExt { id, username, resource, resource_type, operation, op_time, .. } = new(entry);
+fn old(req: &ApiRequest<'_>, entry: &AuditEntry) -> AuditLog {
+    let AuditLogExt { id, username, resource, resource_type, operation, op_time, .. } = new(req, entry);
     AuditLog { id, username, resource, resource_type, operation, op_time }
 }
 
-fn new(entry: &AuditEntry) -> AuditLogExt {
+fn new(req: &ApiRequest<'_>, entry: &AuditEntry) -> AuditLogExt {
     let (told, act) = (&entry.told, &entry.act);
     let (operation, kind) = (told.operation.name(), told.kind.name());
     let ending = match &told.outcome {
@@ -94,10 +102,18 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
         told.operation == Operation::Pull || told.outcome != AuditOutcome::Done || told.operation == Operation::Login;
     let count = told.after.as_ref().filter(|_| may_repeat).and_then(|after| after.get("count")?.as_u64());
     let of_pull = |key| told.after.as_ref().filter(|_| told.operation == Operation::Pull)?.get(key);
+    let image = told.image();
+    let reason = match &told.outcome {
+        AuditOutcome::Done => None,
+        AuditOutcome::Refused(code) => Some(remark.or_else(|| message(req, told)).unwrap_or(code).to_owned()),
+    };
     AuditLogExt {
         count,
         since: of_pull("since").and_then(|time| serde_json::from_value(time.clone()).ok()),
-        digest: of_pull("digest").and_then(|digest| Some(digest.as_str()?.to_owned())),
+        digest: image.as_ref().and_then(|image| image.digest).map(str::to_owned),
+        tags: image.into_iter().flat_map(|image| image.tags).map(str::to_owned).collect(),
+        project: told.project.as_ref().map(ToString::to_string),
+        reason,
         id: i64::try_from(entry.seq).unwrap_or(i64::MAX),
         username: act.actor.as_ref().to_owned(),
         resource: told.resource.clone(),
@@ -107,6 +123,21 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
         operation_result: told.outcome == AuditOutcome::Done,
         op_time: shown(act.at),
     }
+}
+
+/// The message that a refused client got. It may name sites and settings, so not every reader of a project's log sees it.
+fn message<'a>(req: &ApiRequest<'_>, told: &'a AuditEvent) -> Option<&'a str> {
+    let message = told.after.as_ref()?["reason"].as_str()?;
+    let may_see =
+        req.permit_system(LIST).is_ok() || has_in_project(req, told, Permission::new(Resource::Project, Verb::Update));
+    may_see.then_some(message)
+}
+
+/// Whether the caller has a permission in the entry's project, and not merely in a later one of that name.
+fn has_in_project(req: &ApiRequest<'_>, told: &AuditEvent, permission: Permission) -> bool {
+    let Some(project) = &told.project else { return false };
+    let permit = req.permit_project(permission, &ProjectKey::Name(project.to_string()));
+    permit.is_ok_and(|permit| Some(permit.project().scope) == told.scope)
 }
 
 fn failed(error: AuditError) -> Error {

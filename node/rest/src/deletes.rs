@@ -81,7 +81,7 @@ pub(super) async fn by_authority(
         answered => answered?,
     };
     drop(place);
-    refusals::log_forwarded_to(call, "an authority", answered.status);
+    refusals::log_forwarded_to(call, "an authority", &answered);
     if (200..300).contains(&answered.status) {
         call.services().projects.await_deleted(name, reference).await;
     }

@@ -6,15 +6,12 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::routing::any;
 use axum::{Extension, Router};
-use features::GOVERNED_KINDS;
 use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue, StatusCode};
 use protocol::url::UrlParts;
 use server::body::Receiving;
 use server::challenge::Challenge;
 use server::{Response, read_only, refusals};
-use storage::audit::AuditResource;
-use storage::meta::GovernedKind;
 
 use crate::context::{ApiContext, list_query};
 use crate::error::Error;
@@ -39,7 +36,7 @@ async fn admit(
     next: Next,
 ) -> Result<RoutedResponse, Error> {
     let call = &mut current.call;
-    call.audit_resource = Some(audit_resource(matched.route.tag));
+    call.attempt = crate::audit::attempt::of(call, &matched).map(Box::new);
     if let Some(error) = read_only::refusal(call, matched.route.works_when_read_only()) {
         current.label = "read-only";
         return Err(error.into());
@@ -161,24 +158,5 @@ pub(crate) fn same_origin(call: &ApiContext) -> Result<(), Error> {
         Ok(())
     } else {
         Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this request came from a page of another website"))
-    }
-}
-
-/// The resource type of an administration API request, by the tag of its route.
-fn audit_resource(tag: &str) -> AuditResource {
-    match tag {
-        "project" | "projectMetadata" => AuditResource::Project,
-        "member" => AuditResource::Member,
-        "repository" => AuditResource::Repository,
-        "artifact" => AuditResource::Artifact,
-        "user" => AuditResource::User,
-        "usergroup" => AuditResource::UserGroup,
-        "robot" => AuditResource::Robot,
-        // Many routes share this tag.
-        "mesh" => AuditResource::Configuration,
-        tag => {
-            let kind = GOVERNED_KINDS.iter().find(|kind| kind.routes.tag == tag);
-            kind.map_or(AuditResource::Configuration, |kind| GovernedKind::of(kind.record).into())
-        }
     }
 }

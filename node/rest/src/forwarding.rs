@@ -149,7 +149,7 @@ pub(super) async fn by_name(
         return Err(error::with_hint(Error::unavailable(10, message), "portolan mesh sites"));
     }
     let answered = answered.map_err(Error::from)?;
-    refusals::log_forwarded_to(call, name, answered.status);
+    refusals::log_forwarded_to(call, name, &answered);
     Ok(Some(repeated(answered)))
 }
 
@@ -208,7 +208,7 @@ pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Res
     let _slot = place(call, None).await?;
     let before = call.services().projects.directory_version();
     let answered = call.services().site.ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
-    refusals::log_forwarded_to(call, "an authority", answered.status);
+    refusals::log_forwarded_to(call, "an authority", &answered);
     if (200..300).contains(&answered.status) {
         let received = async {
             while call.services().projects.directory_version() == before {

@@ -65,8 +65,8 @@ pub struct RequestContext {
     pub(super) has_credentials: bool,
     /// The generation in which a pull is decided, if its answer may be kept.
     pub(super) generation: Option<registry::PullGeneration>,
-    /// The resource type of its route in the administration API, once that is known.
-    pub audit_resource: Option<storage::audit::AuditResource>,
+    /// The change that it asks of the administration API, once its route is known.
+    pub attempt: Option<Box<audit::Attempt>>,
 }
 
 /// A guard that audits a failed log-in if it is dropped with its name set.
@@ -100,7 +100,7 @@ impl RequestContext {
             principal: Principal::anonymous(),
             has_credentials: false,
             generation: None,
-            audit_resource: None,
+            attempt: None,
         }
     }
 

@@ -415,6 +415,26 @@ test('users change their own password, and stay signed in', async ({ page, sampl
   expect([await signsIn(office, `finn:${NEW_PASSWORD}`), await signsIn(office, before)]).toEqual([true, false]);
 });
 
+test('the audit log says who deleted an image, also after its project has gone', async ({
+  page,
+  sample: { office },
+}) => {
+  await makeProject(office, 'attic');
+  const { headers } = await office.request('/v2/attic/app/manifests/1');
+  await office.request(`/v2/attic/app/manifests/${headers.get('docker-content-digest')}`, { method: 'DELETE' });
+  await open(page, office, '/audit?operation=delete&q=attic/app:1&account=admin');
+  const entry = rowOf(page, 'attic/app:sha256').first();
+  await expect(entry).toContainText(/admin\s*Delete\s*artifact.*…\s*1/s);
+  await field(page, 'Account').fill('dmin');
+  await expect(page.getByText('Nothing matches.')).toBeVisible();
+
+  await office.request('/api/v2.0/projects/attic/repositories/app', { method: 'DELETE' });
+  await office.request('/api/v2.0/projects/attic', { method: 'DELETE' });
+  await open(page, office, '/audit');
+  await choose(page, 'Project', 'attic (deleted)');
+  await expect(entry).toBeVisible();
+});
+
 test('the audit log is filtered, live, and read from another site', async ({ page, sample: { office, shop } }) => {
   await makeProject(office, 'ledger');
   await open(page, office, '/audit');

@@ -111,3 +111,100 @@ fn changes_of_the_mesh_name_their_caller_and_their_values_and_no_secret() {
     }
     assert!(!cli(&hub, "audit export").expect_success().stdout().contains(key["token"].as_str().unwrap()));
 }
+
+/// The entries of `audit list` with these flags.
+fn entries(node: &TestNode, flags: &str) -> Vec<Value> {
+    run(node, &format!("audit list {flags}")).as_array().unwrap().clone()
+}
+
+#[virtual_fleet::test]
+fn a_deletion_is_found_by_each_name_of_its_image() {
+    let hub = TestNode::with(setup(None));
+    run(&hub, "project create team");
+    let depot = join(&hub, "depot", &["--authority"]);
+    until_administered(&depot);
+    wait::until("the project", SOON, || has_project(&depot, "team").then_some(()));
+    let push = |repository: &str| {
+        push::image(&depot.admin(), repository, "1.4", repository);
+        push::image(&depot.admin(), repository, "prod", repository).digest
+    };
+    let repositories = ["team/by-hand", "team/whole", "team/expired"];
+    let digests = repositories.map(push);
+    run(&depot, &format!("artifact delete team/by-hand@{} --yes", digests[0]));
+    depot.admin().send("DELETE", "/api/v2.0/projects/team/repositories/whole", &[], &[]).expect(200);
+    run(&depot, "retention create none --project team --nothing");
+    run(&depot, "retention run --project team --yes");
+
+    for (repository, digest) in repositories.iter().zip(&digests) {
+        for name in [format!("{repository}:1.4"), format!("{repository}:prod"), format!("{repository}@{digest}")] {
+            // The hub has copies of the depot's entries, and Harbor's route has the depot's own.
+            let copies = entries(&hub, &format!("--operation delete --resource {name}"));
+            let route = format!("/api/v2.0/projects/team/auditlog-exts?q=operation%3Ddelete,resource%3D{name}");
+            let own = depot.admin().get(&route).expect(200).json();
+            assert!(copies.iter().all(|entry| entry["site"] == "depot"), "{copies:?}");
+            for found in [&copies, own.as_array().unwrap()] {
+                let is_it = |entry: &Value| entry["digest"] == *digest && entry["project"] == "team";
+                assert!(!found.is_empty() && found.iter().all(is_it), "{name}: {found:?}");
+            }
+        }
+    }
+    assert_eq!(entries(&hub, "--operation delete --resource team/by-hand:1.5").len(), 0);
+    let table = cli(&hub, "audit list --operation delete --resource team/by-hand:1.4").stdout();
+    assert!(table.contains(&format!("team/by-hand:{} (1.4, prod)", digests[0])), "{table}");
+
+    // The log outlasts its project, for those who may read all of it.
+    enrol(&hub.admin(), "ann");
+    run(&depot, "project delete team --with-content --yes");
+    wait::until("the delete", SOON, || (!has_project(&hub, "team")).then_some(()));
+    assert_eq!(entries(&hub, "--project team --type delete_project").len(), 1);
+    assert_eq!(entries(&hub, "--project team --operation delete --resource team/by-hand:prod").len(), 1);
+    hub.web().signed_in("ann", PILOT).get("/api/v2.0/mesh/audit?project=team").expect(404);
+    hub.admin().get("/api/v2.0/mesh/audit?project=never").expect(404);
+    cli(&depot, "audit verify").expect_success();
+}
+
+#[virtual_fleet::test]
+fn refusals_have_their_operation_and_reason_and_members_their_role() {
+    let node = TestNode::plain();
+    run(&node, "project create team");
+    for (name, role) in [("alice", 2), ("malice", 3)] {
+        enrol(&node.admin(), name);
+        appoint(&node.admin(), "team", name, role);
+    }
+    let [developer, guest] = ["alice", "malice"].map(|name| node.web().signed_in(name, PILOT));
+    let first = push::image(&developer, "team/till", "1.4", "first");
+    let second = push::image(&developer, "team/till", "dev", "second");
+    run(&node, "immutable create releases --project team --tag 1.*");
+    push::manifest(&developer, "team/till", "1.4", &second.manifest).expect(412);
+    push::manifest(&guest, "team/till", "1.5", &first.manifest).expect(403);
+    let artifact = "/api/v2.0/projects/team/repositories/till/artifacts/dev";
+    developer.send("DELETE", artifact, &[], &[]).expect(403);
+    developer.send("DELETE", &format!("{artifact}/tags/dev"), &[], &[]).expect(403);
+
+    let mut refused = entries(&node, "--refused --project team");
+    refused.reverse();
+    let expected = [
+        ("alice create artifact team/till:1.4", "immutable"),
+        ("malice create artifact team/till:1.5", "may not"),
+        ("alice delete artifact team/till:dev", "delete"),
+        ("alice delete tag team/till:dev", "delete"),
+    ];
+    assert_eq!(refused.len(), expected.len(), "{refused:?}");
+    for (entry, (attempt, reason)) in refused.iter().zip(expected) {
+        let words = ["username", "operation", "resource_type", "resource"].map(|field| entry[field].as_str().unwrap());
+        assert_eq!(words.join(" "), attempt);
+        assert!(entry["reason"].as_str().unwrap().contains(reason), "{entry}");
+    }
+    assert!(cli(&node, "audit list --refused").stdout().contains("immutable"));
+    // The words may name sites and settings, which a guest may not see.
+    let seen = guest.get("/api/v2.0/projects/team/auditlog-exts?q=operation_result%3Dfalse&sort=op_time").json();
+    assert_eq!(seen[0]["reason"], "PRECONDITION");
+
+    assert!(entries(&node, "--by alice").iter().all(|entry| entry["username"] == "alice"));
+    let fuzzy = node.admin().get("/api/v2.0/auditlog-exts?q=username%3D~alice,operation_result%3Dfalse").json();
+    assert_eq!(fuzzy.as_array().unwrap().len(), expected.len());
+    let members = cli(&node, "audit list --type create_member").stdout();
+    for words in [["alice in team", "roles: none -> developer"], ["malice in team", "roles: none -> guest"]] {
+        assert!(members.lines().any(|line| words.iter().all(|word| line.contains(word))), "{members}");
+    }
+}

@@ -15,7 +15,7 @@ use storage::audit::Audit;
 
 pub use events::SiteEvent;
 pub use feed::{Hint, HintsSince};
-pub use log::{AuditQuery, RefusedRequest};
+pub use log::{Attempt, AuditQuery, RefusedRequest};
 
 /// The audit log and the change feed of a node.
 #[derive(Debug)]

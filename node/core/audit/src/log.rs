@@ -8,11 +8,11 @@ use auth::policy::{
 };
 use auth::{Actor, PrincipalKind};
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName, Tag};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag};
 use serde_json::{Value, json};
 use storage::audit::{
     AuditChainReport, AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, AuditSink,
-    EventType, PullKind,
+    EventType, PullKind, tags_by_entry,
 };
 use storage::meta::{AuditContext, Credential, Operation};
 
@@ -20,6 +20,9 @@ use crate::AuditTrail;
 
 /// The longest unauthenticated user name that is logged, in characters.
 const CLAIMED: usize = 255;
+
+/// The longest reason of a refusal that is logged, in characters.
+const MAX_REASON: usize = 400;
 
 /// A query of the audit log.
 #[derive(Clone, Debug, Default)]
@@ -190,13 +193,13 @@ impl AuditTrail {
         self.in_project(repository, AuditEvent::done(Operation::Pull, AuditResource::Artifact, name))
     }
 
-    /// Logs a requested eviction of an image from a proxy cache.
+    /// Logs a requested eviction of an image from a proxy cache. The freed bytes are not known for each image of a repository.
     pub fn log_eviction(
         &self,
         actor: &Actor,
         repository: &RepositoryName,
-        image: &Digest,
-        freed: u64,
+        (image, tags): (&Digest, &[Tag]),
+        freed: Option<u64>,
         request: &Arc<str>,
     ) {
         if !self.sink().writes(EventType { operation: Operation::Delete, kind: AuditResource::Artifact }) {
@@ -204,13 +207,19 @@ impl AuditTrail {
         }
         let event = AuditEvent::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{image}"));
         let event = self.in_project(repository, event);
-        let event = AuditEvent { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..event };
-        self.record(actor, request, event);
+        for tags in tags_by_entry(tags) {
+            let before = Some(json!({ "cached": true, "freed_bytes": freed, "tags": tags }));
+            self.record(actor, request, AuditEvent { before, ..event.clone() });
+        }
     }
 
     /// Assigns the event to the project that currently has the repository's project name, if there is one.
     fn in_project(&self, repository: &RepositoryName, event: AuditEvent) -> AuditEvent {
-        let name = repository.project();
+        self.file_under(repository.project(), event)
+    }
+
+    /// Assigns the event to the project that currently has this name, if there is one.
+    fn file_under(&self, name: ProjectName, event: AuditEvent) -> AuditEvent {
         match self.model.read(|snapshot| snapshot.project(&name).map(|project| project.scope)) {
             Some(scope) => event.within(name, Some(scope)),
             None => event,
@@ -232,12 +241,15 @@ impl AuditTrail {
 
     /// Logs a rejected write request.
     pub fn log_refusal(&self, refusal: RefusedRequest<'_>, actor: &Actor, request: &Arc<str>) {
-        let RefusedRequest { operation, kind, path, repository, route, code } = refusal;
-        let mut event = AuditEvent::done(operation, kind, path).refused(code);
-        event.after = Some(json!({ "route": route }));
+        let RefusedRequest { attempt, code, reason, mut details } = refusal;
+        if let Some(reason) = reason.filter(|_| !attempt.names_other_project) {
+            details["reason"] = reason.chars().take(MAX_REASON).collect::<String>().into();
+        }
+        let mut event = AuditEvent::done(attempt.operation, attempt.kind, attempt.resource).refused(code);
+        event.after = Some(details);
         // The admins of an existing project should see this. Names that anyone can make up get no list in the index.
-        if let Some(repository) = repository {
-            event = self.in_project(repository, event);
+        if let Some(project) = attempt.project {
+            event = self.file_under(project, event);
         }
         self.record(actor, request, event);
     }
@@ -276,19 +288,38 @@ impl AuditTrail {
     }
 }
 
-/// A rejected request.
-#[derive(Clone, Copy, Debug)]
-pub struct RefusedRequest<'a> {
-    /// The attempted operation.
+/// The change that a request asks for.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    /// The operation, as the entry of a success would have it.
     pub operation: Operation,
     /// The kind of resource.
     pub kind: AuditResource,
-    /// The request's path.
-    pub path: &'a str,
-    /// The repository of a registry client's request.
-    pub repository: Option<&'a RepositoryName>,
-    /// The label of the route.
-    pub route: &'a str,
+    /// The name of the image, repository or project, or else the request's path.
+    pub resource: String,
+    /// The project that the path names. It may not exist.
+    pub project: Option<ProjectName>,
+    /// Whether the request may name a second project. The reason of its refusal is then not for the log of the first.
+    pub names_other_project: bool,
+}
+
+impl Attempt {
+    /// Creates one without a project.
+    #[must_use]
+    pub const fn new(operation: Operation, kind: AuditResource, resource: String) -> Self {
+        Self { operation, kind, resource, project: None, names_other_project: false }
+    }
+}
+
+/// A rejected request.
+#[derive(Clone, Debug)]
+pub struct RefusedRequest<'a> {
+    /// What it asked for.
+    pub attempt: Attempt,
     /// The code of the error.
     pub code: &'a str,
+    /// The message that the client got.
+    pub reason: Option<&'a str>,
+    /// An object with further values of the entry.
+    pub details: Value,
 }

@@ -28,6 +28,20 @@ pub const LIMITED_GUEST: u32 = 5;
 /// The built-in roles, most privileged first.
 pub const ROLES: [u32; 5] = [PROJECT_ADMIN, MAINTAINER, DEVELOPER, GUEST, LIMITED_GUEST];
 
+/// The name of a built-in or custom role; `None` if it was deleted.
+fn name_of_role(snapshot: &ModelSnapshot, role_id: u32) -> Option<String> {
+    role_name(role_id).map(str::to_owned).or_else(|| Some(snapshot.role_by_id(role_id)?.name.to_string()))
+}
+
+/// Replaces the ids of a membership's roles by their names, in a value of the audit log. An unknown id stays.
+pub fn name_roles(snapshot: &ModelSnapshot, member: &mut serde_json::Value) {
+    for role in member.get_mut("roles").and_then(|roles| roles.as_array_mut()).into_iter().flatten() {
+        if let Some(name) = role.as_u64().and_then(|id| name_of_role(snapshot, u32::try_from(id).ok()?)) {
+            *role = name.into();
+        }
+    }
+}
+
 /// The name of a built-in role; `None` for any other number.
 #[must_use]
 pub const fn role_name(role_id: u32) -> Option<&'static str> {

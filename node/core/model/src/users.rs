@@ -503,9 +503,21 @@ impl ModelTransaction<'_> {
         name: &str,
         (before, after): (Option<&Member>, Option<Member>),
     ) {
-        let told =
-            Told { kind: GovernedKind::Member, name, project: Some(&project.name), before, after: after.as_ref() };
-        self.tell(&told);
+        // The names are written now, since a role may be renamed or deleted later.
+        let audited = |member: &Member| {
+            let mut value = serde_json::json!(member);
+            crate::roles::name_roles(self.snapshot, &mut value);
+            value
+        };
+        let old = before.map(audited);
+        let new = after.as_ref().map(audited);
+        self.tell(&Told {
+            kind: GovernedKind::Member,
+            name,
+            project: Some(&project.name),
+            before: old.as_ref(),
+            after: new.as_ref(),
+        });
         let topic = protocol::view::Topic { scope: project.scope, kind: RecordKind::MEMBER, key: key.to_key() };
         match after {
             Some(member) => self.put(topic, &Value::Member(member)),

@@ -80,20 +80,21 @@ impl Registry {
         reference: Option<&Reference>,
         request: &Arc<str>,
     ) -> Result<bool, ManifestError> {
-        let image = match reference {
+        let images = match reference {
             Some(reference) => match self.content.cached_image(name, reference) {
-                Some(image) => Some(image.digest),
+                Some(image) => vec![image],
                 None => return Ok(false),
             },
-            None => None,
+            None => self.cache.images(name).into_iter().filter(|image| image.is_listed).collect(),
         };
+        let image = reference.and(images.first()).map(|image| image.digest);
         let (mirror, repository) = (self.cache.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
         // The eviction continues if the client disconnects.
         let Some(freed) = self.scope.run("delete from a cache", work).await?? else { return Ok(false) };
-        if let Some(image) = &image {
-            // The store itself logs the deletion of a repository.
-            self.audit.log_eviction(actor, name, image, freed, request);
+        // The store itself logs the deletion of a repository.
+        for image in &images {
+            self.audit.log_eviction(actor, name, (&image.digest, &image.tags), reference.and(Some(freed)), request);
         }
         Ok(true)
     }

@@ -33,6 +33,8 @@ pub enum AuditReader {
     System(SystemPermit),
     /// One project.
     Project(ProjectPermit),
+    /// Deleted projects of one name, by the right to all of it.
+    Deleted(SystemPermit, Vec<ScopeId>),
     /// The projects whose log the caller may read.
     Visible(Visibility),
 }
@@ -69,10 +71,19 @@ pub struct SiteEntry {
 }
 
 impl Admin {
+    /// The right to the log of the deleted projects of a name; `None` if there are none.
+    pub fn reader_of_deleted(&self, permit: SystemPermit, name: &str) -> Result<Option<AuditReader>, AuditError> {
+        let deleted = self.store.meta().closed_projects(0)?.into_iter();
+        let scopes =
+            Vec::from_iter(deleted.filter(|project| project.name.as_str() == name).map(|project| project.scope));
+        Ok((!scopes.is_empty()).then_some(AuditReader::Deleted(permit, scopes)))
+    }
+
     fn audited_projects(&self, reader: &AuditReader) -> Option<Vec<ScopeId>> {
         match reader {
             AuditReader::System(_) => None,
             AuditReader::Project(permit) => Some(vec![permit.project().scope]),
+            AuditReader::Deleted(_, scopes) => Some(scopes.clone()),
             AuditReader::Visible(visibility) => Some(self.audit.readable_projects(visibility)),
         }
     }

@@ -11,7 +11,7 @@ use server::Response;
 use storage::audit::{AuditEvent, AuditFilter, AuditResource};
 use storage::meta::{GovernedKind, Operation};
 
-use super::{asked, failed};
+use super::{LIST, asked, failed, has_in_project};
 use crate::content::flag;
 use crate::error::{self, Error};
 use crate::placement::number;
@@ -39,7 +39,7 @@ const RANGE: &[Param] = &[
 
 pub(crate) const ROUTES: &[Route] = routes! { |req|
     "listFleetAudit" => list(req).await,
-        get("/mesh/audit", "mesh", LoggedIn, "This site's audit log and, at an authority, the changes at all other sites. `q` is as for `/auditlog-exts`. The first page asks the sites for their last changes, unless `ask` is false.")
+        get("/mesh/audit", "mesh", LoggedIn, "This site's audit log and, at an authority, the changes at all other sites. `q` is as for `/auditlog-exts`. `project` may be a deleted one. The first page asks the sites for their last changes, unless `ask` is false.")
             .with(FILTERS).gives(of::<FleetAuditPage>).list_queries();
     "exportAudit" => export(req).await,
         get("/mesh/node/audit/lines", "mesh", Administrator, "This site's audit log as it is stored, in parts. Times are in milliseconds since 1970.")
@@ -49,16 +49,7 @@ pub(crate) const ROUTES: &[Route] = routes! { |req|
 async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (params, admin) = (req.call.query()?, &req.call.services().admin);
     let text = |name| params.one(name).map(|text| text.filter(|text| !text.is_empty()));
-    let reader = || {
-        Ok::<_, Error>(match text("project")? {
-            Some(name) => AuditReader::Project(
-                req.permit_project(Permission::new(Resource::Log, Verb::List), &ProjectKey::Name(name.into()))?,
-            ),
-            None => req
-                .permit_system(Permission::new(Resource::AuditLog, Verb::List))
-                .map_or_else(|_| AuditReader::Visible(req.visibility()), AuditReader::System),
-        })
-    };
+    let reader = || reader(req, text("project")?);
     let filter = asked(&req.list()?)?.filter;
     let filter = if flag(req, "changes", false)? { filter.only_changes() } else { filter };
     let sites = crate::fleet::selector(text("sites")?)?;
@@ -86,20 +77,46 @@ async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (is_admin, changes) =
         (req.call.authorizer().is_administrator(req.principal()), AuditFilter::default().only_changes());
     let show = |SiteEntry { site, is_suspect, entry }| FleetAuditEntry {
-        entry: super::new(&entry),
+        entry: super::new(req, &entry),
         site,
         suspect: is_suspect,
         request: entry.act.request.to_string(),
-        project: entry.told.project.as_ref().map(ToString::to_string),
         address: entry.act.via.address.filter(|_| is_admin).map(|address| address.to_string()),
         changes: if changes.matches(&entry) && (is_admin || administers(req, &entry.told)) {
-            entry.told.into_changes()
+            with_role_names(req, entry.told).into_changes()
         } else {
             Vec::new()
         },
     };
     let next = next.map(|(position, key)| format!("{position}-{key}"));
     ApiRequest::json(&FleetAuditPage { entries: found.into_iter().map(show).collect(), next, lacking })
+}
+
+/// The right by which the caller reads. The log of a deleted project is for those who may read all of it.
+fn reader(req: &ApiRequest<'_>, project: Option<&str>) -> Result<AuditReader, Error> {
+    let system = req.permit_system(LIST);
+    let Some(name) = project else {
+        return Ok(system.map_or_else(|_| AuditReader::Visible(req.visibility()), AuditReader::System));
+    };
+    let permit = req.permit_project(Permission::new(Resource::Log, Verb::List), &ProjectKey::Name(name.into()));
+    match (permit, system) {
+        (Ok(permit), _) => Ok(AuditReader::Project(permit)),
+        (Err(error), Ok(system)) => {
+            let reader = req.call.services().admin.reader_of_deleted(system, name).map_err(failed)?;
+            reader.ok_or(error)
+        }
+        (Err(error), Err(_)) => Err(error),
+    }
+}
+
+/// Names the roles of a membership. Earlier releases have logged their ids.
+fn with_role_names(req: &ApiRequest<'_>, mut told: AuditEvent) -> AuditEvent {
+    if told.kind == AuditResource::Member {
+        for member in told.before.iter_mut().chain(&mut told.after) {
+            req.call.model().read(|snapshot| model::roles::name_roles(snapshot, member));
+        }
+    }
+    told
 }
 
 /// Whether the values are those of a project that the caller administers. The right to its log alone shows no values,
@@ -122,11 +139,8 @@ fn administers(req: &ApiRequest<'_>, told: &AuditEvent) -> bool {
     } else {
         own.into_iter().find(|(kind, _)| *kind == told.kind).and_then(|(_, resource)| read(resource))
     };
-    let (Some(needed), Some(project)) = (needed, &told.project) else { return false };
-    let has = |permission| {
-        req.permit_project(permission, &ProjectKey::Name(project.to_string()))
-            .is_ok_and(|permit| Some(permit.project().scope) == told.scope)
-    };
+    let Some(needed) = needed else { return false };
+    let has = |permission| has_in_project(req, told, permission);
     // Pruning names policies and sites.
     (told.operation, told.kind) != (Operation::Update, AuditResource::Artifact)
         && has(needed)

@@ -43,7 +43,7 @@ async fn pulls_log_ins_and_refused_changes_are_told() {
     assert_eq!(edge.admin("PUT", "/api/v2.0/configurations", foreign, b"{}").await.status, 403);
     let refused = acts(&edge, "operation_result=false,operation=%7Bdelete%20update%7D").await;
     let told: Vec<_> = refused.iter().map(|one| one["resource"].as_str().unwrap()).collect();
-    assert_eq!(told, ["/api/v2.0/configurations", "/v2/open/app/manifests/v1"], "who shows nothing is asked to log in");
+    assert_eq!(told, ["/api/v2.0/configurations", "open/app:v1"], "who shows nothing is asked to log in");
     let log = edge.admin("GET", "/api/v2.0/projects/open/auditlog-exts?q=operation=delete", "", b"").await;
     assert_eq!(log.json()[0]["operation_result"], false, "the project's administrators see it: {log:?}");
 }

@@ -97,7 +97,9 @@ async fn what_is_cached_is_deleted_and_gives_its_room_back() {
     edge.drain().await;
     let log = edge.looked_at("/auditlog-exts?q=operation%3Ddelete").await;
     let done = log.as_array().unwrap().iter().filter(|entry| entry["operation_result"] == true).count();
-    assert_eq!(done, 4, "{log}");
+    assert_eq!(done, 5, "four images and the repository: {log}");
+    let by_tag = edge.looked_at("/auditlog-exts?q=operation%3Ddelete,resource%3Dhub/open/app:v1").await;
+    assert_eq!(by_tag.as_array().unwrap().len(), 4, "{by_tag}");
 }
 
 #[tokio::test]

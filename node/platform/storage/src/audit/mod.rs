@@ -11,6 +11,7 @@
 //! - [`purge`]: removes old entries and keeps the rest verifiable;
 //! - [`sink`]: the queue for entries without a transaction, and the disabled types;
 //! - `pulls`: summaries of pulls;
+//! - `names`: the names of an entry's image;
 //! - [`index`]: queries; can be rebuilt from the files at any time;
 //! - [`copies`]: the changes of other sites, at an authority;
 //! - [`parameters`]: the parameters of a purge;
@@ -29,6 +30,7 @@ mod lines;
 pub mod log;
 #[cfg(test)]
 mod measure_tests;
+mod names;
 pub mod parameters;
 mod pulls;
 pub mod purge;
@@ -48,6 +50,7 @@ pub use export::export;
 pub use handle::{Audit, AuditParts};
 pub use index::{AuditFilter, AuditIndex, AuditOrder, AuditPage, TextMatch};
 pub use log::{AuditLog, HEAD, Head};
+pub use names::{AuditedImage, tags_by_entry};
 pub use parameters::{LONGEST_RETENTION, PurgeParameters};
 pub use pulls::PullKind;
 pub use purge::{PurgeReport, PurgeRules};

@@ -4,6 +4,7 @@
   import { attempt } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { address } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Card, Command, Notice, Page, SitePicker } from '@/parts';
   import t from '@text/audit';
   import menu from '@text/menu';
@@ -14,6 +15,11 @@
 
   const site = $derived(address.value('site'));
   const projects = resource(allProjects, { topics: ['access'] });
+  // Only administrators may list deleted projects, and a single site's log has no filter for them.
+  const deleted = resource(
+    async () => (session.isAdmin && !site ? (await body(api.GET('/mesh/node/deleted'))).projects : []),
+    { topics: ['access'] },
+  );
   let isVerifying = $state(false);
   let verified = $state.raw<Api['AuditVerification'] & { site: string }>();
 
@@ -42,7 +48,7 @@
     {#if !broken}<Command label={t.head(head.seq)} text={head.chain} />{/if}
   {/if}
   <Card>
-    <AuditFilters projects={projects.data?.map(({ name }) => name) ?? []} />
+    <AuditFilters projects={projects.data?.map(({ name }) => name) ?? []} deleted={deleted.data?.map(({ name }) => name)} />
     <!-- One site's entries must not stay on the screen under the name of another that does not answer. -->
     {#if site}
       {#key site}<AuditTable project={address.value('project')} {site} />{/key}

@@ -8,17 +8,33 @@
   let { entry }: { entry: Api['AuditLogExt'] & Partial<Api['FleetAuditEntry']> } = $props();
 
   const MAX_UNFOLDED = 2;
-  const changes = $derived(entry.changes ?? []);
+  /** The names of a new or deleted image stand beside it, and the id of a membership tells nobody anything. */
+  const isRepeated = ({ field, old, new: value }: Api['FieldChange']) =>
+    (old == null || value == null) &&
+    (entry.digest ? ['digest', 'tags'].includes(field) : entry.resource_type === 'member' && field === 'id');
+  const changes = $derived((entry.changes ?? []).filter((change) => !isRepeated(change)));
   const shortened = (resource: string) => resource.replace(/(sha\d+:[0-9a-f]{12})[0-9a-f]{52,}/g, '$1…');
-  const codeOf = (entry: Api['AuditLogExt']) => /, refused: (\w+)$/.exec(entry.operation_description)?.[1];
 
   function operationOf({ operation, resource_type }: Api['AuditLogExt']): string {
-    if (operation === 'create') return resource_type === 'artifact' ? t.push : t.create;
+    if (operation === 'create') return ['artifact', 'blob'].includes(resource_type) ? t.push : t.create;
     return t.operations.get(operation) ?? operation;
   }
 
   const short = $derived(shortened(entry.resource));
-  const format = (value: unknown) => shortened(value && typeof value === 'string' ? value : JSON.stringify(value));
+  const otherNames = $derived(
+    [...(entry.tags ?? []), entry.digest].filter(
+      (name): name is string => !!name && entry.resource.replace(/^[^:@]*[:@]/, '') !== name,
+    ),
+  );
+  const showsProject = $derived(
+    entry.resource_type === 'project' ? entry.resource === entry.project : entry.resource.startsWith(`${entry.project}/`),
+  );
+
+  function format(value: unknown): string {
+    if (Array.isArray(value) && value.length && value.every((item) => typeof item === 'string'))
+      return shortened(value.join(', '));
+    return shortened(value && typeof value === 'string' ? value : JSON.stringify(value));
+  }
 </script>
 
 {#snippet differences()}
@@ -45,7 +61,9 @@
   <div class="row tight">
     <code title={entry.resource}>{short}</code>
     {#if short !== entry.resource}<Copy text={entry.resource} />{/if}
+    {#if entry.project && !showsProject}<span class="muted small">{t.inProject(entry.project)}</span>{/if}
   </div>
+  {#if otherNames.length}<div class="muted small change">{shortened(otherNames.join(', '))}</div>{/if}
   {#if changes.length > MAX_UNFOLDED}
     <details><summary class="small">{t.values(changes.length)}</summary>{@render differences()}</details>
   {:else}{@render differences()}{/if}
@@ -55,12 +73,17 @@
     <Status tone="good">{t.done}</Status>
   {:else}
     <Status tone="error">{t.refused}</Status>
-    <div class="muted small">{codeOf(entry)}</div>
+    <div class="muted small reason">{entry.reason}</div>
   {/if}
 </td>
 
 <style>
   .change {
+    overflow-wrap: anywhere;
+  }
+  .reason {
+    max-width: 22rem;
+    white-space: normal;
     overflow-wrap: anywhere;
   }
   @media (40rem < width < 70rem) {

@@ -7,7 +7,7 @@
   import t from '@text/audit';
 
   /** Without `projects` there is no choice of one. */
-  let { projects }: { projects?: string[] } = $props();
+  let { projects, deleted = [] }: { projects?: string[]; deleted?: string[] } = $props();
 
   let isUnfolded = $state(false);
   const any = { value: '', label: t.any };
@@ -42,7 +42,10 @@
     {@render choice(
       'project',
       a.project,
-      [...new Set(projects)].map((value) => ({ value, label: value })),
+      [...new Set([...projects, ...deleted])].map((value) => ({
+        value,
+        label: projects.includes(value) ? value : t.deletedProject(value),
+      })),
     )}
   {/if}
   {#if projects && !address.value('site')}<Field

@@ -16,11 +16,13 @@ function timeOf(name: string, plus = 0): string {
 /** The filters as the `q` of the API. */
 export function filterTerms() {
   const [operation, outcome] = [address.value('operation'), address.value('outcome')];
+  // A backslash makes the name exact, whatever it begins with.
+  const account = address.value('account').trim();
   // The range includes all of its last minute.
   const range = `${timeOf('from')}~${timeOf('to', 59_999)}`;
   const terms = [
     containing('resource', address.value('q')),
-    containing('username', address.value('account')),
+    account && `username=${encodeURIComponent(`\\${account.replaceAll(',', '\ufffd')}`)}`,
     t.operations.has(operation) && `operation=${operation}`,
     outcome && `operation_result=${outcome === 'done'}`,
     range !== '~' && `op_time=[${range}]`,

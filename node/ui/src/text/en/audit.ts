@@ -9,6 +9,8 @@ export default {
   account: 'Account',
   operation: 'Operation',
   resource: 'Resource',
+  inProject: (project: string) => `in ${project}`,
+  deletedProject: (project: string) => `${project} (deleted)`,
   allSites: 'All sites',
   sites: 'Done at',
   sitesHint: 'Name or site label',

@@ -73,6 +73,10 @@ impl TextMatch {
             Self::Contains(part) => text.to_lowercase().contains(&part.to_lowercase()),
         }
     }
+
+    fn fits_resource(&self, event: &super::AuditEvent) -> bool {
+        event.names().iter().any(|name| self.fits(name))
+    }
 }
 
 /// A filter on entries. All conditions must hold; an empty filter matches everything.
@@ -82,7 +86,7 @@ pub struct AuditFilter {
     pub operations: Option<Vec<Operation>>,
     /// Matches any of these resource types.
     pub kinds: Option<Vec<AuditResource>>,
-    /// Matches the resource name.
+    /// Matches the resource name, or any name of the entry's image.
     pub resource: Option<TextMatch>,
     /// Matches the actor's name.
     pub username: Option<TextMatch>,
@@ -102,7 +106,7 @@ impl AuditFilter {
     pub fn matches(&self, AuditEntry { act, told, .. }: &AuditEntry) -> bool {
         self.operations.as_ref().is_none_or(|all| all.contains(&told.operation))
             && self.kinds.as_ref().is_none_or(|all| all.contains(&told.kind))
-            && self.resource.as_ref().is_none_or(|text| text.fits(&told.resource))
+            && self.resource.as_ref().is_none_or(|text| text.fits_resource(told))
             && self.username.as_ref().is_none_or(|text| text.fits(crate::meta::account_name(&act.actor)))
             && self.since.is_none_or(|since| act.at >= since)
             && self.until.is_none_or(|until| act.at <= until)

@@ -78,7 +78,7 @@ fn fits(filter: &AuditFilter, entry: &AuditEntry) -> bool {
     let (act, told) = (&entry.act, &entry.told);
     filter.operations.as_ref().is_none_or(|these| these.contains(&told.operation))
         && filter.kinds.as_ref().is_none_or(|these| these.contains(&told.kind))
-        && filter.resource.as_ref().is_none_or(|text| text.fits(&told.resource))
+        && filter.resource.as_ref().is_none_or(|text| text.fits_resource(told))
         && filter.username.as_ref().is_none_or(|text| text.fits(crate::meta::account_name(&act.actor)))
         && filter.since.is_none_or(|since| act.at >= since)
         && filter.until.is_none_or(|until| act.at <= until)

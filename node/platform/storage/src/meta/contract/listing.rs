@@ -289,7 +289,7 @@ async fn a_deleted_repository_takes_all_along(site: Site) {
     let done = delete_in_steps(&site.meta, &a, 1, at(90), &act(30)).await.unwrap();
     assert_eq!(done, DeletedRepository::Done);
     let told = site.events();
-    assert_eq!(told.len(), before + 1);
+    assert_eq!(told.len(), before + 6, "the repository, its two tags and its three manifests");
     assert_eq!(told[before].what, EventDetail::RepositoryDeleted { repository: a.clone(), manifests: 3, tags: 2 });
     assert_eq!(site.meta.repository(&a).unwrap(), None);
     assert_eq!(site.meta.tags(&a, all()).unwrap(), None);

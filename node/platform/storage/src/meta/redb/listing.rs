@@ -171,6 +171,8 @@ impl Writing<'_> {
             DeletedTo::Manifest(digest) => (Listing { items: Vec::new(), more: false }, Some(digest)),
         };
         for tag in &named.items {
+            let TagRow { digest, .. } = self.tables.tags.promised(&tables::tag(&at, tag))?;
+            self.emit(act, EventDetail::TagDeleted { repository: name.clone(), tag: tag.clone(), digest })?;
             self.write_record(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
         }
         let left = most - named.items.len();
@@ -181,6 +183,8 @@ impl Writing<'_> {
         for digest in &said.items {
             let topic = Topic::manifest(scope, name, digest);
             if self.view(|view, _, _| view.topic(&topic).live.is_some())? {
+                let what = EventDetail::ManifestDeleted { repository: name.clone(), digest: *digest, tags: Vec::new() };
+                self.emit(act, what)?;
                 self.write_record(topic, None, due, act)?;
             }
         }

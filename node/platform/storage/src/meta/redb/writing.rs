@@ -153,9 +153,12 @@ impl<'t> Writing<'t> {
         act: &AuditContext,
         what: EventDetail,
     ) -> Result<(), Failure> {
-        let seq = self.totals.next_event.max(1);
-        self.totals.next_event = seq + 1;
-        self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })
+        for what in what.into_parts() {
+            let seq = self.totals.next_event.max(1);
+            self.totals.next_event = seq + 1;
+            self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })?;
+        }
+        Ok(())
     }
 
     /// Raises the next event position to at least `at_least`.
