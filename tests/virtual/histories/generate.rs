@@ -5,6 +5,7 @@
 use simulations::Rng;
 
 use crate::actions::Action;
+use crate::actions::removers::Remover;
 use crate::history::History;
 use crate::images::INDEX;
 use crate::names::{Demand, Fleet, Origin, Project, Right, Site, Tag};
@@ -45,6 +46,18 @@ const GROUPS: &[&[Kind]] = &[
         (2, |draw| { let (project, tag, _) = draw.deleted(); Action::RestoreTag { at: draw.site(), project, tag } }),
         (2, |draw| { let (project, _, image) = draw.deleted(); Action::RestoreImage { at: draw.site(), project, image } }),
         (2, |draw| Action::CollectGarbage { at: draw.site(), is_now: draw.one_in(2) }),
+    ],
+    &[
+        (2, |draw| { let (project, tag, _) = draw.pushed(); Action::DeleteAndRestore { at: draw.site(), project, tag, is_tag_only: draw.one_in(4) } }),
+        (2, |draw| { let (project, _, image) = draw.pushed(); Action::Label { at: draw.authority(), project, image } }),
+        (1, |draw| { let (project, _, image) = draw.pushed(); Action::Sign { at: draw.site(), project, image } }),
+        (1, |draw| { let (project, _, image) = draw.deleted(); Action::RestoreListed { at: draw.site(), project, image } }),
+    ],
+    &[
+        (3, |draw| { let (project, tag, _) = draw.pushed(); Action::ReportInUse { at: draw.site(), project, tag } }),
+        (1, |draw| Action::KeepUntagged { at: draw.authority(), project: draw.project() }),
+        (2, |draw| { let (project, _, pulled) = draw.pushed(); Action::CleanUp { at: draw.authority(), project, remover: draw.among(&[Remover::Retention, Remover::Untagged, Remover::Untagged, Remover::Quota]), pulled } }),
+        (1, |draw| { let (project, _, pulled) = draw.pushed(); Action::CleanUp { at: draw.site(), project, remover: draw.among(&[Remover::Pruning, Remover::Eviction]), pulled } }),
     ],
     &[
         (4, Draw::canary),

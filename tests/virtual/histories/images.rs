@@ -9,6 +9,12 @@ use tests::push;
 /// The images of a repository have the numbers from 1 to this. The last is an index, and the one before is its first child.
 pub(crate) const INDEX: u8 = 5;
 
+/// The image whose layer is foreign, and is pushed all the same, as for an air gap.
+const FOREIGN: u8 = 3;
+
+/// The annotation of the index's second child for amd64, which Podman prefers.
+pub(crate) const ZSTD: &str = "io.github.containers.compression.zstd";
+
 /// The size of a layer: too large to travel with a manifest, and large enough to be pruned.
 pub(crate) const LAYER_SIZE: usize = 66_000;
 
@@ -27,11 +33,16 @@ impl Image {
         if number != INDEX {
             return Self::for_platform(repository, number, "amd64");
         }
-        let children = [Self::new(repository, INDEX - 1), Self::for_platform(repository, INDEX, "arm64")];
+        let children = [
+            Self::new(repository, INDEX - 1),
+            Self::for_platform(repository, INDEX, "arm64"),
+            Self::for_platform(&format!("{repository} with zstd"), INDEX, "amd64"),
+        ];
         let mut index = push::index(&children.each_ref().map(|child| child.manifest.as_slice()));
-        for (position, architecture) in architectures(INDEX).iter().enumerate() {
+        for (position, architecture) in ["amd64", "arm64", "amd64"].iter().enumerate() {
             index["manifests"][position]["platform"] = json!({ "os": "linux", "architecture": architecture });
         }
+        index["manifests"][2]["annotations"] = json!({ ZSTD: "true" });
         let blobs = children.iter().flat_map(|child| child.blobs.clone()).collect();
         Self::of(&index, children.map(|child| child.manifest).into(), blobs)
     }
@@ -63,7 +74,11 @@ impl Image {
         if number.is_multiple_of(2) {
             blobs.push(layer("base"));
         }
-        let manifest = push::image_manifest(&config, &Vec::from_iter(blobs.iter().map(Vec::as_slice)));
+        let mut manifest = push::image_manifest(&config, &Vec::from_iter(blobs.iter().map(Vec::as_slice)));
+        if number == FOREIGN {
+            manifest["layers"][0]["mediaType"] = json!("application/vnd.oci.image.layer.nondistributable.v1.tar");
+            manifest["layers"][0]["urls"] = json!(["https://vendor.invalid/base"]);
+        }
         blobs.push(config);
         Self::of(&manifest, Vec::new(), blobs)
     }

@@ -30,6 +30,11 @@ pub(crate) struct Model {
     pub(crate) private_image: Option<(Tag, u8)>,
     /// The tags of the upstream that were pulled, by site.
     pub(crate) cached: BTreeSet<(Site, Origin)>,
+    pub(crate) deleted: crate::oracles::deleted::Deleted,
+    /// The sites that were given a set of images in use.
+    pub(crate) sets: BTreeSet<Site>,
+    /// A planted fault that strikes in the middle of later actions.
+    pub(crate) planted: Option<crate::actions::PlantedFault>,
     pub(crate) rights: Rights,
     pub(crate) past: Past,
     /// Images whose delete got no clear reply, and may still happen.

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use tests::node::{Setup, TestNode};
 use tests::oracles::{Pulled, convergence, items};
 use tests::web::Web;
-use tests::{push, replay, wait};
+use tests::{push, wait};
 use virtual_fleet::{Line, Machine};
 
+use crate::clients;
 use crate::model::Model;
 use crate::names::{Fleet, Site};
 use crate::reply::{Effect, Reply};
@@ -158,9 +159,9 @@ impl World {
         self.visitor(site).signed_in(&self.probe[0], &self.probe[1])
     }
 
-    /// Pulls one platform, without any effect on what the site keeps.
+    /// Pulls one platform as each client does, without any effect on what the site keeps.
     pub(crate) fn probe_pull(&self, site: Site, repository: &str, reference: &str) -> Pulled {
-        replay::pull(&self.probe(site), repository, reference, "amd64")
+        clients::pull_in_all_ways(&self.probe(site), repository, reference, "amd64")
     }
 
     /// Reads a route below `/api/v2.0` as the administrator.

@@ -5,9 +5,11 @@
 mod content;
 pub(crate) mod faults;
 mod planted;
+pub(crate) mod removers;
 mod rights;
 pub(crate) mod rules;
 mod sites;
+mod undo;
 
 use std::fmt;
 use std::time::Duration;
@@ -40,6 +42,18 @@ pub(crate) enum Action {
     PullCached { at: Site, origin: Origin, is_visitor: bool },
     /// The upstream moves its tag.
     Publish { origin: Origin, image: u8 },
+
+    Label { at: Site, project: Project, image: u8 },
+    /// Restores an image with the tags that the recycle bin lists for it.
+    RestoreListed { at: Site, project: Project, image: u8 },
+    /// Ends all faults, deletes a tag or its image, restores that, and compares all answers.
+    DeleteAndRestore { at: Site, project: Project, tag: Tag, is_tag_only: bool },
+    /// Replaces the site's set of images in use.
+    ReportInUse { at: Site, project: Project, tag: Tag },
+    /// Creates a retention rule that keeps untagged images too.
+    KeepUntagged { at: Site, project: Project },
+    /// Ends all faults, pulls an image by its digest, runs a remover, and checks what the rules keep.
+    CleanUp { at: Site, project: Project, remover: removers::Remover, pulled: u8 },
 
     /// Creates or changes the one policy of a project. `to` is a selector of sites.
     Policy { at: Site, project: Project, to: String, newest: Option<u8>, prunes: bool },
@@ -110,7 +124,9 @@ pub(crate) fn perform(world: &mut World, action: &Action) -> Reply {
     if action.place().is_some_and(|site| !world.members.contains_key(&site)) {
         return Reply::skipped("there is no such site");
     }
+    let is_final_delete = oracles::deleted::is_final(world, action);
     let reply = dispatch(world, action);
+    world.model.deleted.note(action, is_final_delete, &reply);
     let has_disk_fault = matches!(action, Action::PowerCutInPush { .. }) || !world.model.past.full_disks.is_empty();
     assert!(reply.status != Some(500) || has_disk_fault, "an internal error without a fault of a disk: {reply}");
     reply
@@ -133,6 +149,15 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
         Action::EndCanary { at, project, tag, site } => content::end_canary(world, at, project, tag, site),
         Action::PullCached { at, origin, is_visitor } => content::pull_cached(world, at, origin, is_visitor),
         Action::Publish { origin, image } => done(|| world.upstream.publish(origin, image)),
+
+        Action::Label { at, project, image } => undo::add_label(world, at, project, image),
+        Action::RestoreListed { at, project, image } => undo::restore_listed(world, at, project, image),
+        Action::DeleteAndRestore { at, project, tag, is_tag_only } => {
+            undo::delete_and_restore(world, at, project, tag, is_tag_only)
+        }
+        Action::ReportInUse { at, project, tag } => removers::report_in_use(world, at, project, tag),
+        Action::KeepUntagged { at, project } => removers::keep_untagged(world, at, project),
+        Action::CleanUp { at, project, remover, pulled } => removers::clean_up(world, at, project, remover, pulled),
 
         Action::Policy { at, project, ref to, newest, prunes } => {
             rules::set_policy(world, at, project, to, newest, prunes)

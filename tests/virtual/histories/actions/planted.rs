@@ -14,6 +14,12 @@ pub(crate) enum PlantedFault {
     NoSync,
     /// Somebody makes the project `team` public, and the model is not told.
     SecretPublication,
+    /// Somebody describes the repository anew during each undo.
+    MeddledRestore,
+    /// Somebody restores the deleted tags, and the model is not told.
+    SecretRestore,
+    /// Somebody deletes a kept image while a remover runs.
+    GreedyRemover,
     /// The second authority's disk silently loses its layers.
     LostLayers,
     /// The second authority's line is never mended.
@@ -33,6 +39,13 @@ pub(super) fn plant(world: &mut World, fault: PlantedFault) {
             }
         }
         PlantedFault::SecretPublication => drop(rights::set_public(world, Site::Hq, true)),
+        PlantedFault::MeddledRestore | PlantedFault::GreedyRemover => world.model.planted = Some(fault),
+        PlantedFault::SecretRestore => {
+            for (project, tag) in &world.model.deleted.tags {
+                let request = serde_json::json!({ "repository": project.repository(), "tag": tag.name() });
+                world.send(Site::Hq, "POST", "mesh/node/undelete", &request).expect_done();
+            }
+        }
         PlantedFault::LostLayers => {
             let disk = world.member(SITE).machine.disk();
             for (path, length) in disk.files() {

@@ -3,10 +3,13 @@
 //! A new oracle is a row of [`ORACLES`].
 
 mod convergence;
+pub(crate) mod deleted;
+pub(crate) mod kept;
 mod privacy;
 mod problems;
 mod pushes;
 mod stored;
+pub(crate) mod undo;
 
 use std::thread;
 use std::time::Duration;
@@ -52,6 +55,8 @@ const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
+    ("deleted", Moment::Settled, Check::Fleet(deleted::check)),
+    ("stored", Moment::Any, Check::Site(kept::check_sets)),
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),
     ("privacy", Moment::Any, Check::Site(privacy::check)),
     ("stored", Moment::Any, Check::Site(stored::check_explanations)),
@@ -91,7 +96,7 @@ pub(crate) fn finish(world: &mut World) {
 }
 
 /// Ends all faults, and waits until the sites agree.
-fn converge(world: &mut World) {
+pub(crate) fn converge(world: &mut World) {
     faults::mend_all(world);
     let mut outcome = retry(Duration::from_secs(120), || convergence::check(world));
     if outcome.is_err() {

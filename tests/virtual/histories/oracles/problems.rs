@@ -50,6 +50,8 @@ fn has_lasting_cause(world: &World, site: Site, problem: &Value) -> bool {
         // News from and to a metered site travel slowly.
         "site_away" | "site_unknown" if site == Site::Kiosk => true,
         "site_lagging" => site == Site::Kiosk || problem["site"] == Site::Kiosk.name(),
+        // A set may name a tag that was deleted, or that a gate refuses.
+        "images_in_use" => !world.model.sets.is_empty(),
         // It lasts until the job runs again.
         "job_failed" => past.full_disks.contains(&site),
         // A revoked site takes the last copies of its images along.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tests::oracles::{convergence, pushes};
-use tests::replay;
 
+use crate::clients;
 use crate::images::{self, Image};
 use crate::model::Push;
 use crate::names::Site;
@@ -40,7 +40,7 @@ fn check_served(world: &World, site: Site, push: &Push) -> Result<(), String> {
     let digest = Image::new(repository, push.image).digest;
     let probe = world.probe(site);
     for architecture in images::architectures(push.image) {
-        let pulled = replay::pull(&probe, repository, &digest, architecture);
+        let pulled = clients::pull_in_all_ways(&probe, repository, &digest, architecture);
         pushes::check_pull(&digest, world.model.admission(push.project), &pulled)
             .map_err(|violation| format!("image {} of {repository}: {violation}", push.image))?;
     }

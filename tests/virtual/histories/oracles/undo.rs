@@ -1,0 +1,45 @@
+//! A delete followed by its restore changes no answer. Retention's dry run is one of them, so no later run differs.
+
+use std::time::Duration;
+
+use virtual_fleet::advance;
+
+use crate::answers::{Answers, Differences};
+use crate::world::World;
+
+/// The pauses in which the sites may fetch and report what was restored.
+const PAUSES: [u64; 4] = [3, 8, 20, 45];
+
+/// The most differences that a violation names for a site.
+const MAX_NAMED: usize = 25;
+
+/// Compares the answers of the sites with those from before the delete.
+pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
+    let mut last = vec![Differences::new(); before.len()];
+    let mut lasting = last.clone();
+    for (round, pause) in PAUSES.into_iter().enumerate() {
+        advance(Duration::from_secs(pause));
+        for (position, answers) in before.iter_mut().enumerate() {
+            let found = answers.differences(world);
+            // A value that is another one at each reading is a clock.
+            let is_steady = |(place, values): &(&_, &_)| last[position].get(*place).is_none_or(|last| last == *values);
+            let steady = found.iter().filter(is_steady).map(|(place, values)| (place.clone(), values.clone()));
+            lasting[position] = steady.collect();
+            last[position] = found;
+        }
+        if round > 0 && lasting.iter().all(Differences::is_empty) || last.iter().all(Differences::is_empty) {
+            return;
+        }
+    }
+    let violations = before.iter().zip(&lasting).flat_map(|(answers, differences)| {
+        differences.iter().take(MAX_NAMED).map(|(((method, path), place), [old, new])| {
+            let site = answers.site().name();
+            format!(
+                "undo: at {site}, {method} {path} had {place} = {:.200}, and has {:.200}",
+                old.to_string(),
+                new.to_string()
+            )
+        })
+    });
+    super::report(violations);
+}
