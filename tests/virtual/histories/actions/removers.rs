@@ -117,7 +117,7 @@ fn evict(world: &mut World, at: Site) -> Reply {
 /// Two pushes upload a layer each, and the quota has room for one. The layer that was acknowledged must stay.
 fn cross_quota(world: &World, project: Project) -> Reply {
     let id = rules::id_of(world, Site::Hq, project);
-    let quota = world.get(Site::Hq, &format!("quotas?reference=project&reference_id={id}")).json()[0].take();
+    let quota = world.get(Site::Hq, &format!("quotas?reference=project&reference_id={id}")).json()[0].clone();
     let set_limit = |bytes: i64| {
         world.send(Site::Hq, "PUT", &format!("quotas/{}", quota["id"]), &json!({ "hard": { "storage": bytes } }))
     };

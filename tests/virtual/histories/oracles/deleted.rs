@@ -32,6 +32,7 @@ pub(crate) fn is_final(world: &World, action: &Action) -> bool {
 }
 
 impl Deleted {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most actions name no content")]
     pub(crate) fn note(&mut self, action: &Action, is_final: bool, reply: &Reply) {
         if reply.effect == Effect::Refused {
             return;

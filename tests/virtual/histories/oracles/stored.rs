@@ -26,7 +26,8 @@ pub(super) fn check_explanations(world: &World, site: Site) -> Result<(), String
         if stored::promised_offline(&explanation).is_none() {
             return Ok(());
         }
-        stored::check_explanation(&explanation, &world.probe_pull(site, repository, tag))
+        // The promise is for the clients that have pulled at this site, and those take the first child, as Docker does.
+        stored::check_explanation(&explanation, &tests::replay::pull(&probe, repository, tag, "amd64"))
     };
     super::at_once(&[listed_tags(world, site), cached_tags(world, site)].concat(), check).into_iter().collect()
 }

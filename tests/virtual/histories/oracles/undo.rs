@@ -22,9 +22,8 @@ pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
         for (position, answers) in before.iter_mut().enumerate() {
             let found = answers.differences(world);
             // A value that is another one at each reading is a clock.
-            let is_steady = |(place, values): &(&_, &_)| last[position].get(*place).is_none_or(|last| last == *values);
-            let steady = found.iter().filter(is_steady).map(|(place, values)| (place.clone(), values.clone()));
-            lasting[position] = steady.collect();
+            lasting[position] = found.clone();
+            lasting[position].retain(|place, values| last[position].get(place).is_none_or(|last| last == values));
             last[position] = found;
         }
         if round > 0 && lasting.iter().all(Differences::is_empty) || last.iter().all(Differences::is_empty) {

@@ -48,7 +48,10 @@
     {#if !broken}<Command label={t.head(head.seq)} text={head.chain} />{/if}
   {/if}
   <Card>
-    <AuditFilters projects={projects.data?.map(({ name }) => name) ?? []} deleted={deleted.data?.map(({ name }) => name)} />
+    <AuditFilters
+      projects={projects.data?.map(({ name }) => name) ?? []}
+      deleted={deleted.data?.map(({ name }) => name)}
+    />
     <!-- One site's entries must not stay on the screen under the name of another that does not answer. -->
     {#if site}
       {#key site}<AuditTable project={address.value('project')} {site} />{/key}

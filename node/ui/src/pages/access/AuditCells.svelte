@@ -27,7 +27,9 @@
     ),
   );
   const showsProject = $derived(
-    entry.resource_type === 'project' ? entry.resource === entry.project : entry.resource.startsWith(`${entry.project}/`),
+    entry.resource_type === 'project'
+      ? entry.resource === entry.project
+      : entry.resource.startsWith(`${entry.project}/`),
   );
 
   function format(value: unknown): string {
