@@ -19,10 +19,11 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
         "listAuditLogs", "listAuditLogExts", "getLogs", "getLogExts", "listFleetAudit", "exportAudit", "getNodeLog",
         "getTagHistory", "getRepositoryTagHistory", "listRegistryEvents", "listChanges", "getProblemHistory",
     ]),
+    ("scheduled jobs run meanwhile", &["listJobSchedules", "listNodeJobs", "getGCHistory"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[
         "getNodeStatus", "getNodeDiagnostics", "getNodeChecks", "getSeries", "getTraffic", "getDiskUsage", "getVolumes",
-        "listLinks", "pingSite", "testReachability", "listTransfers",
+        "listLinks", "pingSite", "testReachability", "listTransfers", "getMesh", "listSites",
     ]),
     ("it is a constant, and large", &["getOpenapi"]),
 ];
@@ -31,7 +32,8 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
 #[rustfmt::skip]
 const OTHER_FIELDS: &[(&str, &[&str])] = &[
     ("they count or sum up the records, which are a history", &["fingerprint", "records"]),
-    ("they say when a site was last heard of", &["last_contact", "reported"]),
+    ("they say when a site was last heard of", &["last_contact", "reported", "as_of"]),
+    ("they name the site that wrote the newest record of an image, which a restore does", &["pushed_here", "origin"]),
 ];
 
 #[derive(Deserialize)]

@@ -154,31 +154,35 @@ fn the_oracle_of_problems_finds_a_disk_that_stays_full() {
     check_oracle("problems", PlantedFault::DiskStaysFull, 4);
 }
 
-/// Plants a fault in a kept history, whose oracle must then find it.
-fn check_oracle_in(kept: &str, promise: &str, fault: PlantedFault, position: fn(&History) -> usize) {
+/// Plants a fault in a kept history, whose oracle must then report a promise with certain words.
+fn check_oracle_in(kept: &str, violation: [&str; 2], fault: PlantedFault, position: fn(&History) -> usize) {
     let mut history = History::parse(kept);
     history.actions.insert(position(&history), Action::Plant { fault });
     history.actions.push(Action::Settle);
     let outcome = run::run(&history);
-    assert!(run::broken_promises(&outcome).any(|broken| broken == promise), "{}", outcome.output);
+    let [promise, words] = violation;
+    let start = format!("{}{promise}:", oracles::VIOLATION);
+    assert!(outcome.output.lines().any(|line| line.starts_with(&start) && line.contains(words)), "{}", outcome.output);
 }
 
 #[test]
 fn the_oracle_of_undo_finds_a_restore_that_changes_something_else() {
     let kept = include_str!("kept/a_restored_tag.jsonl");
-    check_oracle_in(kept, "undo", PlantedFault::MeddledRestore, |_| 0);
+    check_oracle_in(kept, ["undo", "/description"], PlantedFault::MeddledRestore, |_| 0);
 }
 
 #[test]
 fn the_oracle_of_deletes_finds_a_secret_restore() {
     let kept = include_str!("kept/a_deleted_tag_and_a_deleted_image.jsonl");
-    check_oracle_in(kept, "deleted", PlantedFault::SecretRestore, |history| history.actions.len());
+    check_oracle_in(kept, ["deleted", "library/app:prod is back"], PlantedFault::SecretRestore, |history| {
+        history.actions.len()
+    });
 }
 
 #[test]
 fn the_oracle_of_kept_images_finds_a_greedy_remover() {
     let kept = include_str!("kept/retention_pruning_and_eviction_beside_a_set.jsonl");
-    check_oracle_in(kept, "kept", PlantedFault::GreedyRemover, |_| 0);
+    check_oracle_in(kept, ["kept", "is gone"], PlantedFault::GreedyRemover, |_| 0);
 }
 
 #[test]

@@ -196,8 +196,14 @@ fn refusals_have_their_operation_and_reason_and_members_their_role() {
         assert!(entry["reason"].as_str().unwrap().contains(reason), "{entry}");
     }
     assert!(cli(&node, "audit list --refused").stdout().contains("immutable"));
-    // The words may name sites and settings, which a guest may not see.
-    let seen = guest.get("/api/v2.0/projects/team/auditlog-exts?q=operation_result%3Dfalse&sort=op_time").json();
+    // The words may name sites and settings, so the right to the log alone shows only the code.
+    let access = json!([{ "resource": "log", "action": "list" }]);
+    let permissions = json!([{ "kind": "project", "namespace": "team", "access": access }]);
+    let robot = json!({ "name": "reader", "level": "project", "duration": -1, "permissions": permissions });
+    let robot = node.admin().post_json("/api/v2.0/robots", &robot).expect(201).json();
+    let reader = node.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
+    let seen = reader.get("/api/v2.0/projects/team/auditlog-exts?q=operation_result%3Dfalse&sort=op_time");
+    let seen = seen.expect(200).json();
     assert_eq!(seen[0]["reason"], "PRECONDITION");
 
     assert!(entries(&node, "--by alice").iter().all(|entry| entry["username"] == "alice"));

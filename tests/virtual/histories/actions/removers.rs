@@ -114,25 +114,28 @@ fn evict(world: &mut World, at: Site) -> Reply {
     Reply::done()
 }
 
-/// Two pushes upload a layer each, and the quota has room for one. The layer that was acknowledged must stay.
+/// Pushes upload more layers than the quota has room for. Each layer that was acknowledged must stay.
 fn cross_quota(world: &World, project: Project) -> Reply {
     let id = rules::id_of(world, Site::Hq, project);
     let quota = world.get(Site::Hq, &format!("quotas?reference=project&reference_id={id}")).json()[0].clone();
     let set_limit = |bytes: i64| {
         world.send(Site::Hq, "PUT", &format!("quotas/{}", quota["id"]), &json!({ "hard": { "storage": bytes } }))
     };
-    let reply = set_limit(quota["used"]["storage"].as_i64().unwrap_or_default() + LAYER_SIZE as i64 * 3 / 2);
+    let limit = quota["used"]["storage"].as_i64().unwrap_or_default() + LAYER_SIZE as i64 * 3 / 2;
+    let reply = set_limit(limit);
     let admin = world.admin(Site::Hq);
     let blobs = format!("/v2/{}/blobs", project.repository());
-    let upload = |name: &str| {
-        let mut layer = format!("{name} at {:?}", elapsed()).into_bytes();
+    let upload = |number: i64| {
+        let mut layer = format!("{number} at {:?}", elapsed()).into_bytes();
         layer.resize(LAYER_SIZE, 0);
         let digest = digest_of(&layer);
         let headers = [("Content-Type", "application/octet-stream")];
         let response = admin.try_send("POST", &format!("{blobs}/uploads/?digest={digest}"), &headers, &layer);
         Reply::of_response(response).is_done().then_some(digest)
     };
-    for digest in ["first", "second"].map(upload).into_iter().flatten() {
+    // Layers without a manifest may fill the whole limit by themselves.
+    let uploaded = Vec::from_iter((0..limit / LAYER_SIZE as i64 + 2).filter_map(upload));
+    for digest in uploaded {
         let found = Reply::of_response(admin.try_send("HEAD", &format!("{blobs}/{digest}"), &[], &[]));
         if !found.is_done() {
             oracles::report([format!("kept: the quota has evicted the layer {digest} of a running push: {found}")]);

@@ -61,6 +61,9 @@ pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, 
     if !items(&world.get(at, "mesh/node/conflicts").json()).is_empty() {
         return Reply::skipped("a delete settles a conflict, and its restore does not open that again");
     }
+    if !items(&world.get(at, &format!("mesh/projects/{}/held-tags", project.name())).json()).is_empty() {
+        return Reply::skipped("a delete ends a pending tag, and its restore does not begin that again");
+    }
     let sites = [at, if at == Site::Hq { Site::Standby } else { Site::Hq }];
     // A list fetches the manifests that a site lacks, which would change other answers.
     for site in sites {

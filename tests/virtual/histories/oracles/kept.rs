@@ -21,6 +21,8 @@ impl Kept {
     pub(crate) fn read(world: &World, project: Project) -> Self {
         let preview = world.get(Site::Hq, &format!("projects/{}/retention-preview", project.name())).json();
         let kept = items(&preview["verdicts"]).iter().filter(|verdict| verdict["kept"] == true);
+        // Each remover has its own period for a young image without a tag.
+        let kept = kept.filter(|verdict| !verdict["reason"].to_string().contains("an index may follow"));
         let images =
             kept.map(|verdict| (verdict["digest"].as_str().unwrap().to_owned(), verdict["reason"].to_string()));
         let in_use =

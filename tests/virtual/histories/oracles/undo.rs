@@ -10,8 +10,8 @@ use crate::world::World;
 /// The pauses in which the sites may fetch and report what was restored.
 const PAUSES: [u64; 4] = [3, 8, 20, 45];
 
-/// The most differences that a violation names for a site.
-const MAX_NAMED: usize = 25;
+/// The most differences that are named for one request.
+const MAX_NAMED: usize = 6;
 
 /// Compares the answers of the sites with those from before the delete.
 pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
@@ -30,15 +30,16 @@ pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
             return;
         }
     }
-    let violations = before.iter().zip(&lasting).flat_map(|(answers, differences)| {
-        differences.iter().take(MAX_NAMED).map(|(((method, path), place), [old, new])| {
-            let site = answers.site().name();
-            format!(
-                "undo: at {site}, {method} {path} had {place} = {:.200}, and has {:.200}",
-                old.to_string(),
-                new.to_string()
-            )
-        })
-    });
+    let mut violations = Vec::new();
+    for (answers, differences) in before.iter().zip(&lasting) {
+        let site = answers.site().name();
+        let differences = Vec::from_iter(differences);
+        let by_request = differences.chunk_by(|(first, _), (second, _)| first.0 == second.0);
+        for (((method, target), place), values) in by_request.flat_map(|all| all.iter().take(MAX_NAMED)) {
+            let path = target.split('?').next().unwrap_or_default();
+            let [old, new] = values.each_ref().map(ToString::to_string);
+            violations.push(format!("undo: at {site}, {method} {path} had {place} = {old:.200}, and has {new:.200}"));
+        }
+    }
     super::report(violations);
 }
