@@ -3,10 +3,13 @@
 //! A new oracle is a row of [`ORACLES`].
 
 mod convergence;
+pub(crate) mod deleted;
+pub(crate) mod kept;
 mod privacy;
 mod problems;
 mod pushes;
 mod stored;
+pub(crate) mod undo;
 pub(crate) mod views;
 
 use std::thread;
@@ -53,6 +56,8 @@ const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
+    ("deleted", Moment::Settled, Check::Fleet(deleted::check)),
+    ("stored", Moment::Any, Check::Site(kept::check_sets)),
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),
     ("privacy", Moment::Any, Check::Site(privacy::check)),
     ("stored", Moment::Any, Check::Site(stored::check_explanations)),

@@ -26,7 +26,8 @@ pub(super) fn check_explanations(world: &World, site: Site) -> Result<(), String
         if stored::promised_offline(&explanation).is_none() {
             return Ok(());
         }
-        let pulled = world.probe_pull(site, repository, tag);
+        // The promise is for the clients that have pulled at this site, and those take the first child, as Docker does.
+        let pulled = tests::replay::pull(&probe, repository, tag, "amd64");
         // A disk that was full may evict the image between the two requests. The explanation must then have changed too.
         let is_withdrawn = || read(&probe, &route).is_ok_and(|later| stored::promised_offline(&later).is_none());
         if pulled.is_err() && world.model.past.full_disks.contains(&site) && is_withdrawn() {

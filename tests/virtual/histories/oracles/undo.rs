@@ -1,0 +1,45 @@
+//! A delete followed by its restore changes no answer. Retention's dry run is one of them, so no later run differs.
+
+use std::time::Duration;
+
+use virtual_fleet::advance;
+
+use crate::answers::{Answers, Differences};
+use crate::world::World;
+
+/// The pauses in which the sites may fetch and report what was restored.
+const PAUSES: [u64; 4] = [3, 8, 20, 45];
+
+/// The most differences that are named for one request.
+const MAX_NAMED: usize = 6;
+
+/// Compares the answers of the sites with those from before the delete.
+pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
+    let mut last = vec![Differences::new(); before.len()];
+    let mut lasting = last.clone();
+    for (round, pause) in PAUSES.into_iter().enumerate() {
+        advance(Duration::from_secs(pause));
+        for (position, answers) in before.iter_mut().enumerate() {
+            let found = answers.differences(world);
+            // A value that is another one at each reading is a clock.
+            lasting[position] = found.clone();
+            lasting[position].retain(|place, values| last[position].get(place).is_none_or(|last| last == values));
+            last[position] = found;
+        }
+        if round > 0 && lasting.iter().all(Differences::is_empty) || last.iter().all(Differences::is_empty) {
+            return;
+        }
+    }
+    let mut violations = Vec::new();
+    for (answers, differences) in before.iter().zip(&lasting) {
+        let site = answers.site().name();
+        let differences = Vec::from_iter(differences);
+        let by_request = differences.chunk_by(|(first, _), (second, _)| first.0 == second.0);
+        for (((method, target), place), values) in by_request.flat_map(|all| all.iter().take(MAX_NAMED)) {
+            let path = target.split('?').next().unwrap_or_default();
+            let [old, new] = values.each_ref().map(ToString::to_string);
+            violations.push(format!("undo: at {site}, {method} {path} had {place} = {old:.200}, and has {new:.200}"));
+        }
+    }
+    super::report(violations);
+}
