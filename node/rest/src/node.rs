@@ -151,7 +151,10 @@ fn project_in(query: &Query<'_>) -> Result<Option<ProjectName>, Error> {
 /// Parses the GC mode, and the filter for untagged manifests to delete first.
 fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error> {
     let haste = match (flag(query, "dry_run")?, flag(query, "now")?) {
-        (true, _) => GcMode::Dry,
+        (true, true) => {
+            return Err(error::bad_request("a dry run can't tell what now=true frees: leave out one of them"));
+        }
+        (true, false) => GcMode::Dry,
         (false, true) => GcMode::Now,
         (false, false) => GcMode::None,
     };
