@@ -19,7 +19,7 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
         "listAuditLogs", "listAuditLogExts", "getLogs", "getLogExts", "listFleetAudit", "exportAudit", "getNodeLog",
         "getTagHistory", "getRepositoryTagHistory", "listRegistryEvents", "listChanges", "getProblemHistory",
     ]),
-    ("scheduled jobs run meanwhile", &["listJobSchedules", "listNodeJobs", "getGCHistory"]),
+    ("scheduled jobs run meanwhile", &["listJobSchedules", "listNodeJobs", "getGCHistory", "getGCSchedule", "listSchedules"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[
         "getNodeStatus", "getNodeDiagnostics", "getNodeChecks", "getSeries", "getTraffic", "getDiskUsage", "getVolumes",

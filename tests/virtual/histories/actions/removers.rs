@@ -133,8 +133,8 @@ fn cross_quota(world: &World, project: Project) -> Reply {
         let response = admin.try_send("POST", &format!("{blobs}/uploads/?digest={digest}"), &headers, &layer);
         Reply::of_response(response).is_done().then_some(digest)
     };
-    // Layers without a manifest may fill the whole limit by themselves.
-    let uploaded = Vec::from_iter((0..limit / LAYER_SIZE as i64 + 2).filter_map(upload));
+    // A site lets layers without a manifest exceed the limit by 256 KiB.
+    let uploaded = Vec::from_iter((0..12).filter_map(upload));
     for digest in uploaded {
         let found = Reply::of_response(admin.try_send("HEAD", &format!("{blobs}/{digest}"), &[], &[]));
         if !found.is_done() {
