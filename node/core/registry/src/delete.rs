@@ -6,7 +6,7 @@ use auth::Actor;
 use auth::policy::{DeleteRight, Permit};
 use content::{BlobError, ManifestError};
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::meta::{DeletedManifest, MetaStore, UnlinkedBlob};
+use storage::meta::{AuditContext, DeletedManifest, MetaStore, UnlinkedBlob};
 
 use crate::Registry;
 

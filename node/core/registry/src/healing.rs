@@ -341,12 +341,6 @@ impl Registry {
             }
         }
         let publish = PublishManifest::of(name, digest, &manifest, bytes, self.store.due(), act);
-        // A manifest can name any foreign layer, so only the project's own are taken.
-        for layer in &publish.optional_blobs {
-            if self.store.meta().is_in_project(layer, &scope)? {
-                self.store.adopt_file((name, scope), *layer, publish.act.clone(), &self.scope).await?;
-            }
-        }
         let mut publish = PublishManifest { project: Some(scope), sparse: true, ..publish };
         if let Some(child) = publish.children.iter().find(|it| failed.contains(it)) {
             return Err(format!("its image {child} is lost").into());

@@ -69,10 +69,11 @@ impl Transfers {
             return Some(false);
         };
         let roster = self.0.parts.site.records().present();
-        let mut sites = Vec::from_iter(holder.into_iter().chain(self.pushers_of(repository, manifest).ok()?));
+        let said = self.said(scope, repository, manifest).ok()?;
+        let mut sites = Vec::from_iter(holder.into_iter().chain(said.authors));
         sites.dedup();
         sites.retain(|site| *site != roster.me());
-        let (mut is_silent, mut has_left) = (false, false);
+        let (mut is_silent, mut has_left) = (false, said.is_restored);
         for site in sites {
             if !roster.may_hold(&site, &scope) {
                 has_left = true;

@@ -23,6 +23,8 @@ pub(super) struct Said {
     pub(super) media_type: Option<MediaType>,
     /// The sites that pushed it.
     pub(super) authors: Vec<NodeKey>,
+    /// Whether one of them only restored it. The site that took the push is then unknown.
+    pub(super) is_restored: bool,
     blobs: Vec<BlobClaim>,
     children: Vec<Digest>,
     /// Its length.
@@ -67,6 +69,7 @@ impl Transfers {
             if pushed.deletes() {
                 continue;
             }
+            said.is_restored |= pushed.restored.is_some();
             said.media_type = said.media_type.or(Some(pushed.media_type));
             said.size = said.size.or(Some(pushed.size));
             said.root = said.root.or(Some(pushed.root));

@@ -66,6 +66,14 @@ impl<'a> Sites<'a> {
         (*at >= item.updated).then_some(*node)
     }
 
+    /// Whether a machine is gone from the overrides that have its name. One that is out only through the revocation of
+    /// its issuer returns when that is corrected, so it keeps them until another member takes the name.
+    fn has_lost(&self, node: NodeKey, name: &str) -> bool {
+        let is_out = self.trust.is_known(&node) && self.trust.lasting(&node).is_none();
+        let has_name = |member| self.roster.grant_of(member).is_some_and(|grant| grant.site == name);
+        is_out && (self.trust.ended_at(&node).is_some() || self.roster.keys().iter().any(has_name))
+    }
+
     /// An override with the present names of its machines, and without those that were removed.
     fn up_to_date(&self, item: &TagOverride) -> TagOverride {
         let mut renamed = Vec::new();
@@ -78,7 +86,7 @@ impl<'a> Sites<'a> {
                     new = with_names(&new, name, &[&node.to_string()], node);
                     renamed.push((node, &grant.site));
                 }
-                None if self.trust.is_known(&node) && self.trust.lasting(&node).is_none() => {
+                None if self.has_lost(node, name) => {
                     new = with_names(&new, name, &[], node);
                 }
                 Some(_) | None => {}

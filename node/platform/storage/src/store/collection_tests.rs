@@ -251,6 +251,7 @@ async fn pending_content_keeps_to_the_quota() {
         ("a long upload keeps its push running", &[("blob", 3), ("old open", 1), ("blob", 2)], "kkr"),
         ("abandoned uploads", &[("old paused", 3), ("paused", 3), ("blob", 2)], "ekk"),
         ("paused uploads may go on", &[("paused", 3), ("paused", 3), ("blob", 1)], "kkw"),
+        ("a broken upload yields to its repeat", &[("broken", 3), ("open", 3), ("blob", 1)], "ekk"),
         ("a running upload may be a known layer", &[("image", 3), ("blob", 1), ("open", 3), ("open", 1)], "kkkk"),
         ("too large: refused", &[("blob", 1), ("blob", 5)], "kr"),
         ("too much at once: wait", &[("open", 3), ("open", 3), ("blob", 1)], "kkw"),
@@ -277,6 +278,10 @@ async fn pending_content_keeps_to_the_quota() {
             match kind.trim_start_matches("old ") {
                 "open" => open.push(writer),
                 "paused" => drop(writer.checkpoint().await.unwrap()),
+                "broken" => {
+                    drop(writer.checkpoint().await.unwrap());
+                    test_disk.clock.step(Duration::from_secs(5));
+                }
                 _ => {
                     let staged = writer.finish(&digest).await.unwrap();
                     refusal = refusal.or(store.admit_blob(&staged, repository().project(), LIMIT).await.err());

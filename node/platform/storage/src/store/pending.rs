@@ -14,6 +14,9 @@ use crate::uploads::{SessionInfo, StagedBlob, StagingError, UploadId};
 
 /// Pending content that was used within this time may belong to a running push.
 const RUNNING: Duration = Duration::from_secs(600);
+/// A client that sends a blob in chunks pauses for less than this. After a broken connection, clients start a new upload
+/// and never return to the old one.
+const CHUNK_PAUSE: Duration = Duration::from_secs(5);
 /// Pending content may exceed a quota by this much.
 const SLACK: u64 = 256 << 10;
 /// A project's pending content is counted each time that it has received this fraction of its quota.
@@ -81,7 +84,13 @@ impl Store {
         }
         let pending = self.pending(Some(&project)).await?;
         let (running, rest): (Vec<_>, _) = pending.iter().partition(|it| it.upload.is_some() && it.is_running);
-        if running.iter().map(|it| it.size).sum::<u64>() > allowed {
+        let mut total: u64 = running.iter().map(|it| it.size).sum();
+        for item in running.iter().filter(|it| self.now().since(it.used) >= CHUNK_PAUSE) {
+            if total > allowed && self.evict(item, &mut GcReport::default()).await? {
+                total -= item.size;
+            }
+        }
+        if total > allowed {
             return Err(StagingError::TooMany { limit: running.len() as u64 }.into());
         }
         let unfinished = self.evict_down_to(rest, allowed - used).await?;

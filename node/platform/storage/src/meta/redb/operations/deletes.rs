@@ -104,7 +104,7 @@ impl MetaStore {
         })
     }
 
-    /// The last push of a deleted manifest, and whether this site stored the manifest then. `false` also if that is unknown.
+    /// The last push of a deleted manifest, and whether this site stored the manifest then. `true` also if that is unknown.
     pub fn push_before_delete(
         &self,
         repository: &RepositoryName,
@@ -113,7 +113,7 @@ impl MetaStore {
         self.read(|view| {
             let tables = view.all()?;
             let Some((scope, at)) = tables.named(repository)? else { return Ok(None) };
-            let was_stored = tables.deleted_manifest_row(&at, digest)?.is_some_and(|row| row.was_stored);
+            let was_stored = tables.deleted_manifest_row(&at, digest)?.is_none_or(|row| row.was_stored);
             Ok(tables.last_value(&Topic::manifest(scope, repository, digest))?.map(|value| (value, was_stored)))
         })
     }
