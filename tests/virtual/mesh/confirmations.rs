@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use tests::mesh::outage::releases::{tag, versions};
-use tests::mesh::outage::{Sites, image, pull, run};
+use tests::mesh::outage::{Sites, image, pull};
+use tests::mesh::prune::run;
 use tests::mesh::{APP, retention};
 
 use super::*;

@@ -113,7 +113,7 @@ fn why_denied_agrees_with_the_request_at_one_site() {
         if name == "excepted" {
             let route = "/api/v2.0/mesh/projects/excepted/repositories/app/artifacts/v1/admission";
             assert_eq!(node.admin().get(route).json()["excepted"][0]["rule"], "unscanned");
-            assert!(cli(&node, "why denied excepted/app:v1 --as guest").contains("lets it pass although"));
+            assert!(cli(&node, "why denied excepted/app:v1 --as guest").everything().contains("lets it pass although"));
         }
         let refusals = compare(&node, &["guest", "dev"], &format!("{name}/app"), &digest);
         assert!(refusals.contains(expected) && refusals.is_empty() == expected.is_empty(), "{name}: {refusals}");
@@ -150,7 +150,7 @@ fn why_denied_agrees_with_the_request_in_a_mesh() {
     }
     let digest = prepare("away", states[0].1);
     sites.cut();
-    wait::until("the absence", SOON, || cli(&sites.shop, "status").contains("cut off").then_some(()));
+    wait::until("the absence", SOON, || cli(&sites.shop, "status").everything().contains("cut off").then_some(()));
     let refusals = compare(&sites.shop, &["dev"], "away/app", &digest);
     assert!(refusals.contains("pull: \"this content is at another site"), "{refusals}");
     assert!(refusals.contains("push: \"tags of this project are committed at"), "{refusals}");

@@ -112,11 +112,15 @@ fn check(remover: Remover) {
     };
     match remover {
         Remover::Prune => drop(run(hub, "replication policy create lean --to shop --tag none --prune-copies")),
-        _ => drop(run(hub, "retention create none --project library --tag none")),
+        Remover::Retention | Remover::Untagged | Remover::Pressure | Remover::Eviction | Remover::Quota => {
+            drop(run(hub, "retention create none --project library --tag none"))
+        }
     }
     let stays = |(name, pushed): &(String, PushedImage)| match remover {
         Remover::Prune => stores(shop, &pushed.layers[0]),
-        _ => hub.cli(&["artifact", "show", &format!("{name}@{}", pushed.digest)]).succeeded(),
+        Remover::Retention | Remover::Untagged | Remover::Pressure | Remover::Eviction | Remover::Quota => {
+            hub.cli(&["artifact", "show", &format!("{name}@{}", pushed.digest)]).succeeded()
+        }
     };
     sites.sync();
     wait::until("the removal of the image without a reason", SOON, || {

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use tests::mesh::outage::releases::{tag, versions};
-use tests::mesh::outage::{Sites, pull, run};
+use tests::mesh::outage::{Sites, pull};
+use tests::mesh::prune::run;
 use tests::mesh::{APP, cli};
 
 use super::*;

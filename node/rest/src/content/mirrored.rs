@@ -90,7 +90,7 @@ pub(crate) async fn not_cached(
 pub(crate) async fn why(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = req.project()?;
     let outage = req.call.services().admin.outage(permit, req.logged_in().is_ok()).await;
-    explain(req, outage.clone()).await.map_err(|Error(error)| Error(error.absent_because(outage)))
+    Box::pin(explain(req, outage.clone())).await.map_err(|Error(error)| Error(error.absent_because(outage)))
 }
 
 async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Response, Error> {
