@@ -47,7 +47,7 @@
     if (!isPreviewed) return void (previewed = change);
     const done = await asPreviewed(changeTag(repository, tag, change, plan.data!), plan.reload);
     if (done.pending) warn(t.pending);
-    else if (confirmed.at && confirmed.to) notify(t.doneAt(tag, name(done, done.to), confirmed.at));
+    else if (change.at && change.to) notify(t.doneAt(tag, name(done, done.to), change.at));
     else notify(t.done(tag, name(done, done.to)));
     onclose();
   }
