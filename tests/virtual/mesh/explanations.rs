@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use serde_json::json;
 use tests::image::digest_of;
-use tests::mesh::accounts::{PILOT, appoint, enrol};
+use tests::mesh::accounts::{PILOT, appoint, enrol, until_let_in};
 use tests::mesh::cli;
-use tests::mesh::outage::{Sites, index, pull_as};
+use tests::mesh::outage::{Sites, image, index, pull_as};
 use tests::mesh::publishing::add_upstream;
 use tests::mesh::sync::run;
 use tests::server::{Request, Server};
@@ -19,17 +19,20 @@ use super::*;
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// The request that an explanation is about. A pull goes on to the image's configuration, and a push begins an upload.
+/// The request that an explanation is about. A pull goes on to the image's blobs, and a push begins an upload.
 fn request(web: &Web, action: &str, repository: &str, reference: &str, seed: &str) -> Answer {
     let manifest = format!("/v2/{repository}/manifests/{reference}");
     match action {
         "pull" => {
             let answer = web.get(&manifest);
-            let config = (answer.status == 200).then(|| answer.json()["config"]["digest"].take());
-            match config.as_ref().and_then(Value::as_str) {
-                Some(config) => web.get(&format!("/v2/{repository}/blobs/{config}")),
-                None => answer,
+            if answer.status != 200 {
+                return answer;
             }
+            let image = answer.json();
+            let blobs = image["layers"].as_array().into_iter().flatten().chain([&image["config"]]);
+            let digests = blobs.filter_map(|blob| blob["digest"].as_str());
+            let mut answers = digests.map(|digest| web.get(&format!("/v2/{repository}/blobs/{digest}")));
+            answers.find(|blob| blob.status != 200).unwrap_or(answer)
         }
         "push" => {
             let upload = web.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], b"");
@@ -80,7 +83,8 @@ fn compare(node: &TestNode, accounts: &[&str], repository: &str, digest: &str) -
 fn project(node: &TestNode, name: &str, members: &[(&str, u64)], commands: &[&str]) -> String {
     push::project(&node.admin(), name, false);
     members.iter().for_each(|(account, role)| appoint(&node.admin(), name, account, *role));
-    let digest = push::image(&node.admin(), &format!("{name}/app"), "v1", name).digest;
+    // The layer is too large to travel with its manifest.
+    let digest = image(node, &format!("{name}/app"), "v1", &[name]).digest;
     for command in commands {
         run(node, &command.replace('P', name).replace('D', &digest));
     }
@@ -129,6 +133,7 @@ fn why_denied_agrees_with_the_request_at_one_site() {
 fn why_denied_agrees_with_the_request_in_a_mesh() {
     let mut sites = Sites::start();
     enrol(&sites.hub.admin(), "dev");
+    until_let_in(&sites.shop, "dev", PILOT);
     let members = [("dev", 4)];
     let residency = "replication policy create eu --project P --to shop --tag none --allowed-region eu";
     let states: [(&str, &[&str], &str); 3] = [
