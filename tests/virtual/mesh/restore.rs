@@ -268,8 +268,9 @@ fn site_restores_an_image_that_only_another_has_stored() {
 
     let said = says(&plant, "recycle-bin restore library/app:1");
     assert!(said.contains("this site lacks") && said.contains("only an authority sets labels"), "{said}");
-    for site in [&hub, &plant] {
-        until("the image", || serves(site, "library/app:1", &image));
-    }
+    until("the image", || serves(&hub, "library/app:1", &image));
+    // The administrator can't log in at the plant, and needs no login for `library`.
+    let layer = format!("/v2/{APP}/blobs/{}", digest_of(&image.layers[0]));
+    until("the layer", || plant.web().get(&layer).body == image.layers[0]);
     assert!(says(&hub, "recycle-bin restore library/app:1").contains("brought back: the label checked"));
 }
