@@ -159,7 +159,7 @@ impl Running {
         self.make_project_with(name, Default::default()).await;
     }
 
-    async fn make_project_with(&self, name: &str, metadata: std::collections::BTreeMap<String, String>) {
+    async fn make_project_with(&self, name: &str, metadata: BTreeMap<String, String>) {
         let new = model::NewProjectEntry {
             name: name.parse().unwrap(),
             public: true,
