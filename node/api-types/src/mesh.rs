@@ -101,6 +101,9 @@ pub struct Why {
     pub steps: Vec<WhyStep>,
     /// The error that the request would get although the account has the right.
     pub refusal: Option<WhyRefusal>,
+    /// Whether only the rights were checked, because the caller may not learn about the repository's content.
+    #[serde(default)]
+    pub rights_only: bool,
 }
 
 /// The error of a request that was only rehearsed.

@@ -135,7 +135,11 @@ fn downloaded(downloads: &ImageDownloads) -> String {
 }
 
 fn text(why: &Explanation) -> String {
-    let verdict = if why.allowed { "may" } else { "may not" };
+    let verdict = match (why.allowed, why.rights_only) {
+        (true, false) => "may",
+        (true, true) => "has the right to",
+        (false, _) => "may not",
+    };
     format!(
         "{} {verdict} {} {}\n\n{}",
         line(&why.principal),

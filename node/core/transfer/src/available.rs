@@ -9,11 +9,12 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
+use site::blobs::repository_scope;
 use tokio::sync::mpsc;
 
 use crate::candidates::ASKED;
 use crate::search::{DOUBT, HEDGE};
-use crate::{TransferSubject, Transfers};
+use crate::{FetchBasis, TransferSubject, Transfers};
 
 impl Transfers {
     /// Whether each of these blobs is at a reachable site. It queries the sites that a download would, in the same
@@ -27,6 +28,9 @@ impl Transfers {
         let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Blob));
         trail.forget();
         let mut sites = self.sites_to_ask(member, &wanted, scope, None, &trail).await.ranked.into_iter();
+        // The question names what a download would, or it would tell of blobs in repositories that the asker may not read.
+        let is_confined = matches!(wanted.basis, FetchBasis::Repository(..));
+        let scope = if is_confined { repository_scope(&scope, repository) } else { scope };
         let ((answers, mut answered), asked) = (mpsc::channel(ASKED), Arc::<[Digest]>::from(blobs.as_slice()));
         let mut waiting = 0_usize;
         while !blobs.is_empty() && (waiting > 0 || sites.len() > 0) {
@@ -81,7 +85,8 @@ impl Transfers {
             }
             // A site that is offline must leave time for the others.
             let asked = [blob];
-            let had = self.0.parts.clock.within(DOUBT, self.ask_site_for(member, site, scope, &asked)).await;
+            let question = self.ask_site_for(member, site, repository_scope(&scope, repository), &asked);
+            let had = self.0.parts.clock.within(DOUBT, question).await;
             match had.unwrap_or_default().first() {
                 Some(true) => return Some(true),
                 Some(false) => {}

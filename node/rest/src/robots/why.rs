@@ -38,6 +38,7 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
         let account = if is_own { who.clone() } else { found.stand_in(name, action, &repository)? };
         Some((action, repository, account))
     });
+    let mut rights_only = false;
     let refusal = match request {
         Some((action, repository, account)) => {
             let mut rehearsal = Rehearsal::new(req.call, account, &repository, reference.as_ref());
@@ -48,6 +49,7 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
             let is_short_name = matches!(place, Place::Repository(_)) && !image.contains('/');
             let outcome = if found.allowed { Box::pin(rehearsal.run(action, is_short_name)).await } else { Ok(()) };
             found.steps.append(&mut rehearsal.steps);
+            rights_only = found.allowed && outcome.is_ok() && !rehearsal.sees_content;
             outcome.err()
         }
         None if found.allowed && only_changes(permission) => read_only::refusal_of_change(req.call, false),
@@ -62,6 +64,7 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
         allowed: found.allowed,
         steps: steps.collect(),
         refusal,
+        rights_only,
     })
 }
 

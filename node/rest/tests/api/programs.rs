@@ -171,3 +171,16 @@ async fn nobody_gives_a_robot_what_they_do_not_have() {
     }
     assert_eq!(edge.ask(&ann, "PUT", &here, more).await.status, 200, "she may push there herself");
 }
+
+#[tokio::test]
+async fn an_explanation_for_somebody_who_may_not_pull_says_that_it_checked_only_rights() {
+    let edge = Edge::start().await;
+    edge.push_blob("shop/app", b"x").await;
+    made(&edge, robot("project", "ci", -1, &[within("shop", &PULL)])).await;
+    let (_, _, desk) = made(&edge, robot("project", "desk", -1, &[within("shop", &["member:create"])])).await;
+    let question = "/mesh/why?action=pull&image=shop/app&principal=robot%24shop%2Bci";
+    let for_desk = edge.ask(&desk, "GET", question, Value::Null).await.json();
+    assert!(for_desk["allowed"] == true && for_desk["rights_only"] == true, "{for_desk}");
+    let for_administrator = edge.order("GET", question, Value::Null).await.json();
+    assert!(for_administrator["allowed"] == true && for_administrator["rights_only"] == false, "{for_administrator}");
+}

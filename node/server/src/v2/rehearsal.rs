@@ -18,7 +18,7 @@ use crate::read_only;
 pub struct Rehearsal<'a> {
     call: RequestContext,
     /// Whether the real caller may learn about the repository's content.
-    sees_content: bool,
+    pub sees_content: bool,
     name: &'a RepositoryName,
     reference: Option<&'a Reference>,
     /// The findings so far.

@@ -168,3 +168,15 @@ fn a_fallback_goes_by_the_child_that_clients_took() {
         assert_eq!(pull_child(&sites.shop, name, child), Ok(first), "{name}");
     }
 }
+
+#[virtual_fleet::test]
+fn naming_a_layer_of_another_repository_as_foreign_neither_fetches_nor_reveals_it() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    run(hub, "project create team");
+    image(hub, "team/secret", "1", &["team/web base"]);
+    let base = windows_image(hub, "team/web", Base::Never);
+    sites.sync();
+    keep(&sites, "web", shop, "team/web:1");
+    assert!(!stores(shop, &base));
+}

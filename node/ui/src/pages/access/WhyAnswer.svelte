@@ -28,12 +28,16 @@
   <Notice tone="info">{t.onlyOwn}</Notice>
 {:else}
   <Load from={answer}>
-    {#snippet children({ allowed, steps })}
+    {#snippet children({ allowed, rights_only, steps })}
       {const advice = $derived(steps.find(({ rule }) => rule === 'advice'))}
       <Card title={t.result}>
-        <Notice tone={allowed ? 'good' : 'error'}>
-          <strong>{(allowed ? t.allowed : t.denied)(account, action, image)}</strong>
-        </Notice>
+        {#if rights_only}
+          <Notice tone="info"><strong>{t.rightsOnly(account, action, image)}</strong></Notice>
+        {:else}
+          <Notice tone={allowed ? 'good' : 'error'}>
+            <strong>{(allowed ? t.allowed : t.denied)(account, action, image)}</strong>
+          </Notice>
+        {/if}
         <Table label={t.steps} columns={[t.rule, t.finding]} rows={steps.filter((step) => step !== advice)}>
           {#snippet row({ rule, outcome })}
             <td>{capital(rule)}</td>

@@ -231,6 +231,8 @@ export default {
     submit: 'Check',
     allowed: (account: string, action: string, image: string) => `${account} may ${action} ${image}.`,
     denied: (account: string, action: string, image: string) => `${account} may not ${action} ${image}.`,
+    rightsOnly: (account: string, action: string, image: string) =>
+      `${account} has the right to ${action} ${image}. Whether the request would pass was not checked.`,
     onlyOwn: 'Only administrators of the project may check other accounts. You can check your own.',
     result: 'Result',
     steps: 'Rules, in the order in which they were checked',
