@@ -31,7 +31,7 @@ test('a promotion, a pruning policy and a removal stop when their outcome change
   expect((await office.api('GET', `${prod}/sites`)).digest).toBe(v1.digest);
 
   await office.api('POST', '/mesh/policies', { name: 'last', scope: 'g', sites: ['shop'], newest: 1 });
-  await open(page, office, '/replication');
+  await open(page, office, '/replication?tab=policies');
   await page.getByRole('main').getByRole('link', { name: 'last', exact: true }).first().click();
   await press(page, 'Edit');
   await dialog.getByRole('button', { name: /^2\./ }).click();

@@ -136,6 +136,7 @@ fn force_covers_only_the_confirmed_loss_and_a_thief_cannot_delay_a_revocation() 
         image(shop, APP, tag, &[tag]);
         wait::until("the tag", SOON, || tags(hub, APP).contains(&tag.to_owned()).then_some(()));
     };
+    run(hub, "user login-at admin shop");
     until_administered(shop);
     let removal = json!({ "site": "shop", "how": "retired", "force": true });
     let revocation = json!({ "site": "shop", "how": "compromised" });

@@ -20,7 +20,7 @@ fn selectors(node: &TestNode) -> Vec<String> {
 fn join(hub: &TestNode, name: &str) -> TestNode {
     let mut node = TestNode::with(setup(Some(invite(hub, name, &[]))));
     node.setup_mut().environment.clear();
-    until_administered(&node);
+    wait::until("the records", SOON, || (node.web().get("/readyz").status == 200).then_some(()));
     node
 }
 
