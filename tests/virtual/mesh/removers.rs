@@ -64,6 +64,8 @@ fn image_with(sites: &Sites, reason: Option<KeepReason>, remover: Remover) -> Op
         Some(KeepReason::Rollback) => {
             let pushed = pushed_at(hub);
             let next = image(hub, &name, "1", &["next"]);
+            // Without its tag there is no rollback. The rule selects no untagged image.
+            run(hub, "retention create tagged --project library --repository rollback");
             sites.sync();
             for version in [&pushed, &next].into_iter().filter(|_| remover == Remover::Prune) {
                 report(&[format!("{OWN}/{path}:1 {}", version.digest)]);

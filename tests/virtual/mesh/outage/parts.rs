@@ -1,5 +1,8 @@
 //! Parts that only some clients request: foreign layers, and equally good children of one platform.
 
+use tests::mesh::accounts::until_let_in;
+use tests::node::{ADMIN, PASSWORD};
+
 use super::*;
 
 const FOREIGN: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar";
@@ -91,7 +94,10 @@ fn a_foreign_layer_is_a_part_if_it_was_pushed() {
 fn a_foreign_layer_counts_for_push_copies_and_outlasts_a_departure() {
     let sites = Sites::with(&[]);
     let Sites { hub, shop } = &sites;
-    run(hub, "project create safe --set push_copies=2");
+    run(hub, &format!("user login-at admin shop {}", run(hub, "mesh status")["site"].as_str().unwrap()));
+    run(hub, "project create safe");
+    run(hub, "project edit safe --set push_copies=2");
+    until_let_in(shop, ADMIN, PASSWORD);
     sites.sync();
     assert!(stores(shop, &windows_image(hub, "safe/till", Base::First)));
     windows_image(hub, "safe/plain", Base::Never);
@@ -109,8 +115,9 @@ fn a_foreign_layer_counts_for_push_copies_and_outlasts_a_departure() {
 fn an_image_that_counted_as_whole_gets_its_unclaimed_foreign_layer() {
     let mut sites = Sites::with(&[]);
     // The layer has no claim, and its only holder is away while the policy's site takes the rest from the hub.
-    let mut builder = TestNode::with(setup(Some(invite(&sites.hub, "builder", &[]))));
+    let mut builder = TestNode::with(setup(Some(invite(&sites.hub, "builder", &["--authority"]))));
     builder.setup_mut().environment.clear();
+    until_administered(&builder);
     in_step(&sites.hub, &builder);
     sites.shop.stop();
     let base = windows_image(&builder, "library/till", Base::Late);
