@@ -20,6 +20,7 @@ pub(super) fn check(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
 
 fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
+    let query = call.query()?;
     let path = match matched.route.quotes() {
         Quotes::Searched => return check_search(call, &through.caller.node),
         // It covers projects that the caller may not see otherwise, so every project counts.
@@ -31,6 +32,12 @@ fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
         Quotes::AnyProject | Quotes::Nothing => return Ok(()),
         Quotes::Project => None,
         Quotes::Repository => matched.param("repository_name"),
+        Quotes::NamedImage => {
+            // The handler refuses a name without a project.
+            let image = model::TypedImage::parse(query.one("image")?.unwrap_or_default());
+            let Some((_, path)) = image.name.split_once('/') else { return Ok(()) };
+            Some(path)
+        }
     };
     // A project hidden from the caller is rejected later, like one that does not exist.
     let key = matched.project(call.headers())?;

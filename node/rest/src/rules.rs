@@ -23,6 +23,8 @@ pub(crate) enum Quotes {
     Nothing,
     /// Those of the repository in the path.
     Repository,
+    /// Those of the repository in the parameter `image`.
+    NamedImage,
     /// Those of the project in the path.
     Project,
     AnyProject,

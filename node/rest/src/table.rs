@@ -459,7 +459,7 @@ const LISTED: &[Route] = routes! { |req|
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>).audited().queued(Queue::Own);
     "whyPull" => mirrored::why(req).await,
         get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "Explains how a pull of a tag would be answered.")
-            .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>).predicts();
+            .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>).quoting(Quotes::NamedImage).predicts();
     "deleteFullProject" => project::delete_full(req).await,
         delete(Effect::Change, "/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
     "mergeProject" => project::merge(req, true).await,

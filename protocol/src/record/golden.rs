@@ -168,14 +168,18 @@ fn of_content() -> Vec<Row> {
             TagValue {
                 deletion: Some(crate::deletion::DeletionMark { id: 7, is_part: true, repository: Some(TIMES.0) }),
                 restored: Some(TIMES.0),
+                line: crate::tag_line::TagLine { good: vec![digest], withdrawn: vec![] },
+                guarded: true,
+                withdrawn: true,
                 ..TagValue::new(None, 2, false)
             },
-            "00 02 00 08 05 01 07 01 01 05 0a 02 01 05",
+            "00 02 00 02 01 01 04 01 01 06 24 01 21 01 dd*32 00 08 05 01 07 01 01 05 0a 02 01 05",
         ),
         row(
             24,
-            ManifestValue { children: vec![], subject: None, blobs: vec![], ..pushed.clone() }.restoring(TIMES.0),
-            "'a/b 09 03*32 00 00 00 04 02 01 05 06 03 01 05 00",
+            ManifestValue { children: vec![], subject: None, blobs: vec![], withdrawn: true, ..pushed.clone() }
+                .restoring(TIMES.0),
+            "'a/b 09 03*32 00 00 00 02 01 01 04 02 01 05 06 03 01 05 00",
         ),
         row(
             24,
@@ -614,7 +618,24 @@ fn of_security() -> Vec<Row> {
             },
             "02 01 07 04 02 'n 07 02 'r 09 02 't 0b 23 01 21 01 dd*32 0d 02 's 0f 01 03 10 01 01 12 01 05 14 02 ac 02",
         ),
-        row(54, TagOverride { nodes: [("s".into(), NODE)].into(), ..TagOverride::default() }, "16 23 01 's aa*32"),
+        row(
+            54,
+            TagOverride {
+                id,
+                name: name(),
+                repository: "r".into(),
+                tag: "t".into(),
+                digest,
+                sites: "s".into(),
+                nodes: [("s".into(), NODE)].into(),
+                priority: 3,
+                hold: true,
+                created,
+                updated,
+            },
+            "02 01 07 04 02 'n 07 02 'r 09 02 't 0b 23 01 21 01 dd*32 0d 02 's 0f 01 03 10 01 01 12 01 05 14 02 ac 02 \
+             16 23 01 's aa*32",
+        ),
         row(
             33,
             entry,

@@ -103,7 +103,7 @@ async fn what_was_collected_comes_back_while_it_is_in_the_trash() {
         edge._test_disk.clock.step(Duration::from_secs(2 * 3600));
         assert_eq!(edge.gc("").await.json()["freed"], 0, "{delete}: it is in the recycle bin");
         let emptied = edge.admin("POST", "/api/v2.0/mesh/node/deleted/release", "", b"").await;
-        assert_eq!(emptied.json()["freed"], 2, "{delete}");
+        assert_eq!(emptied.json()["freed"], 2, "{delete}: {}", emptied.json());
         let back = edge.admin("POST", undelete, "Content-Type: application/json\r\n", body.as_bytes()).await;
         assert_eq!(back.status, 200, "{back:?}");
         for path in [&image, &format!("/v2/shop/app/blobs/{layer}")] {
@@ -126,7 +126,8 @@ async fn a_signature_tag_goes_once_its_image_is_deleted_and_stays_if_the_image_w
     edge._test_disk.clock.step(Duration::from_secs(31 * 24 * 3600));
     edge.gc("now=true").await;
     for (query, deleted) in [("older_than=60d", 0), ("dry_run=true", 0), ("older_than=0s", 1)] {
-        assert_eq!(edge.gc(&format!("untagged=true&{query}")).await.json()["untagged"], deleted, "{query}");
+        let report = edge.gc(&format!("untagged=true&{query}")).await.json();
+        assert_eq!(report["untagged"], deleted, "{query}: {report}");
     }
     assert_eq!(edge.admin("GET", "/v2/shop/app/tags/list", "", b"").await.json()["tags"], json!([tags[1]]));
 }

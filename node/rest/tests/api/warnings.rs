@@ -88,10 +88,10 @@ async fn a_garbage_collection_says_what_it_keeps() {
     edge.ended_job("gc-1").await;
     edge.push_image("open/app", Some("v1"), "app").await;
     assert_eq!(edge.order("DELETE", "/projects/open/repositories/app", Value::Null).await.status, 200);
-    expect_warnings(&edge, &[("POST", "/system/gc/schedule", now, "are kept until")]).await;
+    expect_warnings(&edge, &[("POST", "/system/gc/schedule", now, "in the recycle bin")]).await;
     edge.ended_job("gc-2").await;
     let log = edge.order("GET", "/system/gc/2/log", Value::Null).await;
-    assert!(String::from_utf8_lossy(&log.body).contains("gc --now"), "{log:?}");
+    assert!(String::from_utf8_lossy(&log.body).contains("recycle-bin empty"), "{log:?}");
     let run = edge.shown_at("/system/gc/2").await;
     let result: Value = serde_json::from_str(run["job_parameters"].as_str().unwrap()).unwrap();
     assert!(result["freed_space"] == 0 && result["kept_space"].as_u64() > Some(0), "{result}");

@@ -123,7 +123,9 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         let report = store.collect_garbage(haste, || false).await.unwrap();
         let case = format!("{haste:?}, full: {is_full}, told: {is_told}: {report:?}");
         assert_eq!(store.open(&layer).unwrap().is_none(), is_gone, "{case}");
-        assert_eq!(report.coming.trash, InTrash::default(), "{case}");
+        // The manifest goes with its hold. An unhurried run puts it into the trash.
+        let is_unhurried = haste == GcMode::None && !is_full;
+        assert_eq!(report.coming.trash.blobs, u64::from(is_unhurried), "{case}");
         let waits = report.coming.waiting;
         assert_eq!(waits.until.is_none(), is_gone, "{case}");
         test_disk.clock.step(Duration::from_secs(3600));

@@ -86,14 +86,13 @@ async fn an_untagged_image_ages_from_its_arrival_whatever_its_date() {
     right.turn(40);
     let by_digest = shop.push("by digest", None, None).await.to_string();
     shop.push("old", Some("latest"), None).await;
-    shop.push("previous", Some("latest"), None).await;
     shop.push("new", Some("latest"), None).await;
     shop.push("last", Some("last"), None).await;
     let first = Running::open(dir, config, env).await;
     let history = async || {
         first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9)
     };
-    eventually("the pushes", async || first.lists(&by_digest) && history().await.unwrap().len() == 3).await;
+    eventually("the pushes", async || first.lists(&by_digest) && history().await.unwrap().len() == 2).await;
     eventually("all records", async || {
         let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
         let is_read = first.node.handles.store.meta().kept(picture.place, 1).unwrap().0.is_empty();

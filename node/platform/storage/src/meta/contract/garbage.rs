@@ -10,7 +10,7 @@ checks! {
     a_candidate_waits_for_a_longer_lease
     unpinned_blobs_stay_until_due_whatever_older_candidates_say
     a_second_manifest_keeps_the_pin
-    bytes_of_a_deleted_manifest_are_freed_when_due
+    bytes_of_a_deleted_manifest_are_freed_when_its_hold_ends
     what_came_back_is_needed
     judging_and_listing_change_nothing
     candidates_are_paged_in_their_order
@@ -120,16 +120,15 @@ async fn a_second_manifest_keeps_the_pin(site: Site) {
     assert_eq!(links, [&site.of_link(200, "p/a", "y")]);
 }
 
-async fn bytes_of_a_deleted_manifest_are_freed_when_due(site: Site) {
+async fn bytes_of_a_deleted_manifest_are_freed_when_its_hold_ends(site: Site) {
     site.project("p").await;
     site.published(manifest("p/a", "four")).await;
-    let delete = |due, now| site.delete_for_good("p/a", "four", due, now);
-    delete(50, 20).await;
-    site.published(manifest("p/a", "four")).await;
-    delete(90, 40).await;
-    assert_eq!(site.collect(&of_bytes(50, "four"), 60).await, GcDecision::Leased(at(90)), "the later promise holds");
-    assert_eq!(site.due(90), [of_bytes(90, "four")]);
-    assert_eq!(site.collect(&of_bytes(90, "four"), 90).await, GcDecision::Free { size: 4 });
+    site.meta.delete_manifest(&repository("p/a"), &blob("four"), at(50), act(20)).await.unwrap();
+    assert_eq!(site.collect(&of_bytes(50, "four"), 60).await, GcDecision::Needed, "it is in the recycle bin");
+    let [(hold, _)] = site.meta.holds(None, 9).unwrap().try_into().unwrap();
+    site.meta.release_hold(hold, None).await.unwrap();
+    assert_eq!(site.due(90), [of_bytes(0, "four")]);
+    assert_eq!(site.collect(&of_bytes(0, "four"), 90).await, GcDecision::Free { size: 4 });
     assert_eq!(site.meta.held(&blob("four")).unwrap(), None);
     assert_eq!(site.meta.counts().unwrap().bytes, 0);
 }
@@ -161,8 +160,8 @@ async fn candidates_are_paged_in_their_order(site: Site) {
     for (repo, name, lease) in [("p/a", "x", 50), ("p/b", "x", 50), ("p/a", "y", 40), ("p/a", "z", 50)] {
         site.link(repo, name, lease).await;
     }
-    site.published(manifest("p/a", "m")).await;
-    site.delete_for_good("p/a", "m", 50, 20).await;
+    site.link("p/a", "unlinked", 60).await;
+    site.meta.unlink_blob(&repository("p/a"), &blob("unlinked"), at(50), act(20)).await.unwrap();
     let whole = site.due(50);
     assert!(whole.len() == 5 && whole.is_sorted(), "{whole:?}");
     let mut paged = Vec::new();
@@ -226,7 +225,7 @@ async fn what_waits_is_told_once_and_without_what_is_needed(site: Site) {
     assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
     assert_eq!(site.meta.waiting(at(50), 99).unwrap(), Waiting::default(), "that goes with the next run");
     site.delete_for_good("p/a", "m", 90, 10).await;
-    let waiting = Waiting { blobs: 3, bytes: 7, until: Some(at(90)), more: false };
+    let waiting = Waiting { blobs: 2, bytes: 6, until: Some(at(90)), more: false };
     assert_eq!(site.meta.waiting(at(49), 99).unwrap(), waiting);
     assert!(site.meta.waiting(at(49), 1).unwrap().more);
 }

@@ -324,7 +324,7 @@ async fn a_repository_is_deleted_in_bounded_steps(site: Site) {
             assert_eq!(step, DeletedRepository::Done);
             break;
         };
-        if let (DeletedTo::Image(_), DeletedTo::Manifest(Some(passed))) = (&from, &to) {
+        if let (DeletedTo::Nothing, DeletedTo::Image(Some(passed))) = (&from, &to) {
             let name = (0..).map(|n| format!("meanwhile{n}")).find(|name| blob(name) < *passed).unwrap();
             site.push("p/a", &name, &["a"], 21).await;
             left += 2;
@@ -332,8 +332,7 @@ async fn a_repository_is_deleted_in_bounded_steps(site: Site) {
         from = to;
     }
     assert!((5..=12).contains(&steps), "{steps}");
-    let stays = site.meta.tags(&a, all()).unwrap().unwrap().items;
-    assert_eq!((stays, left), (vec![tag("a")], 2), "what came meanwhile, with its tag");
+    assert_eq!((site.meta.tags(&a, all()).unwrap(), left), (None, 0), "the last pass takes what came meanwhile");
     let told = site.events();
     let deletes = told.iter().filter(|event| matches!(event.what, EventDetail::RepositoryDeleted { .. })).count();
     assert_eq!(deletes, 1, "one event for all steps");

@@ -222,6 +222,9 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
     crate::meta::contract::indexed_reads::agree_with_scans(&meta);
     // Unreferenced content can be collected, and nothing waits forever.
+    for (hold, _) in meta.holds(None, 99).unwrap() {
+        meta.release_hold(hold, None).await.unwrap();
+    }
     for candidate in meta.candidates(at(u64::MAX), None, 99).unwrap() {
         meta.collect(&candidate, at(u64::MAX)).await.unwrap();
     }

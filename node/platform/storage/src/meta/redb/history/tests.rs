@@ -389,6 +389,8 @@ async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
     for (name, time) in [("untagged", 20), ("deleted", 40)] {
         hub.push(name, &["moved"], time).await;
     }
+    // A delete takes the labels that it knows. Those of another site can arrive after it.
+    hub.delete("deleted", 60).await;
     let scope = hub.scope_id();
     for (name, label) in [("deleted", 1), ("deleted", 2), ("untagged", 1)] {
         let key = LabelAssignmentKey { repository: repository("p/a"), digest: blob(name), label }.to_key();
@@ -398,7 +400,6 @@ async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
         ))
         .await;
     }
-    hub.delete("deleted", 60).await;
     // Of the deleted entries, the latest stays.
     for (name, deleted) in [("one", 2), ("two", 1)] {
         hub.churn(name, 60).await;
