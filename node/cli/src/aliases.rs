@@ -1,6 +1,7 @@
 //! Habits from other tools (`ls`, `rm -f`, `repo`) as hidden aliases, and a tip for a project in the wrong place.
 
 use std::ffi::OsString;
+use std::io::IsTerminal as _;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -27,10 +28,12 @@ fn force() -> Arg {
     Arg::new(FORCE).short('f').long(FORCE).hide(true).action(ArgAction::SetTrue)
 }
 
-/// Whether the force flag was given.
+/// Whether the force flag stands for `--yes`. That of `mesh remove` and `mesh leave` does so only in a script: a person
+/// has to see the loss that it accepts.
 pub(super) fn is_forced(said: &ArgMatches) -> bool {
-    let here = said.try_get_one::<bool>(FORCE).ok().flatten().is_some_and(|forced| *forced);
-    here || said.subcommand().is_some_and(|(_, said)| is_forced(said))
+    let Some((name, said)) = said.subcommand() else { return false };
+    let is_given = said.try_get_one::<bool>(FORCE).ok().flatten().is_some_and(|forced| *forced);
+    is_given && (name == "delete" || !std::io::stdin().is_terminal()) || is_forced(said)
 }
 
 /// Adds a tip to the error for a stray word, if the command takes `--project`.

@@ -89,7 +89,10 @@ test('retention lists what it deletes, and asks again after a push', async ({ pa
   await push('b2');
   await press(page, 'Run now');
   await expect(dialog.getByRole('listitem')).toHaveText(['app:b1']);
+  // The page behind the dialog follows the push.
+  const reloaded = page.waitForResponse(/\/projects\/library$/);
   await push('b3');
+  await reloaded;
   await submit(page, 'Run now');
   await expect(dialog.getByRole('alert')).toContainText(CHANGED);
   await expect(dialog.getByRole('listitem')).toHaveText(['app:b2', 'app:b1']);

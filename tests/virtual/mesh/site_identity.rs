@@ -52,12 +52,12 @@ fn a_hold_follows_its_machine_and_ends_with_it() {
     assert_eq!(selectors(hub), ["kiosk", "van,kiosk"]);
     let warned = run(hub, "mesh remove kiosk --dry-run")["dependents"].to_string();
     assert!(warned.contains("the hold of library/app:latest ends for kiosk"), "{warned}");
-    run(hub, "mesh remove kiosk --force --yes");
+    run(hub, "mesh remove kiosk --force");
     assert_eq!(selectors(hub), ["van"]);
     until_served(&join(hub, "kiosk"), &all[0].digest);
 
     // No request of an administrator at the hub ends this one.
-    run(&van, "mesh leave --force --yes");
+    run(&van, "mesh leave --force");
     wait::until("the end of the canary", MINUTES, || selectors(hub).is_empty().then_some(()));
 }
 
@@ -98,7 +98,7 @@ fn a_name_that_had_no_machine_waits_for_one_and_a_pattern_still_stops_a_rename()
         until_served(&join(hub, name), &all[1].digest);
     }
     // Like an override of 0.6.0, these have only a name.
-    run(hub, "mesh revoke ship --yes");
+    run(hub, "mesh revoke ship");
     run(hub, "mesh rename van lorry");
     assert_eq!(selectors(hub), ["lorry"]);
 }
@@ -122,7 +122,7 @@ fn history_and_times_stay_with_the_machine() {
     let theft = before - 30_000;
     let revocation = json!({ "site": "kiosk", "how": "compromised", "since": theft });
     hub.admin().post_json("/api/v2.0/mesh/endings", &revocation).expect(200);
-    run(&hub, "mesh remove van --force --yes");
+    run(&hub, "mesh remove van --force");
     virtual_fleet::advance(Duration::from_secs(30));
     hub.stop();
     hub.restart();

@@ -1,5 +1,6 @@
 <!-- Moves a tag or rolls it back, after a dry run. Without `given` it asks for the version and the sites. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import { asPreviewed } from '@/frame/confirmed';
   import { notify, warn } from '@/frame/feedback.svelte';
   import { someOf } from '@/frame/format';
@@ -38,7 +39,9 @@
   /** Each edit of the form makes another `change`, which needs its own preview. */
   let previewed = $state.raw<Change>();
   const isPreviewed = $derived(!!given || previewed === change);
-  const plan = resource(async () => (isPreviewed ? changeTag(repository, tag, change) : undefined), {
+  // A page that loads its data again must not replace the preview that is about to be confirmed.
+  const dryRun = (change: Change) => untrack(() => changeTag(repository, tag, change));
+  const plan = resource(async () => (isPreviewed ? dryRun(change) : undefined), {
     immutable: true,
   });
   const name = (of: Api['TagChange'], digest?: string | null) => (digest ? versionName(of, digest) : t.noVersion);

@@ -1,5 +1,6 @@
 <!-- Starts a run of retention, which deletes the images that this dialog lists and no others. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import { api, body } from '@/api/client';
   import { asPreviewed } from '@/frame/confirmed';
   import { resource } from '@/frame/resource.svelte';
@@ -21,7 +22,8 @@
   const SHOWN = 20;
   const preview = resource(
     () => {
-      const params = { ...projectPath(project), query: { only_deleted: true, limit: SHOWN } };
+      // A page that loads its project again must not replace the list that is about to be confirmed.
+      const params = { ...projectPath(untrack(() => project)), query: { only_deleted: true, limit: SHOWN } };
       return body(api.GET('/projects/{project_name_or_id}/retention-preview', { params }));
     },
     { immutable: true },
