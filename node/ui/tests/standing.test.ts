@@ -57,9 +57,8 @@ test('all pages agree on a shop that is offline, withdrawn, left out or revoked'
   await test.step('an offline shop lacks only what its last report lacks', async () => {
     await pushImage(office, 'library/till:v3', { steps: [['ADD v3', 2 ** 18]] });
     await visit('/mesh');
-    await page
-      .getByRole('link', { name: /^1 image missing/ })
-      .last()
+    await row(page, /shop-2/)
+      .getByRole('link', { name: '1 image missing' })
       .click(NOTICED);
     await expect(page.getByRole('table', { name: 'Missing images' }).locator('tbody tr')).toHaveText([/till:v3/]);
     await visit('/replication');
@@ -71,7 +70,7 @@ test('all pages agree on a shop that is offline, withdrawn, left out or revoked'
 
   await test.step('a shop that lacks the project of its policy fails everywhere', async () => {
     await shops[1].start();
-    await office.api('POST', '/projects', { project_name: 'hr' });
+    await office.api('POST', '/projects', { project_name: 'hr', public: true });
     await office.api('POST', '/mesh/site-projects', { site: 'shop-3', projects: ['library'] });
     await office.api('POST', '/mesh/policies', { name: 'staff', sites: ['shop-3'], projects: ['hr'], scope: 'g' });
     await pushImage(office, 'hr/payroll:v1');

@@ -142,7 +142,7 @@ fn a_blocked_version_is_a_problem_only_under_a_tag_that_sites_are_meant_to_serve
     assert_eq!(unserved(&hub), [""; 0]);
     run(&hub, &format!("artifact block {} --reason test", current.digest));
     wait::until("the problems", SOON, || (unserved(&hub).len() >= 2).then_some(()));
-    assert_eq!(get(&hub, "site-list")["replication"]["failing"], 2);
+    assert_eq!(get(&hub, "site-list")["replication"]["failing"], 3, "hq can't serve the tag either");
     assert_eq!(cli(&hub, "replication policy status --wait --timeout 0s").code(), Some(7));
 }
 

@@ -99,7 +99,12 @@ impl Placement {
             selected.sort_unstable_by_key(|image| (Reverse(image.pushed), &image.digest));
             share.newest = (images.len().max(all.listed as usize) > NEWEST)
                 .then(|| selected.iter().take(NEWEST).map(|it| it.digest).collect());
-            if sends(rule) && view.sites_for(project).any(|site| rule.selects_site(site)) {
+            // An image counts as a release also if all its sites lack the project: there it fails.
+            let has_left_out_sites = || {
+                let sites = self.policy_sites(view, key.0, rule);
+                view.sites().iter().any(|site| sites.leaves_out(site, project.scope))
+            };
+            if sends(rule) && (view.sites_for(project).any(|site| rule.selects_site(site)) || has_left_out_sites()) {
                 share.last_release = selected.first().map(|image| image.pushed);
             }
             let known = {
