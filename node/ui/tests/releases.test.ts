@@ -116,7 +116,8 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await agree(page, 'from v2 to v1', 'Roll back');
   await agree(page, /from v3 to v2.*nothing was done/s, 'Roll back');
   await expectServed('v2');
-  await expect(row(page, 'shop-2')).toContainText(/Unknown\s*should serve v2\s*Offline/, NOTICED);
+  // The shop may have stopped before it reported v3.
+  await expect(row(page, 'shop-2')).toContainText(/v[23], by its last report.*Offline/s, NOTICED);
   await shops[1].start();
   await expectServed('v2', 'v2');
 
