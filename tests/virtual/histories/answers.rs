@@ -36,6 +36,9 @@ const OTHER_FIELDS: &[(&str, &[&str])] = &[
     ("they name the site that wrote the newest record of an image, which a restore does", &["pushed_here", "origin"]),
 ];
 
+/// The beginning of retention's reason for an image that was pulled.
+const PULLED_LATELY: &str = "needed at a site or pulled in the last";
+
 #[derive(Deserialize)]
 struct Description {
     paths: BTreeMap<String, Methods>,
@@ -169,6 +172,8 @@ fn ask(world: &World, site: Site, (method, path): &Request) -> Value {
 fn compare(place: String, old: &Value, new: &Value, found: &mut Vec<(String, [Value; 2])>) {
     match (old, new) {
         _ if old == new => {}
+        // Sites tell each other the age of a pull in whole seconds, so the time in such a reason wavers.
+        (Value::String(old), Value::String(new)) if [old, new].iter().all(|it| it.starts_with(PULLED_LATELY)) => {}
         (Value::Object(old_fields), Value::Object(new_fields)) => {
             let added = new_fields.keys().filter(|name| !old_fields.contains_key(*name));
             for name in old_fields.keys().chain(added) {

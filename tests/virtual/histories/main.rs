@@ -98,13 +98,19 @@ fn kept_histories_keep_all_promises() {
         Some(file) => vec![file.into()],
         None => fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect(),
     };
+    let mut failed = Vec::new();
     for file in files {
         let history =
             History::parse(&fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display())));
         let outcome = run::run(&history);
-        assert!(outcome.has_passed, "{}:\n{}", file.display(), run::describe_failure(&history, outcome));
-        println!("{}\n{}", file.display(), outcome.output);
+        if outcome.has_passed {
+            println!("{}\n{}", file.display(), outcome.output);
+        } else {
+            println!("{}:\n{}", file.display(), run::describe_failure(&history, outcome));
+            failed.push(file);
+        }
     }
+    assert!(failed.is_empty(), "{failed:#?}");
 }
 
 /// Plants a fault in short histories, until the oracle of a promise finds it. The first seed only saves time.

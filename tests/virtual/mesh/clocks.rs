@@ -138,6 +138,8 @@ fn an_authority_whose_clock_is_far_ahead_does_not_take_the_other_along() {
     let _shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
     let mut standby = TestNode::with(setup(Some(invite(&first, "standby", &["--authority"]))));
     until_administered(&standby);
+    // The shop must not make its first comparison while it reaches only the wrong clock.
+    virtual_fleet::advance(Duration::from_secs(130));
     restart_with_skew(&mut standby, 20 * DAY);
     // A site compares the clocks at its start.
     restart_with_skew(&mut first, 0);

@@ -77,7 +77,7 @@ impl Transfers {
         let mut sites = Vec::from_iter(holder.into_iter().chain(said.authors));
         sites.dedup();
         sites.retain(|site| *site != roster.me());
-        let (mut is_silent, mut has_left) = (false, said.is_restored);
+        let (mut is_silent, mut has_left) = (false, said.is_repeated);
         for site in sites {
             if !roster.may_hold(&site, &scope) {
                 has_left = true;

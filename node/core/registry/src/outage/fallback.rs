@@ -428,12 +428,14 @@ impl Registry {
     }
 
     /// The digests that a pushed tag has had since it was last deleted, newest first, each with its time. Void records
-    /// are left out, and withdrawn versions come last.
+    /// and deletes that were undone are left out, and withdrawn versions come last.
     pub fn valid_versions(&self, name: &RepositoryName, tag: &Tag) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
         let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS)?, BTreeSet::new());
         let former =
             if history.len() < MAX_VERSIONS { self.store.meta().former_targets(name, tag)? } else { Vec::new() };
-        let valid = history.into_iter().filter(|version| !version.is_void).map(|it| Some((it.digest?, it.at)));
+        let mut history = Vec::from_iter(history.into_iter().filter(|version| !version.is_void));
+        history.dedup_by(|older, newer| older.digest.is_none() && newer.restored.is_some());
+        let valid = history.into_iter().map(|it| Some((it.digest?, it.restored.unwrap_or(it.at))));
         let mut versions: Vec<_> = valid
             .chain(former.into_iter().map(Some))
             .map_while(|version| version)

@@ -358,6 +358,8 @@ pub struct TagVersion {
     pub is_void: bool,
     /// The line that the record carries.
     pub line: protocol::tag_line::TagLine,
+    /// If it undoes a delete: the time of the deleted version.
+    pub restored: Option<Timestamp>,
 }
 
 impl TagVersion {
@@ -376,6 +378,7 @@ impl TagVersion {
             at,
             record: held.record.id(),
             is_void: false,
+            restored: tagged.restored,
             line: tagged.line.bounded(),
         })
     }

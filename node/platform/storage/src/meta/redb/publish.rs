@@ -34,7 +34,7 @@ impl Writing<'_> {
         if let Some(refused) = self.refuse(at, publish)? {
             return Ok(refused);
         }
-        let claims = self.claims(at, publish)?;
+        let claims = self.claims((scope, at), publish)?;
         let Some(value) = author::pushed(publish, claims) else { return Ok(PublishOutcome::TooManyChildren) };
         let era = match self.tagging(scope, !publish.tags.is_empty())? {
             Ok(era) => era,
@@ -180,17 +180,27 @@ impl Writing<'_> {
         Ok(self.author.era(mode))
     }
 
-    /// Returns the claims for a manifest's record: on its required blobs, and on the foreign layers that are here.
-    fn claims(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Vec<BlobClaim>, Failure> {
+    /// Returns the claims for a manifest's record: on its required blobs, and on the foreign layers that came with it.
+    fn claims(
+        &mut self,
+        (scope, at): (ScopeId, &StoredRepository),
+        publish: &PublishManifest,
+    ) -> Result<Vec<BlobClaim>, Failure> {
         let mut claims = Vec::new();
         for needed in &publish.blobs {
             let here = self.tables.linked(at, &needed.digest)?;
             let here = here.map(|(_, blob)| blob).filter(|blob| blob.quarantined.is_none() && blob.size == needed.size);
             claims.push(BlobClaim { digest: needed.digest, size: needed.size, root: here.map(|blob| blob.root) });
         }
+        if publish.optional_blobs.is_empty() {
+            return Ok(claims);
+        }
+        // A site that gives the image another tag may lack the layer, which stays a part of the image.
+        let earlier = self.claims_of(&Topic::manifest(scope, &at.name, &publish.digest))?;
         for digest in &publish.optional_blobs {
             let here = self.tables.linked(at, digest)?.map(|(_, blob)| blob).filter(|blob| blob.quarantined.is_none());
-            claims.extend(here.map(|blob| BlobClaim { digest: *digest, size: blob.size, root: Some(blob.root) }));
+            let here = here.map(|blob| BlobClaim { digest: *digest, size: blob.size, root: Some(blob.root) });
+            claims.extend(here.or_else(|| earlier.iter().find(|claim| claim.digest == *digest).cloned()));
         }
         Ok(claims)
     }
