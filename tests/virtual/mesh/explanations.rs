@@ -119,6 +119,8 @@ fn why_denied_agrees_with_the_request_at_one_site() {
             assert_eq!(node.admin().get(route).json()["excepted"][0]["rule"], "unscanned");
             assert!(cli(&node, "why denied excepted/app:v1 --as guest").everything().contains("lets it pass although"));
         }
+        let whole = node.admin().get(&format!("/api/v2.0/mesh/why?action=delete&image={name}/app")).json();
+        assert_eq!(whole["allowed"], !["immutable", "frozen"].contains(&name), "{name}: {whole}");
         let refusals = compare(&node, &["guest", "dev"], &format!("{name}/app"), &digest);
         assert!(refusals.contains(expected) && refusals.is_empty() == expected.is_empty(), "{name}: {refusals}");
     }

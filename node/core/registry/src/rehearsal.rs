@@ -9,7 +9,7 @@ use protocol::manifest::ManifestKind;
 use protocol::{Digest, Manifest, Reference, Tag};
 use serde_json::json;
 use storage::error::InternalError;
-use storage::meta::{DeletedManifest, MetaError, PublishManifest};
+use storage::meta::{DeletedManifest, DeletedRepository, DeletedTo, MetaError, PublishManifest};
 use storage::store::StoreError;
 use transfer::FetchError;
 
@@ -129,6 +129,23 @@ impl Registry {
         match self.delete_tag_in(&self.store.meta().rehearsal(), permit, tag, act).await {
             Err(TagError::Internal(fault)) if is_full(&fault) => Ok(()),
             outcome => outcome,
+        }
+    }
+
+    /// Fails as the delete of the whole repository would. Its first step makes the checks for all its images.
+    pub async fn rehearse_repository_delete(
+        &self,
+        permit: &Permit<DeleteRight>,
+        request: &Arc<str>,
+    ) -> Result<(), ManifestError> {
+        let name = permit.repository();
+        self.check_delete(permit.holder(), name, None)?;
+        let act = self.audit.act(permit.actor(), request);
+        let meta = self.store.meta().rehearsal();
+        match meta.delete_repository(name, (&DeletedTo::Nothing, 1), self.store.due(), act).await {
+            Ok(DeletedRepository::NotHome(site)) => Err(ManifestError::NotHome(site)),
+            Ok(_) | Err(MetaError::Full) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     }
 

@@ -121,7 +121,7 @@ impl<'a> Rehearsal<'a> {
             Some(Reference::Digest(digest)) => {
                 registry.rehearse_manifest_delete(&permit, digest, id).await.map_err(Error::from)
             }
-            None => Ok(()),
+            None => registry.rehearse_repository_delete(&permit, id).await.map_err(Error::from),
         };
         let Err(error) = outcome else { return Ok(()) };
         let why = error.message();
