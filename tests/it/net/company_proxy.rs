@@ -88,18 +88,20 @@ fn every_client_goes_through_the_proxy_of_the_environment() {
             "/scanners/ping" => json!({ "name": "s", "url": "https://service.invalid" }),
             _ => json!({ "url": "https://service.invalid", "verify_cert": true }),
         };
-        let (said, heads) = proxy.during(|| match client.starts_with('/') {
+        let (said, mut heads) = proxy.during(|| match client.starts_with('/') {
             true => node.admin().post_json(&format!("/api/v2.0{client}"), &body).text(),
             false => run(client),
         });
         assert!(said.contains(printed) && !said.contains("s3cret") && !said.contains(LOGIN), "{client}: {said}");
         let is_expected = |head: &String| request.is_some_and(|line| head.starts_with(line)) && head.contains(LOGIN);
+        // The node repeats the failed test of an upstream in the background.
+        heads.retain(|head| is_expected(head) || !["far.invalid", "plain.invalid"].iter().any(|it| head.contains(it)));
         assert!(heads.first().map_or(request.is_none(), is_expected), "{client}: {heads:?}, {said}");
     }
 
     let config = "[http.acme]\nnames = \"site.example\"\ndirectory = \"https://ca.invalid/directory\"\n".into();
     let ordering = TestNode::with(Setup { config, telemetry: Some(port::free()), ..setup });
-    let head = wait::until("a request for the CA", SOON, || proxy.answer());
+    let head = wait::until("a request for the CA", SOON, || proxy.answer().filter(|head| head.contains("ca.invalid")));
     assert!(head.starts_with("CONNECT ca.invalid:443 ") && head.contains(LOGIN), "{head}");
     wait::until("the failure in the log", SOON, || {
         proxy.answer().is_none().then(|| ordering.log().find(&named)).flatten()

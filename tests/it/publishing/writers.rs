@@ -19,6 +19,8 @@ enum Writer {
     WithinProject,
     /// It writes only into a private project of the administrators.
     IntoPrivateProject,
+    /// Its transaction is discarded.
+    Rehearsal,
 }
 
 const WRITERS: &[(&str, Writer)] = &[
@@ -28,12 +30,13 @@ const WRITERS: &[(&str, Writer)] = &[
     ("core/gates/src/pending_tags.rs", Writer::WithinProject),
     ("core/registry/src/healing.rs", Writer::WithinProject),
     ("core/registry/src/push.rs", Writer::Of(&[WayIn::Push, WayIn::Cache])),
+    ("core/registry/src/rehearsal.rs", Writer::Rehearsal),
     ("core/transfer/src/manifests.rs", Writer::WithinProject),
     ("features/admin/src/migration/content.rs", Writer::Of(&[WayIn::Join, WayIn::Merge])),
     ("features/artifacts/src/changes.rs", Writer::WithinProject),
     ("features/artifacts/src/copy.rs", Writer::Of(&[WayIn::Copy])),
-    ("features/artifacts/src/history.rs", Writer::WithinProject),
     ("features/bundles/src/apply.rs", Writer::Of(&[WayIn::Cache])),
+    ("features/lifecycle/src/restore.rs", Writer::Of(&[WayIn::Restore])),
     ("features/lifecycle/src/undelete.rs", Writer::Of(&[WayIn::Restore])),
     ("features/replication/src/endpoints.rs", Writer::Of(&[WayIn::PullRule])),
     ("features/scanning/src/evidence.rs", Writer::WithinProject),

@@ -254,6 +254,23 @@ impl AuditTrail {
         self.record(actor, request, event);
     }
 
+    /// The project under which a refused request that names it by its id is filed. The caller must not learn it.
+    #[must_use]
+    pub fn attempted_project(&self, id: u32) -> Option<ProjectName> {
+        self.model.read(|snapshot| Some(snapshot.project_by_id(id)?.name.clone()))
+    }
+
+    /// Names the roles in an entry about a membership. Earlier releases have logged their ids.
+    #[must_use]
+    pub fn with_role_names(&self, mut event: AuditEvent) -> AuditEvent {
+        if event.kind == AuditResource::Member {
+            for member in event.before.iter_mut().chain(&mut event.after) {
+                self.model.read(|snapshot| model::roles::name_roles(snapshot, member));
+            }
+        }
+        event
+    }
+
     /// Returns the actor, time and request id that a change is logged with.
     pub fn act(&self, actor: &Actor, request: &Arc<str>) -> AuditContext {
         // No name may pass for the mark of a forwarded change.

@@ -20,9 +20,7 @@ pub(crate) fn of(call: &ApiContext, matched: &Matched) -> Option<Attempt> {
     };
     let project = match matched.project(call.headers()).ok().flatten() {
         Some(ProjectKey::Name(name)) => name.parse().ok(),
-        Some(ProjectKey::Id(id)) => {
-            call.model().read(|snapshot| Some(snapshot.project_by_id(u32::try_from(id).ok()?)?.name.clone()))
-        }
+        Some(ProjectKey::Id(id)) => u32::try_from(id).ok().and_then(|id| call.services().audit.attempted_project(id)),
         None => None,
     };
     let kind = kind_of(matched);

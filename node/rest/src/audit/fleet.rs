@@ -83,7 +83,7 @@ async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
         request: entry.act.request.to_string(),
         address: entry.act.via.address.filter(|_| is_admin).map(|address| address.to_string()),
         changes: if changes.matches(&entry) && (is_admin || administers(req, &entry.told)) {
-            with_role_names(req, entry.told).into_changes()
+            req.call.services().audit.with_role_names(entry.told).into_changes()
         } else {
             Vec::new()
         },
@@ -107,16 +107,6 @@ fn reader(req: &ApiRequest<'_>, project: Option<&str>) -> Result<AuditReader, Er
         }
         (Err(error), Err(_)) => Err(error),
     }
-}
-
-/// Names the roles of a membership. Earlier releases have logged their ids.
-fn with_role_names(req: &ApiRequest<'_>, mut told: AuditEvent) -> AuditEvent {
-    if told.kind == AuditResource::Member {
-        for member in told.before.iter_mut().chain(&mut told.after) {
-            req.call.model().read(|snapshot| model::roles::name_roles(snapshot, member));
-        }
-    }
-    told
 }
 
 /// Whether the values are those of a project that the caller administers. The right to its log alone shows no values,

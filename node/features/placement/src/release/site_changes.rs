@@ -146,7 +146,8 @@ impl Placement {
 
     fn outdated_overrides(&self) -> Vec<Rewrite> {
         let trust = self.site.records().trust();
-        let roster = self.site.records().present();
+        // The roster that others see follows a rename or a removal a moment later.
+        let roster = self.site.records().refreshed();
         let sites = Sites { trust: &trust, roster: &roster, former: OnceCell::new() };
         self.rewrites(|item| sites.up_to_date(item))
     }
