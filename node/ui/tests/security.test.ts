@@ -141,7 +141,7 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await expect(dialog.getByLabel('Vulnerability', { exact: true })).toHaveValue('CVE-2099-0001');
   await dialog.getByLabel('Reason').fill('The till speaks no TLS');
   await finish(page, 'Save');
-  await expect(main).toContainText('It passes the gate releases.');
+  await expect(main).toContainText('but only by an exception to the gate releases.');
   await pulls(office, 'release/till:old', 'served');
 
   await page.goto(`${office.url}/ui/projects/release?tab=gates`);
