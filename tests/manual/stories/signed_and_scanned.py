@@ -58,7 +58,7 @@ def gate_at_a_cut_off_site(world: World) -> None:
     push(first, HOST, "clean", "release/till:1.5")
     first.type("tag pending").has("release/till:1.5", "not signed by ci")
     first.type("exception create")
-    first.run("portolan why denied release/web:2.0 --as cluster").has("the image passes")
+    first.run("portolan why denied release/web:2.0 --as cluster").has("the gate production lets it pass")
     first.type("artifact block")
     first.write("security.yaml", world.page.file("gates:"))
     shop.eventually("portolan artifact blocked | grep miner")
