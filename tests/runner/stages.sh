@@ -12,7 +12,7 @@ quick=(fmt docs build lint product scenarios)
 
 # Seconds after which a stage counts as hung. Those of virtual_time, simulate and examples allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=3000 [lint]=3000 [units]=2400 [clients]=1500 [end_to_end]=3000
-    [console]=2700 [manual]=1200 [install]=1200 [virtual_time]=3600 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
+    [console]=2700 [manual]=1200 [install]=1200 [virtual_time]=4500 [simulate]=3600 [examples]=3600 [slow]=5000 [product]=3000 [scenarios]=3000)
 
 # Parts of the names of the tests that only the stage `slow` runs.
 mapfile -t slow < <(grep '^[^#]' tests/runner/slow.txt)

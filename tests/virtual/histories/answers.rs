@@ -20,6 +20,7 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
         "getTagHistory", "getRepositoryTagHistory", "listRegistryEvents", "listChanges", "getProblemHistory",
     ]),
     ("scheduled jobs run meanwhile", &["listJobSchedules", "listNodeJobs", "getGCHistory", "getGCSchedule", "listSchedules"]),
+    ("problems of links and clocks begin and end meanwhile; the oracle `problems` checks them", &["listProblems"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[
         "getNodeStatus", "getNodeDiagnostics", "getNodeChecks", "getSeries", "getTraffic", "getDiskUsage", "getVolumes",

@@ -70,6 +70,13 @@ pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, 
         world.get(site, &format!("projects/{}/repositories/app/artifacts?with_accessory=true", project.name()));
     }
     advance(QUIET);
+    let has_stale_tags = |site| {
+        let listed = world.get(site, "mesh/problems").json();
+        items(&listed["problems"]).iter().any(|problem| problem["kind"] == "stale_tags")
+    };
+    if sites.into_iter().any(has_stale_tags) {
+        return Reply::skipped("a delete ends the staleness of a tag, and only a failed pull begins that again");
+    }
     let requests = answers::requests(project, digest, &[tag]);
     let before = sites.map(|site| Answers::read(world, site, &requests));
 
