@@ -50,9 +50,13 @@ struct Pending {
 
 impl Pending {
     fn may_go(&self, remover: Remover) -> bool {
-        // The other reasons are about images, and no manifest names this content.
-        remover.reason_to_keep(|reason| reason == KeepReason::RunningPush && self.is_running).is_none()
+        may_remove(remover, self.is_running)
     }
+}
+
+fn may_remove(remover: Remover, is_running: bool) -> bool {
+    // The other reasons are about images, and no manifest names pending content.
+    remover.reason_to_keep(|reason| reason == KeepReason::RunningPush && is_running).is_none()
 }
 
 /// Takes bytes from a credit, if it covers them.
@@ -85,7 +89,7 @@ impl Store {
         let pending = self.pending(Some(&project)).await?;
         let (running, rest): (Vec<_>, _) = pending.iter().partition(|it| it.upload.is_some() && it.is_running);
         let mut total: u64 = running.iter().map(|it| it.size).sum();
-        for item in running.iter().filter(|it| self.now().since(it.used) >= CHUNK_PAUSE) {
+        for item in running.iter().filter(|it| may_remove(Remover::Quota, self.now().since(it.used) < CHUNK_PAUSE)) {
             if total > allowed && self.evict(item, &mut GcReport::default()).await? {
                 total -= item.size;
             }
