@@ -129,6 +129,8 @@ pub struct RestoredContent {
     pub restored: DeletedItems,
     /// The tags that were left as they are, because they have been set to another image since. At most 1,000.
     pub taken_tags: Vec<String>,
+    /// The number of labels that are still off, because only an authority sets them.
+    pub labels_left: u64,
     /// A sentence for each other kind of thing that did not come back.
     pub warnings: Vec<String>,
 }

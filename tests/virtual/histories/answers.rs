@@ -19,7 +19,10 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
         "listAuditLogs", "listAuditLogExts", "getLogs", "getLogExts", "listFleetAudit", "exportAudit", "getNodeLog",
         "getTagHistory", "getRepositoryTagHistory", "listRegistryEvents", "listChanges", "getProblemHistory",
     ]),
-    ("scheduled jobs run meanwhile", &["listJobSchedules", "listNodeJobs", "getGCHistory", "getGCSchedule", "listSchedules"]),
+    ("scheduled jobs run meanwhile", &[
+        "listJobSchedules", "listNodeJobs", "getGCHistory", "getGCSchedule", "listSchedules",
+        "listJobQueues", "getWorkers",
+    ]),
     ("problems of links and clocks begin and end meanwhile; the oracle `problems` checks them", &["listProblems"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[

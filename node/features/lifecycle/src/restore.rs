@@ -265,7 +265,6 @@ impl Lifecycle {
         let warnings = [
             (images_gone, "images that are no longer stored here stay deleted"),
             (referrers_gone, "signatures or other referrers that are no longer stored stay deleted"),
-            (labels_left, "only an authority sets labels, so repeat the restore at one. Labels that are still off"),
         ];
         let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
         RestoredContent {
@@ -274,6 +273,7 @@ impl Lifecycle {
             images: restored.manifests.iter().filter(|manifest| manifest.role == PartRole::Image).count() as u64,
             restored: self.artifacts.name_items(project, &restored),
             taken_tags: taken_tags.iter().take(MAX_NAMED).map(ToString::to_string).collect(),
+            labels_left: labels_left as u64,
             warnings: warnings.map(|(count, text)| format!("{text}: {count}")).collect(),
         }
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use api_types::placement::LastKnownCopy;
 use content::platforms_of;
-use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacementRule;
 use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use storage::meta::MetaError;
 
 use crate::known::{Fit, Stored};
@@ -89,6 +89,7 @@ impl Survey<'_> {
         let last = self.last_reports().await;
         let mut all = Vec::with_capacity(queries.len());
         let mut is_confined = BTreeMap::new();
+        let mut first_pushes = BTreeMap::new();
         let mut asked = BTreeMap::<NodeKey, Vec<usize>>::new();
         let mut doubtful = BTreeSet::from([*self.view.me()]);
         let mut order = Vec::new();
@@ -102,6 +103,17 @@ impl Survey<'_> {
             });
             let (mut known, is_asked) = self.recall(&query.site, reach, stored);
             let name = &query.image.name;
+            // A report names only the images that were wanted then. The site may have kept this one from earlier.
+            if let Known::Reported {
+                value: ImageState { report: Some(report), .. }, doubt: Some(Reason::Offline), ..
+            } = &mut known
+                && report.is_stored == Some(false)
+                && report.activity.is_none()
+                && !report.is_current
+                && self.first_push(query.image, &mut first_pushes)?.is_some_and(|pushed| pushed <= report.at)
+            {
+                report.is_stored = None;
+            }
             // A site answers "no" for all parts of a repository to one that is outside its regions.
             let is_withheld = query.site != *self.view.me()
                 && *is_confined.entry(name).or_insert_with(|| self.states.projects.check_region(name).is_err());
@@ -143,6 +155,20 @@ impl Survey<'_> {
             }
         }
         Ok(all)
+    }
+
+    /// The time at which an image entered its repository. `found` keeps the answers of one survey.
+    fn first_push<'a>(
+        &self,
+        image: &'a SoughtImage,
+        found: &mut BTreeMap<(&'a RepositoryName, Digest), Option<Timestamp>>,
+    ) -> Result<Option<Timestamp>, MetaError> {
+        let key = (&image.name, image.digest);
+        if let Some(pushed) = found.get(&key) {
+            return Ok(*pushed);
+        }
+        let view = self.states.store.meta().artifact(&image.name, &Reference::Digest(image.digest))?;
+        Ok(*found.entry(key).or_insert(view.map(|view| view.pushed)))
     }
 
     /// Rules may want different platforms, so an image is stored only if the reports cover those of all rules.

@@ -78,7 +78,7 @@ impl StoredImages {
 pub struct SoughtImage {
     pub(crate) scope: ScopeId,
     pub(crate) name: RepositoryName,
-    digest: Digest,
+    pub(crate) digest: Digest,
     /// The time of its last push or tag.
     pushed: Timestamp,
     hash: u64,

@@ -107,7 +107,8 @@ impl Statements {
 /// Describes each subject on which the sources differ.
 ///
 /// Ignorance contradicts nothing, but in one case: a site reports the images that policies send there, so every view
-/// can know what one view knows of them.
+/// can know what one view knows of them. A pull and the list of missing images also know of those that the site had
+/// before a policy wanted them.
 pub fn contradictions(statements: &Statements) -> Vec<String> {
     let mut by_subject = BTreeMap::<_, Vec<&Statement>>::new();
     for statement in &statements.all {
@@ -115,8 +116,10 @@ pub fn contradictions(statements: &Statements) -> Vec<String> {
     }
     let mut found = Vec::new();
     for ((site, subject), mut group) in by_subject {
+        let reads_reports = |it: &Statement| !it.source.starts_with("a pull") && it.source != "listMissing";
+        let is_affirmed = group.iter().any(|it| it.claim == Claim::Yes && reads_reports(it));
         let is_reported = matches!(subject, Subject::Stores(image)
-            if statements.affirm(site, subject) && statements.affirm(site, &Subject::Wants(image.clone())));
+            if is_affirmed && statements.affirm(site, &Subject::Wants(image.clone())));
         group.retain(|it| is_reported || it.claim != Claim::Unknown);
         if group.iter().any(|it| it.claim != group[0].claim) {
             found.push(format!("of {site}, {subject:?} is {}", describe(&group)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use virtual_fleet::advance;
 
 use crate::answers::{Answers, Differences};
@@ -13,6 +14,44 @@ const PAUSES: [u64; 4] = [3, 8, 20, 45];
 /// The most differences that are named for one request.
 const MAX_NAMED: usize = 6;
 
+/// Parts of the paths, and of the places in answers, that describe the copies at sites.
+const OF_COPIES: [&str; 9] = [
+    "/rollout",
+    "/sites?",
+    "/placement/",
+    "/replication-status",
+    "/statistics",
+    "/why-pull",
+    "/contents",
+    "/mesh/missing",
+    "/reach/",
+];
+
+/// Whether a changed value says that a site has more than before, or less; `None` if it says neither.
+fn is_gain(place: &str, [old, new]: &[Value; 2]) -> Option<bool> {
+    match place.rsplit('/').next()? {
+        "missing_bytes" => Some(new.as_u64() < old.as_u64()),
+        "month_bytes" | "total_storage_consumption" => Some(new.as_u64() > old.as_u64()),
+        "stored" if old.is_number() => Some(new.as_u64() > old.as_u64()),
+        "here" | "is_whole" => new.as_bool(),
+        "held" if old.is_string() => Some(old == "lacks" || old == "partly" && new != "lacks"),
+        _ => None,
+    }
+}
+
+/// Drops the differences about copies if the sites have only gained. A site links the layers that it shares with a restored
+/// image, and a policy for the newest images fetches an older one during the delete.
+fn without_gains(mut differences: Differences) -> Differences {
+    let changes = Vec::from_iter(differences.iter().filter_map(|((_, place), values)| is_gain(place, values)));
+    if !changes.is_empty() && !changes.contains(&false) {
+        differences.retain(|((_, target), place), _| {
+            let whole = format!("{target}? {place}");
+            !OF_COPIES.iter().any(|part| whole.contains(part))
+        });
+    }
+    differences
+}
+
 /// Compares the answers of the sites with those from before the delete.
 pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
     let mut last = vec![Differences::new(); before.len()];
@@ -20,7 +59,7 @@ pub(crate) fn check(world: &World, mut before: Vec<Answers>) {
     for (round, pause) in PAUSES.into_iter().enumerate() {
         advance(Duration::from_secs(pause));
         for (position, answers) in before.iter_mut().enumerate() {
-            let found = answers.differences(world);
+            let found = without_gains(answers.differences(world));
             // A value that is another one at each reading is a clock.
             lasting[position] = found.clone();
             lasting[position].retain(|place, values| last[position].get(place).is_none_or(|last| last == values));

@@ -457,7 +457,9 @@ impl Registry {
         let is_meant = |name: &RepositoryName| only.is_none_or(|only| only == name);
         let stale: Vec<_> = self.outage.stale.lock().keys().filter(|(name, _)| is_meant(name)).cloned().collect();
         for key in stale {
-            if self.current_fallback(&key.0, &key.1).await.is_none() {
+            // Pulls of an overridden tag get the override's version, whatever the tag's newest one lacks.
+            let is_overridden = logged(&key.0, self.overridden_version(&key.0, &key.1).await).flatten().is_some();
+            if is_overridden || self.current_fallback(&key.0, &key.1).await.is_none() {
                 self.outage.stale.lock().remove(&key);
             }
         }
