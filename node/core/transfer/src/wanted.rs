@@ -85,6 +85,13 @@ impl Transfers {
         Ok(self.said(scope, repository, manifest)?.authors)
     }
 
+    /// The sites that took the first push of a manifest, and so had all its parts. Empty once it was tagged anew or restored.
+    pub fn first_pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
+        let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
+        let said = self.said(scope, repository, manifest)?;
+        Ok(if said.is_repeated { Vec::new() } else { said.authors })
+    }
+
     /// Whether a client pushed a manifest to this site.
     pub fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(false) };

@@ -64,6 +64,10 @@ pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, 
     if !items(&world.get(at, &format!("mesh/projects/{}/held-tags", project.name())).json()).is_empty() {
         return Reply::skipped("a delete ends a pending tag, and its restore does not begin that again");
     }
+    let overrides = world.get(Site::Hq, &format!("mesh/projects/{}/tag-overrides", project.name())).json();
+    if !is_tag_only && items(&overrides).iter().any(|it| it["hold"] == false) {
+        return Reply::skipped("the delete of a canary's version ends it, and a restore does not start it again");
+    }
     let sites = [at, if at == Site::Hq { Site::Standby } else { Site::Hq }];
     // A list fetches the manifests that a site lacks, which would change other answers.
     for site in sites {

@@ -12,7 +12,6 @@ use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use site::{MeshError, before, period};
 use site_state::Reason;
-use storage::meta::MetaError;
 
 use super::newest::{NewestImages, TaggedImage};
 use super::problem::sentence;
@@ -82,7 +81,9 @@ impl Admin {
                 Some((MissingState::Unknown, reason.into()))
             } else if let Some(Ok(parts)) = parts {
                 by_its_answer(image, parts, out_of_sync)
-            } else if is_announced || self.was_pushed_at(image, &site)? {
+            } else if is_announced
+                || self.transfers.first_pushers_of(&image.repository, &image.artifact.digest)?.contains(&node)
+            {
                 None
             } else {
                 Some(without_answer(image.tag.pushed, &site, now))
@@ -107,11 +108,6 @@ impl Admin {
         }
         let checked = newest.images.len() as u64;
         Ok(MissingImages { site: site.site, reachable, images, checked, more: newest.more })
-    }
-
-    fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
-        let versions = self.artifacts.tag_versions(&image.repository, &image.tag.name, 1)?;
-        Ok(versions.first().is_some_and(|version| version.via.as_ref().unwrap_or(&version.site) == &site.site))
     }
 }
 

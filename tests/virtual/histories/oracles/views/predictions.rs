@@ -64,7 +64,12 @@ fn access(world: &World, view: View, action: &Action) -> Option<Verdict> {
     let is_repeated = pushed.is_some_and(|digest| read(&admin, &format!("{artifacts}/{digest}")).is_ok());
     Some(Box::new(move |_, reply| {
         let is_open = matches!(reply.status, None | Some(404)) || is_repeated && reply.is_done();
-        if is_open || (why["allowed"] == true) == reply.is_done() {
+        // The explanation is about a registry client's delete. Harbor's API also refuses that of an index's child.
+        let is_named_child = reply.to_string().contains("names this artifact") && why["allowed"] == true && {
+            let steps = why["steps"].to_string();
+            steps.contains("`artifact delete` refuses") || steps.contains("passed on to an authority")
+        };
+        if is_open || is_named_child || (why["allowed"] == true) == reply.is_done() {
             return Ok(());
         }
         Err(format!("it says allowed: {}, but the request gets {reply}", why["allowed"]))
@@ -116,6 +121,8 @@ fn retention(world: &World, view: View, action: &Action) -> Option<Verdict> {
     // The action would create the rule only after the preview.
     let rule = json!({ "name": "last", "newest": newest });
     world.send(at, "POST", &format!("projects/{}/retention-rules", project.name()), &rule);
+    // A preview keeps everything until the other sites have the rule.
+    virtual_fleet::advance(std::time::Duration::from_secs(5));
     let preview = view.read(&world.admin(at), &[project.name()], "").ok()?;
     Some(Box::new(move |world, reply| {
         let route = format!("projects/{}/repositories/app/artifacts", project.name());
