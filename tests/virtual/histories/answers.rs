@@ -25,6 +25,7 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
     ]),
     ("problems of links and clocks begin and end meanwhile; the oracle `problems` checks them", &["listProblems"]),
     ("a report of images in use that met a fault is repeated meanwhile", &["listCriticalImagesInUse", "getImageUsage"]),
+    ("a cache checks its upstream in the background", &["listUpstreamUsage"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[
         "getNodeStatus", "getNodeDiagnostics", "getNodeChecks", "getSeries", "getTraffic", "getDiskUsage", "getVolumes",

@@ -63,7 +63,10 @@ pub fn add_rollout(statements: &mut Statements, rollout: &Value, admission: Admi
         add_presence(statements, site, &row["site_state"]);
         statements.add(site, Subject::Expects(tag_of(rollout)), Claim::Value(digest.to_owned()));
         if row["state"] == "stored" {
-            statements.add(site, Subject::Stores(format!("{repository}@{digest}")), true);
+            // An override brings only the platforms that the site's machines pull.
+            if row["override_digest"].is_null() {
+                statements.add(site, Subject::Stores(format!("{repository}@{digest}")), true);
+            }
             statements.add(site, Subject::Serves(tag_of(rollout)), true);
         } else if is_targeted && admission == Admission::Passes && row["override_digest"].is_null() {
             if row["state"] != "unknown" {
