@@ -45,6 +45,7 @@ mod scale;
 mod server;
 mod surveys;
 mod token;
+mod undo;
 mod upkeep;
 
 fn main() -> ExitCode {

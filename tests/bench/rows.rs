@@ -7,7 +7,7 @@ use crate::report::Report;
 use crate::server::Ground;
 use crate::{
     bucket, cluster, footprint, gate, history, images, links, listings, mesh, proxy, pull, push, records, rights,
-    scale, surveys, upkeep,
+    scale, surveys, undo, upkeep,
 };
 
 const GIB: usize = 1 << 30;
@@ -22,6 +22,7 @@ pub(crate) enum Row {
     Tls,
     Cold,
     Upkeep,
+    Undo,
     PushLarge,
     PushSmall,
     Image,
@@ -132,6 +133,13 @@ pub(crate) const ROWS: &[Entry] = &[
         disk: |_| 2 * GIB,
         method: "Small pulls beside a collection of 2,000 blobs, a scrub at its default rate, and a new site on the \
                  same machine that takes 10,000 images.",
+    },
+    Entry {
+        row: Row::Undo,
+        name: "undo",
+        measure: undo::run,
+        disk: |_| GIB,
+        method: "A lone node deletes 1,000 and 10,000 tagged images and restores them, by Harbor's API. One run each.",
     },
     Entry {
         row: Row::PushLarge,

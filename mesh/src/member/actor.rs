@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
 use protocol::cut::CUT_TIME;
-use protocol::holdings::HoldingState;
 use protocol::identity::NodeKey;
 use protocol::liveness::NatTimeout;
 use protocol::overlay::{RememberedPeer, Role};
@@ -523,10 +522,6 @@ impl Actor {
             }
             Command::Online(reply) => drop(reply.send(self.picture(self.online_sites(now), now))),
             Command::Figures(reply) => drop(reply.send(Arc::clone(&self.figures))),
-            Command::Claimed(site, images, reply) => {
-                let state = |(scope, image)| self.site.holdings.images(scope, site)?.get(&image).copied();
-                drop(reply.send(images.into_iter().map(|one| state(one) == Some(HoldingState::Complete)).collect()));
-            }
             Command::Candidates(scope, digests, reply) => {
                 drop(reply.send(self.candidates(scope, &digests, now)));
             }

@@ -247,7 +247,6 @@ enum Command {
     Online(oneshot::Sender<MeshSnapshot>),
     Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<(NodeKey, CandidateGround)>>),
     Figures(oneshot::Sender<Arc<[LinkFigures]>>),
-    Claimed(NodeKey, Vec<(ScopeId, Digest)>, oneshot::Sender<Vec<bool>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
     Neighbours(oneshot::Sender<Neighbours>),
     There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
@@ -435,11 +434,6 @@ impl MeshMember {
     /// blobs are moving.
     pub async fn link_metrics(&self) -> Arc<[LinkFigures]> {
         self.ask(Command::Figures).await.unwrap_or_default()
-    }
-
-    /// For each image, whether a site last announced that it holds all of it. Only sites of this region announce that.
-    pub async fn claimed_by(&self, site: NodeKey, images: Vec<(ScopeId, Digest)>) -> Vec<bool> {
-        self.ask(|reply| Command::Claimed(site, images, reply)).await.unwrap_or_default()
     }
 
     /// Returns up to `most` random live sites with their addresses.

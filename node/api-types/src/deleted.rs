@@ -129,7 +129,7 @@ pub struct RestoredContent {
     pub restored: DeletedItems,
     /// The tags that were left as they are, because they have been set to another image since. At most 1,000.
     pub taken_tags: Vec<String>,
-    /// The number of labels that are still off, because only an authority sets them.
+    /// The number of labels that return once an authority has received the restore, because only it sets labels.
     pub labels_left: u64,
     /// A sentence for each other kind of thing that did not come back.
     pub warnings: Vec<String>,

@@ -4,6 +4,7 @@ use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::in_use::SiteInUse;
+use super::overview::acknowledgements::Acknowledgement;
 use super::sites::{SiteOverview, SiteState};
 use crate::JsonSchema;
 
@@ -56,6 +57,9 @@ pub struct RegionRollout {
     pub failing: u64,
     pub offline: u64,
     pub unknown: u64,
+    /// Those of the sites that serve a withdrawn version under a tag of the image.
+    #[serde(default)]
+    pub withdrawn: u64,
 }
 
 /// An image at one site.
@@ -166,6 +170,33 @@ pub struct ListedSite {
     /// Null before the site's first report, and at a site that is no authority.
     #[serde(default)]
     pub report: Option<LastSiteReport>,
+    /// Only if the request asks for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<SiteCondition>,
+}
+
+/// The verdict on a site as a whole: on its contact, its problems and its replication.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteCondition {
+    pub mark: SiteMark,
+    /// The titles of its problems, without those that its state or its figure of images in use tells.
+    pub troubles: Vec<String>,
+    /// Set while the site is expected to be offline.
+    pub closed: Option<Acknowledgement>,
+}
+
+/// The most serious thing that holds for a site. `closed` is offline as expected. A removed site is `unknown`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SiteMark {
+    Error,
+    Offline,
+    Warning,
+    Behind,
+    Unknown,
+    Copying,
+    Closed,
+    Good,
 }
 
 /// The last report that a site sent.
@@ -191,7 +222,7 @@ impl From<SiteOverview> for ListedSite {
     fn from(overview: SiteOverview) -> Self {
         let version = overview.status.as_ref().map(|status| status.version.clone());
         let (replication, in_use, report) = Default::default();
-        Self { state: overview.state(), version, replication, in_use, report, overview }
+        Self { state: overview.state(), version, replication, in_use, report, condition: None, overview }
     }
 }
 

@@ -22,14 +22,14 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
-        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it. With `release`, a digest is counted for its leading tag, as in the list of rollouts.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported"), Param::flag("release")]).gives(of::<Rollout>).list_queries().shows_state();
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it. With `release`, a digest is counted for its leading tag, as in the list of rollouts. With `override`, a digest, only the sites count to which an override of the tag gives that version.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported"), Param::flag("release"), Param::text("override", Names::Nothing)]).gives(of::<Rollout>).list_queries().shows_state();
     "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. Also the running canaries and holds. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries().shows_state();
     "listSites" => sites(req).await,
-        get("/mesh/site-list", "mesh", FLEET, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
-            .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
+        get("/mesh/site-list", "mesh", FLEET, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`. With `condition`, each site has the verdict that the map shows.")
+            .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing), Param::flag("condition")])
             .gives(of::<SiteList>).list_queries().shows_state();
     "renameSite" => rename(req).await,
         post(Effect::Membership, "/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
@@ -88,7 +88,10 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
     let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
     match placement.rollout((&permit, permission), (&name, &reference), (reach, is_release), options.as_ref()).await {
-        Ok(rollout) => ApiRequest::json(&rollout),
+        Ok(rollout) => match given(query.one("override")?) {
+            Some(version) => ApiRequest::json(&placement::under_override(rollout, version)),
+            None => ApiRequest::json(&rollout),
+        },
         Err(why) => Err(crate::content::mirrored::not_cached(req, &permit, (&name, &reference), why.into()).await),
     }
 }
@@ -108,6 +111,7 @@ async fn recent(req: &ApiRequest<'_>) -> Result<Response, Error> {
 async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = req.call.query()?;
     let sort = query.one("sort")?;
+    let with_condition = crate::node::flag(&query, "condition")?;
     let reversed = sort.and_then(|sort| sort.strip_prefix('-'));
     let query = SiteQuery {
         sites: selector(query.one("site")?)?,
@@ -118,7 +122,11 @@ async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
             .unwrap_or_default(),
         descending: reversed.is_some(),
     };
-    ApiRequest::json(&req.call.services().placement.find_sites(req.fleet()?, &query).await)
+    let mut list = req.call.services().placement.find_sites(req.fleet()?, &query).await;
+    if with_condition {
+        req.call.services().admin.add_conditions(req.fleet()?, &mut list.sites).await?;
+    }
+    ApiRequest::json(&list)
 }
 
 async fn rename(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

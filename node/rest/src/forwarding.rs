@@ -220,22 +220,6 @@ pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Res
     Ok(repeated(answered))
 }
 
-/// Sends the caller's request to an authority too, after this site has done its part. `None` if that fails, or the caller
-/// has no password for an authority to check.
-pub(super) async fn repeat_at_authority<T: serde::de::DeserializeOwned>(
-    call: &ApiContext,
-    body: &impl serde::Serialize,
-) -> Option<T> {
-    if call.through().is_some() {
-        return None;
-    }
-    let asked = asked(call, serde_json::to_vec(body).ok()?.into(), false).ok()?;
-    let _slot = place(call, None).await.ok()?;
-    let answered = call.services().site.ask_authority(&asked, CHANGE).await.ok()?;
-    refusals::log_forwarded_to(call, "an authority", &answered);
-    serde_json::from_slice(&answered.body).ok().filter(|_| answered.status == 200)
-}
-
 /// Waits until the caller may have one more request in flight to another site.
 pub(super) async fn place(call: &ApiContext, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.services().site.administers();

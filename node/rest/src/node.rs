@@ -96,27 +96,11 @@ pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response
     }
 }
 
-/// Has an authority repeat a restore that has left labels, which finishes it. If none does, the answer says so.
-async fn with_labels(call: &ApiContext, asked: &VersionReq, mut restored: RestoredContent) -> RestoredContent {
-    if restored.labels_left == 0 {
-        return restored;
-    }
-    let repeated: Option<RestoredContent> = crate::forwarding::repeat_at_authority(call, asked).await;
-    if let Some(repeated) = repeated {
-        restored.restored.labels = repeated.restored.labels;
-        restored.labels_left = repeated.labels_left;
-    } else {
-        let advice = "only an authority sets labels, so repeat the restore at one";
-        restored.warnings.push(format!("{advice}. Labels that are still off: {}", restored.labels_left));
-    }
-    restored
-}
-
 pub(super) async fn undelete(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: VersionReq = req.read().await?;
     let (call, permit) = (req.call, req.administrator()?);
     let usage = || error::bad_request("set repository, and at most one of tag, digest and short_digest");
-    let VersionReq { repository: Some(repository), tag, digest, short_digest, record: None } = asked.clone() else {
+    let VersionReq { repository: Some(repository), tag, digest, short_digest, record: None } = asked else {
         return Err(usage());
     };
     let target = match (tag, digest, short_digest) {
@@ -132,7 +116,7 @@ pub(super) async fn undelete(req: &mut ApiRequest<'_>) -> Result<Response, Error
     let services = call.services();
     let Some(id) = call.query()?.one("deleted_project")?.map(str::to_owned) else {
         let restored = services.lifecycle.restore(permit, &repository, target, &call.id).await?;
-        return ApiRequest::json(&Box::pin(with_labels(call, &asked, restored)).await);
+        return ApiRequest::json(&restored);
     };
     let RestoreTarget::Reference(reference) = target else {
         return Err(error::bad_request("a copy from a deleted project needs a tag or a whole digest"));

@@ -91,3 +91,44 @@ test('all pages agree on a shop that is offline, withdrawn, left out or revoked'
     await expect(page.getByRole('link', { name: /^Traffic between/ })).toContainText('3 of 3 sites');
   });
 });
+
+test('a hold and a history stay with the machine, and do not pass to its name', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  const shop = await nodes.join(office, 'shop');
+  await nodes.join(office, 'van');
+  for (const version of ['v1', 'v2']) await pushImage(office, `library/till:${version}`, { steps: [[version, 99]] });
+  await office.api('POST', '/projects/library/repositories/till/artifacts/v2/tags', { name: 'prod' });
+  await office.api('POST', `${PROD}/move`, { to: 'v1', at: 'shop', hold: true });
+  const outages = async () => (await office.api('GET', '/mesh/problem-history?site=shop')).problems;
+  const isListed = async () => JSON.stringify(await office.api('GET', '/mesh/problems')).includes('site_away');
+  await shop.stop();
+  await expect.poll(isListed, NOTICED).toBe(true);
+  await expect.poll(async () => (await office.api('GET', '/mesh/problem-history?site=shop')).sites[0].gaps.some((it: any) => it.offline), NOTICED).toBe(true);
+  await shop.start();
+  await expect.poll(async () => JSON.stringify(await outages()), NOTICED).toContain('site_away');
+  const visit = (path: string) => page.goto(`${office.url}/ui${path}`);
+  const ended = page.getByRole('table', { name: 'Ended problems' });
+
+  await test.step('a renamed site keeps both', async () => {
+    await open(page, office, '/mesh/sites/shop');
+    await office.api('POST', '/mesh/site-name', { site: 'shop', name: 'kiosk' });
+    await visit('/mesh/sites/kiosk');
+    await expect(ended).toContainText('offline');
+    await visit('/images/library/till?tab=sites&tag=prod');
+    await expect(row(page, /kiosk/).last()).toContainText('v1', NOTICED);
+    await expect(page.getByText('Kept back').first()).toBeVisible();
+  });
+
+  await test.step('a new machine with the name of a revoked one has neither', async () => {
+    await office.api('POST', '/mesh/endings', { site: 'kiosk', how: 'compromised' });
+    await shop.stop();
+    await nodes.join(office, 'kiosk');
+    await visit('/mesh/sites/kiosk');
+    await expect(page.getByText(/No problem has ended since/)).toBeVisible();
+    await visit('/images/library/till?tab=sites&tag=prod');
+    await expect(row(page, /kiosk/)).toContainText('v2', NOTICED);
+    await expect(page.getByText('Kept back')).toHaveCount(0);
+    await visit('/mesh?state=revoked');
+    await expect(page.getByRole('table').locator('tbody tr')).toHaveText([/kiosk.*Revoked/s]);
+  });
+});

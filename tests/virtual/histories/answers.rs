@@ -24,7 +24,9 @@ const OTHER_ROUTES: &[(&str, &[&str])] = &[
         "listJobQueues", "getWorkers",
     ]),
     ("problems of links and clocks begin and end meanwhile; the oracle `problems` checks them", &["listProblems"]),
-    ("a report of images in use that met a fault is repeated meanwhile", &["listCriticalImagesInUse", "getImageUsage"]),
+    ("a report of images in use that met a fault is repeated meanwhile", &[
+        "listCriticalImagesInUse", "getImageUsage", "getProjectImageUsage",
+    ]),
     ("a cache checks its upstream in the background", &["listUpstreamUsage"]),
     ("a stream has no end", &["streamEvents", "streamRegistryEvents"]),
     ("they measure the machine and its links, on which every request and record leaves a trace", &[

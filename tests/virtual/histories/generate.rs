@@ -6,6 +6,7 @@ use simulations::Rng;
 
 use crate::actions::Action;
 use crate::actions::removers::Remover;
+use crate::actions::undo::Extent;
 use crate::actions::views::Obstacle;
 use crate::history::History;
 use crate::images::INDEX;
@@ -49,7 +50,7 @@ const GROUPS: &[&[Kind]] = &[
         (2, |draw| Action::CollectGarbage { at: draw.site(), is_now: draw.one_in(2) }),
     ],
     &[
-        (2, |draw| { let (project, tag, _) = draw.pushed(); Action::DeleteAndRestore { at: draw.site(), project, tag, is_tag_only: draw.one_in(4) } }),
+        (2, |draw| { let (project, tag, _) = draw.pushed(); Action::DeleteAndRestore { at: draw.site(), project, tag, extent: draw.among(&[Extent::Tag, Extent::Image, Extent::Image, Extent::Repository]) } }),
         (2, |draw| { let (project, _, image) = draw.pushed(); Action::Label { at: draw.authority(), project, image } }),
         (1, |draw| { let (project, _, image) = draw.pushed(); Action::Sign { at: draw.site(), project, image } }),
         (1, |draw| { let (project, _, image) = draw.deleted(); Action::RestoreListed { at: draw.site(), project, image } }),

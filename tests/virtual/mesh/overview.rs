@@ -77,9 +77,10 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     assert_eq!((text(&away, "site"), text(&away, "command")), ("shop-2", "portolan mesh ping shop-2"));
     until_links(&first, 1, &["shop-2"]);
     push_image(&first, "library/app", "2");
+    // The site may have dropped even its own push since, and no report says otherwise.
     assert_eq!(
         lacks(&first, "shop-2"),
-        ["library/app:1 unknown", "library/app:2 not_received", "plant/press:1 unknown"]
+        ["library/app:1 unknown", "library/app:2 not_received", "library/app:own unknown", "plant/press:1 unknown"]
     );
     let missing = get(&first, "missing?site=shop-2");
     let pushed = |index: usize| missing["images"][index]["pushed"].as_u64();

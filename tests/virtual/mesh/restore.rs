@@ -267,10 +267,47 @@ fn site_restores_an_image_that_only_another_has_stored() {
     until("the delete", || tags(&plant, APP).is_empty());
 
     let said = says(&plant, "recycle-bin restore library/app:1");
-    assert!(said.contains("this site lacks") && said.contains("only an authority sets labels"), "{said}");
+    assert!(said.contains("this site lacks") && said.contains("once an authority has received this restore"), "{said}");
     until("the image", || serves(&hub, "library/app:1", &image));
     // The administrator can't log in at the plant, and needs no login for `library`.
     let layer = format!("/v2/{APP}/blobs/{}", digest_of(&image.layers[0]));
     until("the layer", || plant.web().get(&layer).body == image.layers[0]);
-    assert!(says(&hub, "recycle-bin restore library/app:1").contains("brought back: the label checked"));
+    let artifact = format!("{REPOSITORY}/artifacts/1?with_label=true");
+    until("the label", || hub.admin().get(&artifact).json()["labels"][0]["name"] == "checked");
+}
+
+#[virtual_fleet::test]
+fn canary_returns_with_its_version_unless_its_tag_has_moved_on() {
+    let hub = TestNode::with(setup(None));
+    let plant = TestNode::with(setup(Some(invite(&hub, "plant", &[]))));
+    let [first, second, third] = ["v1", "v2", "v3"].map(|tag| push::image(&hub.admin(), APP, tag, tag));
+    let overrides = || ask(&hub, "override list --project library");
+    let plant_serves = |image: &tests::image::Image| {
+        plant.web().get(&format!("/v2/{APP}/manifests/prod")).header("Docker-Content-Digest") == image.digest
+    };
+    let delete_canary = || {
+        delete(&hub, APP, &second);
+        until("the end of the canary", || overrides() == json!([]));
+    };
+    says(&hub, "tag add library/app:v1 prod");
+    says(&hub, "tag move library/app:prod --to v2 --at plant --wait");
+    let running = overrides();
+
+    delete_canary();
+    until("the tag's own version", || plant_serves(&first));
+    assert!(says(&plant, "recycle-bin restore library/app:v2").contains("library/app:prod at plant runs again"));
+    until("the canary", || overrides() == running && plant_serves(&second));
+
+    delete_canary();
+    says(&hub, "tag move library/app:prod --to v3");
+    assert!(!says(&hub, "recycle-bin restore library/app:v2").contains("canary"));
+    advance(Duration::from_secs(60));
+    assert!(overrides() == json!([]) && plant_serves(&third));
+
+    // A new push of the same bytes is no restore.
+    says(&hub, "tag move library/app:prod --to v2 --at plant --wait");
+    delete_canary();
+    push::image(&hub.admin(), APP, "v2", "v2");
+    advance(Duration::from_secs(60));
+    assert_eq!(overrides(), json!([]));
 }

@@ -138,6 +138,13 @@ impl ModelTransaction<'_> {
         Ok(item)
     }
 
+    /// Writes a deleted item again as it was, with its id and its times, and writes the audit event.
+    pub fn restore_item<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T) {
+        let (key, value) = item.record();
+        let scope = self.audit_item(scope, item, None, Some(item.audited()));
+        self.put(Topic { scope, kind: T::KIND, key }, &value);
+    }
+
     /// Deletes an item and writes its audit event.
     pub fn remove_item<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T) {
         let scope = self.audit_item(scope, item, Some(item.audited()), None);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use auth::Actor;
 use auth::policy::{DeleteRight, Permit};
-use content::{BlobError, ManifestError};
+use content::{ArtifactError, BlobError, ManifestError};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::{AuditContext, DeletedManifest, MetaStore, UnlinkedBlob};
 
@@ -60,6 +60,11 @@ impl Registry {
     ) -> Result<DeletedManifest, ManifestError> {
         self.check_delete(permit.holder(), permit.repository(), Some(digest))?;
         Ok(meta.delete_manifest(permit.repository(), digest, self.store.due(), act).await?)
+    }
+
+    /// Refuses to remove a manifest that an index names, because pulls of the index need it.
+    pub fn check_not_in_index(&self, name: &RepositoryName, digest: &Digest) -> Result<(), ArtifactError> {
+        self.store.meta().named_by(name, digest)?.map_or(Ok(()), |index| Err(ArtifactError::Needed(index)))
     }
 
     /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.

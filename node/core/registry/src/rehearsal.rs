@@ -149,21 +149,20 @@ impl Registry {
         }
     }
 
-    /// Fails as a registry client's delete of a manifest would. Returns the index that names it, if any.
+    /// Fails as a registry client's delete of a manifest would.
     pub async fn rehearse_manifest_delete(
         &self,
         permit: &Permit<DeleteRight>,
         digest: &Digest,
         request: &Arc<str>,
-    ) -> Result<Option<Digest>, ManifestError> {
+    ) -> Result<(), ManifestError> {
         let act = self.audit.act(permit.actor(), request);
         let is_cached = || self.content.cached_image(permit.repository(), &Reference::Digest(*digest)).is_some();
         match self.delete_manifest_in(&self.store.meta().rehearsal(), permit, digest, act).await {
             Ok(DeletedManifest::Absent) if !is_cached() => Err(ManifestError::Unknown),
             Ok(DeletedManifest::NotHome(site)) => Err(ManifestError::NotHome(site)),
-            Ok(DeletedManifest::Done { kept_by, .. }) => Ok(kept_by),
-            Err(ManifestError::Internal(fault)) if is_full(&fault) => Ok(None),
-            outcome => outcome.map(|_| None),
+            Err(ManifestError::Internal(fault)) if is_full(&fault) => Ok(()),
+            outcome => outcome.map(drop),
         }
     }
 }

@@ -23,8 +23,6 @@ pub(super) struct Said {
     pub(super) media_type: Option<MediaType>,
     /// The sites that pushed it.
     pub(super) authors: Vec<NodeKey>,
-    /// Whether one of them may only have tagged or restored it. The site that took the first push is then unknown.
-    pub(super) is_repeated: bool,
     blobs: Vec<BlobClaim>,
     children: Vec<Digest>,
     /// Its length.
@@ -63,8 +61,7 @@ impl Transfers {
         let topic = Topic::manifest(scope, repository, manifest);
         let heads = self.0.parts.store.meta().heads(&topic)?;
         let authors = heads.iter().map(|held| held.record.author()).collect();
-        let is_repeated = heads.iter().filter_map(|held| held.record.body()).any(|body| !body.prev.is_empty());
-        let mut said = Said { has_record: !heads.is_empty(), authors, is_repeated, ..Said::default() };
+        let mut said = Said { has_record: !heads.is_empty(), authors, ..Said::default() };
         for value in heads.iter().filter_map(|held| held.value.as_deref()) {
             let Ok(Value::Pushed(pushed)) = Value::read(topic.kind, value) else { continue };
             if pushed.deletes() {
@@ -83,13 +80,6 @@ impl Transfers {
     pub fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
         Ok(self.said(scope, repository, manifest)?.authors)
-    }
-
-    /// The sites that took the first push of a manifest, and so had all its parts. Empty once it was tagged anew or restored.
-    pub fn first_pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
-        let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
-        let said = self.said(scope, repository, manifest)?;
-        Ok(if said.is_repeated { Vec::new() } else { said.authors })
     }
 
     /// Whether a client pushed a manifest to this site.

@@ -77,9 +77,7 @@ impl Artifacts {
         name: &RepositoryName,
         digest: Digest,
     ) -> Result<DeleteImage, ArtifactError> {
-        if let Some(index) = self.store.meta().named_by(name, &digest)? {
-            return Err(ArtifactError::Needed(index));
-        }
+        self.registry.check_not_in_index(name, &digest)?;
         let check = |digest: Option<&Digest>| self.registry.check_delete(permit.holder(), name, digest);
         check(Some(&digest))?;
         let mut delete = DeleteImage {

@@ -13,6 +13,7 @@ mod late_records;
 mod metrics;
 mod move_blobs;
 mod restore;
+mod restored_labels;
 mod retention;
 mod retention_rule_kind;
 mod scrub;
@@ -121,6 +122,7 @@ impl Lifecycle {
         node.job::<snapshot::SnapshotJob>(self);
         node.job::<AuditPurgeJob>(self);
         node.worker("history", self, async |this| this.site.end_history(this.history_window, &this.scope).await);
+        node.worker("restored labels", self, async |this| this.follow_restores().await);
         self.register_pulls(&mut node.protocols);
     }
 }

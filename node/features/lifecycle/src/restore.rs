@@ -2,6 +2,7 @@
 //!
 //! This module finds the bytes, and refuses a restore that would list an image which nobody has, or publish a private one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_types::deleted::RestoredContent;
@@ -9,6 +10,7 @@ use artifacts::{MAX_NAMED, RecordsError};
 use auth::policy::AdminPermit;
 use content::ManifestError;
 use model::publishing::{Arrival, Audience, WayIn};
+use protocol::record::governed::TagOverride;
 use protocol::record::{HybridTime, ScopeId};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag, manifest};
 use storage::meta::deletion::{
@@ -86,7 +88,13 @@ impl Lifecycle {
             let count = self.placement.parts_not_here(permit, repository, digest).await.unwrap_or(1);
             not_here = Some(count).filter(|count| *count > 0);
         }
-        Ok(RestoredContent { digest, not_here, ..self.describe_restore(project, restoring) })
+        let manifests = BTreeSet::from_iter(restoring.restored.manifests.iter().map(|manifest| manifest.digest));
+        let mut restored = self.describe_restore(project, restoring);
+        for canary in self.placement.canaries_after_restore(repository, &manifests)? {
+            let TagOverride { tag, sites, .. } = canary;
+            restored.warnings.push(format!("the canary of {repository}:{tag} at {sites} runs again"));
+        }
+        Ok(RestoredContent { digest, not_here, ..restored })
     }
 
     async fn restore_target(
@@ -265,6 +273,7 @@ impl Lifecycle {
         let warnings = [
             (images_gone, "images that are no longer stored here stay deleted"),
             (referrers_gone, "signatures or other referrers that are no longer stored stay deleted"),
+            (labels_left, "labels that return once an authority has received this restore"),
         ];
         let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
         RestoredContent {

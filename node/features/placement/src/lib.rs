@@ -64,7 +64,7 @@ pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
 pub use release::faults::Unserved;
 pub use release::{TagCommand, TagOverrideKind};
-pub use rollout::{RolloutOptions, RolloutQuery};
+pub use rollout::{RolloutOptions, RolloutQuery, under_override};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use site_state::Reach;
 pub use sync::MANUAL;

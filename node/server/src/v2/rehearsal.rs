@@ -116,22 +116,21 @@ impl<'a> Rehearsal<'a> {
     async fn delete(&mut self) -> Result<(), Error> {
         let Some(permit) = self.permit::<DeleteRight>()? else { return Ok(()) };
         let (registry, id) = (self.call.registry(), &self.call.id);
-        let mut index = None;
+        if let Some(Reference::Digest(digest)) = self.reference
+            && let Err(error) = registry.check_not_in_index(self.name, digest)
+        {
+            let outcome = "a registry client's delete is accepted, but the manifest is served for as long as the index";
+            self.steps.push(Step { rule: "index", outcome: outcome.into() });
+            return Err(error.into());
+        }
         let outcome = match self.reference {
             Some(Reference::Tag(tag)) => registry.rehearse_tag_delete(&permit, tag, id).await.map_err(Error::from),
             Some(Reference::Digest(digest)) => {
-                let outcome = registry.rehearse_manifest_delete(&permit, digest, id).await;
-                outcome.map(|kept_by| index = kept_by).map_err(Error::from)
+                registry.rehearse_manifest_delete(&permit, digest, id).await.map_err(Error::from)
             }
             None => registry.rehearse_repository_delete(&permit, id).await.map_err(Error::from),
         };
-        let Err(error) = outcome else {
-            if let Some(index) = index {
-                let effect = "a registry client's delete leaves it served, and `artifact delete` refuses";
-                self.note("index", format!("{index} names it: {effect} until that index is deleted"));
-            }
-            return Ok(());
-        };
+        let Err(error) = outcome else { return Ok(()) };
         let why = error.message();
         if error.status() == StatusCode::NOT_FOUND {
             self.note("image", "there is no such image");

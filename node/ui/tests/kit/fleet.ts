@@ -41,6 +41,7 @@ function siteOf(number: number, size: number): Api['ListedSite'] {
       hubs: shop < 1 ? [] : [number % 2 ? 'hub' : 'hq'],
       last_error: '',
     },
+    condition: { mark: isOffline ? 'offline' : copying ? 'copying' : 'good', troubles: [] },
     status: {
       version,
       disk_used: (20 + ((number * 7) % 60)) * 2 ** 30,

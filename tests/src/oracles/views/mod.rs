@@ -107,8 +107,7 @@ impl Statements {
 /// Describes each subject on which the sources differ.
 ///
 /// Ignorance contradicts nothing, but in one case: a site reports the images that policies send there, so every view
-/// can know what one view knows of them. A pull and the list of missing images also know of those that the site had
-/// before a policy wanted them.
+/// can know what one view knows of them. A pull also knows of those that the site had before a policy wanted them.
 pub fn contradictions(statements: &Statements) -> Vec<String> {
     let mut by_subject = BTreeMap::<_, Vec<&Statement>>::new();
     for statement in &statements.all {
@@ -116,7 +115,7 @@ pub fn contradictions(statements: &Statements) -> Vec<String> {
     }
     let mut found = Vec::new();
     for ((site, subject), mut group) in by_subject {
-        let reads_reports = |it: &Statement| !it.source.starts_with("a pull") && it.source != "listMissing";
+        let reads_reports = |it: &Statement| !it.source.starts_with("a pull");
         let is_affirmed = group.iter().any(|it| it.claim == Claim::Yes && reads_reports(it));
         let is_reported = matches!(subject, Subject::Stores(image)
             if is_affirmed && statements.affirm(site, &Subject::Wants(image.clone())));

@@ -9,7 +9,7 @@ pub(crate) mod removers;
 mod rights;
 pub(crate) mod rules;
 mod sites;
-mod undo;
+pub(crate) mod undo;
 pub(crate) mod views;
 
 use std::fmt;
@@ -47,8 +47,8 @@ pub(crate) enum Action {
     Label { at: Site, project: Project, image: u8 },
     /// Restores an image with the tags that the recycle bin lists for it.
     RestoreListed { at: Site, project: Project, image: u8 },
-    /// Ends all faults, deletes a tag or its image, restores that, and compares all answers.
-    DeleteAndRestore { at: Site, project: Project, tag: Tag, is_tag_only: bool },
+    /// Ends all faults, deletes a tag, its image or its repository, restores that, and compares all answers.
+    DeleteAndRestore { at: Site, project: Project, tag: Tag, extent: undo::Extent },
     /// Replaces the site's set of images in use.
     ReportInUse { at: Site, project: Project, tag: Tag },
     /// Creates a retention rule that keeps untagged images too.
@@ -168,8 +168,8 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
 
         Action::Label { at, project, image } => undo::add_label(world, at, project, image),
         Action::RestoreListed { at, project, image } => undo::restore_listed(world, at, project, image),
-        Action::DeleteAndRestore { at, project, tag, is_tag_only } => {
-            undo::delete_and_restore(world, at, project, tag, is_tag_only)
+        Action::DeleteAndRestore { at, project, tag, extent } => {
+            undo::delete_and_restore(world, at, project, tag, extent)
         }
         Action::ReportInUse { at, project, tag } => removers::report_in_use(world, at, project, tag),
         Action::KeepUntagged { at, project } => removers::keep_untagged(world, at, project),

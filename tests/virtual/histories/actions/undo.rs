@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tests::oracles::{convergence, items};
 use virtual_fleet::advance;
@@ -19,6 +20,15 @@ const QUIET: Duration = Duration::from_secs(15);
 
 /// The time between the delete and the restore, in which the other sites carry out the delete.
 const REGRET: Duration = Duration::from_secs(3);
+
+/// The reach of a delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Extent {
+    Tag,
+    Image,
+    Repository,
+}
 
 pub(super) fn add_label(world: &World, at: Site, project: Project, image: u8) -> Reply {
     let id = rules::id_of(world, at, project);
@@ -48,8 +58,8 @@ fn restore_with_tags(world: &World, at: Site, project: Project, digest: &str) ->
     reply
 }
 
-/// Deletes a tag, or the image that it names, and restores that. The site and one other must then answer as before.
-pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, tag: Tag, is_tag_only: bool) -> Reply {
+/// Deletes a tag, its image or its repository, and restores that. The site and one other must then answer as before.
+pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, tag: Tag, extent: Extent) -> Reply {
     if world.model.past.has_future_records {
         return Reply::skipped("the sites do not have the same records");
     }
@@ -63,10 +73,6 @@ pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, 
     }
     if !items(&world.get(at, &format!("mesh/projects/{}/held-tags", project.name())).json()).is_empty() {
         return Reply::skipped("a delete ends a pending tag, and its restore does not begin that again");
-    }
-    let overrides = world.get(Site::Hq, &format!("mesh/projects/{}/tag-overrides", project.name())).json();
-    if !is_tag_only && items(&overrides).iter().any(|it| it["hold"] == false) {
-        return Reply::skipped("the delete of a canary's version ends it, and a restore does not start it again");
     }
     let sites = [at, if at == Site::Hq { Site::Standby } else { Site::Hq }];
     // A list fetches the manifests that a site lacks, which would change other answers.
@@ -84,16 +90,21 @@ pub(super) fn delete_and_restore(world: &mut World, at: Site, project: Project, 
     let requests = answers::requests(project, digest, &[tag]);
     let before = sites.map(|site| Answers::read(world, site, &requests));
 
-    let route = artifact(project, digest) + &if is_tag_only { format!("/tags/{}", tag.name()) } else { String::new() };
+    let route = match extent {
+        Extent::Tag => format!("{}/tags/{}", artifact(project, digest), tag.name()),
+        Extent::Image => artifact(project, digest),
+        Extent::Repository => format!("projects/{}/repositories/app", project.name()),
+    };
     let deleted = world.send(at, "DELETE", &route, &Value::Null);
     if !deleted.is_done() {
         return deleted;
     }
     advance(REGRET);
-    let restored = if is_tag_only {
-        world.send(at, "POST", "mesh/node/undelete", &json!({ "repository": repository, "tag": tag.name() }))
-    } else {
-        restore_with_tags(world, at, project, digest)
+    let restore = |target: Value| world.send(at, "POST", "mesh/node/undelete", &target);
+    let restored = match extent {
+        Extent::Tag => restore(json!({ "repository": repository, "tag": tag.name() })),
+        Extent::Image => restore_with_tags(world, at, project, digest),
+        Extent::Repository => restore(json!({ "repository": repository })),
     };
     if !restored.is_done() {
         oracles::report([format!("undo: at {}, the restore after DELETE {route} gets {restored}", at.name())]);

@@ -50,22 +50,13 @@ impl Admin {
         let states = self.placement.images_at(&[node], &surveyed, Reach::Unreported).await?;
         let is_silent = states.iter().any(|it| it.parts.as_ref().is_err_and(|why| *why != Reason::Withheld));
         let reachable = site.here || site.may_answer() && !is_silent;
-        let claimed = match self.site.member().filter(|_| !reachable) {
-            Some(member) => {
-                let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));
-                member.claimed_by(node, images.collect()).await
-            }
-            None => Vec::new(),
-        };
         let out_of_sync = out_of_sync_since(&site, &mesh, now).filter(|_| !site.here);
         let mut states = states.into_iter();
         let mut images = Vec::new();
-        for (index, image) in newest.images.iter().enumerate() {
+        for image in &newest.images {
             let state = is_for_site(&image).then(|| states.next()).flatten();
             let is_reported = state.as_ref().and_then(|it| it.last_known).is_some_and(|it| it.held);
             let parts = state.map(|it| it.parts);
-            // A site announces an index once it has any one platform of it.
-            let is_announced = claimed.get(index) == Some(&true) && !image.parts.has_platforms();
             let why = if !site.here && !site.is_member() {
                 Some((MissingState::NotForSite, "The site was removed from the mesh.".into()))
             } else if !is_for_site(&image) {
@@ -81,10 +72,6 @@ impl Admin {
                 Some((MissingState::Unknown, reason.into()))
             } else if let Some(Ok(parts)) = parts {
                 by_its_answer(image, parts, out_of_sync)
-            } else if is_announced
-                || self.transfers.first_pushers_of(&image.repository, &image.artifact.digest)?.contains(&node)
-            {
-                None
             } else {
                 Some(without_answer(image.tag.pushed, &site, now))
             };

@@ -25,6 +25,7 @@ mod work;
 
 use std::collections::BTreeMap;
 
+use api_types::fleet::ListedSite;
 use api_types::node::NodeStatus as Status;
 use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{MeshLinks, MeshProblem, MeshProblems, SiteProjects};
@@ -56,6 +57,25 @@ impl Admin {
     pub async fn problems(&self, _permit: &FleetPermit) -> Result<MeshProblems, InternalError> {
         let FoundProblems { problems, closed_sites, expiries, .. } = self.find_problems().await?;
         Ok(MeshProblems { closed_sites, expiries, ..problem::ranked(problems) })
+    }
+
+    /// Gives each of the sites its condition. Queries no other site.
+    #[base::boxed]
+    pub async fn add_conditions(&self, _permit: &FleetPermit, sites: &mut [ListedSite]) -> Result<(), InternalError> {
+        let FoundProblems { problems, closed_sites, .. } = self.find_problems().await?;
+        let mut by_site = BTreeMap::<&str, Vec<&MeshProblem>>::new();
+        for problem in &problems {
+            if let Some(site) = &problem.site {
+                by_site.entry(site).or_default().push(problem);
+            }
+        }
+        let closed = BTreeMap::from_iter(closed_sites.iter().map(|it| (it.site.as_str(), &it.acknowledged)));
+        for site in sites {
+            let name = site.overview.site.as_str();
+            let problems = by_site.get(name).map_or(&[][..], Vec::as_slice);
+            site.condition = Some(site_state::standing::condition(site, problems, closed.get(name).copied()));
+        }
+        Ok(())
     }
 
     pub(crate) async fn find_problems(&self) -> Result<FoundProblems, InternalError> {

@@ -1,12 +1,13 @@
 //! Fetches and keeps the versions of this site's tag overrides and rollbacks, in the same way as images in use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::workers::report;
 use content::ArtifactError;
 use protocol::record::RecordKind;
 use protocol::{Digest, RepositoryName};
 use site_state::fingerprint;
+use storage::meta::deletion::restored_by;
 use storage::meta::{MetaError, TagVersion};
 
 use super::names::Version;
@@ -23,7 +24,7 @@ impl Placement {
         let mut cursor = self.store.meta().last_cursor().unwrap_or_default().saturating_sub(LOOK_BACK);
         loop {
             let began = self.clock.monotonic();
-            report("rollbacks can't be followed", self.follow_rollbacks(&mut cursor).await);
+            report("rollbacks and restores can't be followed", self.follow_records(&mut cursor).await);
             self.remove_lapsed_canaries().await;
             report("tag overrides can't be followed", self.review_overrides(&mut last).await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 20).min(REVIEW)).await;
@@ -36,7 +37,7 @@ impl Placement {
         }
     }
 
-    async fn follow_rollbacks(&self, cursor: &mut u64) -> Result<(), MetaError> {
+    async fn follow_records(&self, cursor: &mut u64) -> Result<(), MetaError> {
         let mut feed = self.store.meta().feed(*cursor);
         while let Some(page) = feed.next_page().await? {
             let tags = BTreeSet::from_iter(page.iter().filter_map(|(_, stored)| {
@@ -45,6 +46,16 @@ impl Placement {
             }));
             for (name, tag) in tags {
                 report("a withdrawn version can't be replaced", self.registry.replace_withdrawn(&name, &tag).await);
+            }
+            let mut restored = BTreeMap::<_, BTreeSet<_>>::new();
+            for (name, digest) in page.iter().filter_map(|(_, stored)| restored_by(stored)) {
+                restored.entry(name).or_default().insert(digest);
+            }
+            for (name, digests) in restored {
+                report(
+                    "the canary of a restored version can't be resumed",
+                    self.resume_canaries(&name, &digests).await,
+                );
             }
             *cursor = feed.cursor();
         }

@@ -1,6 +1,7 @@
 //! Releases: moving a tag and taking it back, at all sites or at some. `sites` asks each site what it serves.
 
 mod confirmation;
+mod ended;
 pub(crate) mod faults;
 mod kind;
 pub(crate) mod program;
@@ -373,7 +374,7 @@ impl Placement {
                 }
                 Ok::<_, ModelError>(())
             };
-            let (actor, request, at) = ("portolan".into(), "canary".into(), self.clock.now());
+            let (actor, request, at) = (ended::LAPSE_ACTOR.into(), "canary".into(), self.clock.now());
             let act = AuditContext { actor, at, request, via: storage::meta::ActorOrigin::default() };
             self.model.change(&act, decide).await?;
         }

@@ -77,6 +77,13 @@ pub(crate) fn sends(rule: &PlacementRule) -> bool {
     rule.is_active() && !rule.depends_on_pulls()
 }
 
+/// Narrows the rollout of a tag to the sites that an override gives this version.
+#[must_use]
+pub fn under_override(mut rollout: Rollout, version: &str) -> Rollout {
+    rollout.sites.retain(|site| site.override_digest.as_deref() == Some(version));
+    tally(rollout, None)
+}
+
 impl Placement {
     /// The rollout of one image. With `is_release`, one that is named by its digest is counted as in the list of rollouts.
     pub async fn rollout(

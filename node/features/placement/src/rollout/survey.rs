@@ -68,6 +68,7 @@ pub(super) fn tally(mut rollout: Rollout, named: Option<usize>) -> Rollout {
     for site in &rollout.sites {
         for counts in [regions.entry(&site.region).or_default(), &mut all] {
             counts.total += 1;
+            counts.withdrawn += u64::from(site.withdrawn);
             *match site.state {
                 RolloutState::Stored => &mut counts.stored,
                 RolloutState::Copying => &mut counts.copying,
@@ -79,12 +80,11 @@ pub(super) fn tally(mut rollout: Rollout, named: Option<usize>) -> Rollout {
         }
     }
     let regions = regions.into_iter().map(|(region, it)| RegionRollout { region: region.into(), ..it }).collect();
-    rollout.withdrawn = rollout.sites.iter().filter(|site| site.withdrawn).count() as u64;
     rollout.sites.retain(|site| named.is_none() || site.state != RolloutState::Stored);
     rollout.sites.sort_by_cached_key(|site| (site.state, natural(&site.site)));
     rollout.sites.truncate(named.unwrap_or(usize::MAX));
-    let RegionRollout { total, stored, copying, waiting, failing, offline, unknown, .. } = all;
-    Rollout { total, stored, copying, waiting, failing, offline, unknown, regions, ..rollout }
+    let RegionRollout { total, stored, copying, waiting, failing, offline, unknown, withdrawn, .. } = all;
+    Rollout { total, stored, copying, waiting, failing, offline, unknown, withdrawn, regions, ..rollout }
 }
 
 impl<'a> Rollouts<'a> {

@@ -9,9 +9,7 @@ use api_types::release::{TagReach, TagSite, TagSiteState, TagStatus};
 use auth::policy::{AdminPermit, ProjectPermit};
 use content::{ArtifactError, proven};
 use model::ProjectEntry;
-use protocol::record::value::Value;
-use protocol::record::{RecordKey, RecordKind, ScopeId};
-use protocol::view::Topic;
+use protocol::record::ScopeId;
 use protocol::{Reference, RepositoryName, Tag, Timestamp};
 use registry::PullObstacle;
 use site::SiteFilter;
@@ -60,18 +58,11 @@ impl Placement {
         name: &RepositoryName,
         tag: &Tag,
     ) -> Result<Option<Timestamp>, InternalError> {
-        let (meta, kind) = (self.store.meta(), RecordKind::TAG_OVERRIDE);
         let mut last = self.registry.overrides_of(name, tag)?.iter().map(|it| it.updated).max();
-        for id in self.model.read(|snapshot| snapshot.tag_overrides().ended(&scope)) {
-            for end in meta.heads(&Topic { scope, kind, key: RecordKey::named(&id.to_string()) })? {
-                let follows = end.record.body().into_iter().flat_map(|body| &body.prev).copied().collect();
-                let ended =
-                    meta.held_records(follows)?.into_iter().find_map(|it| Value::read(kind, it.value.as_deref()?).ok());
-                // After a cut of the history, it may have been an override of any tag.
-                if !matches!(ended, Some(Value::TagOverride(it)) if it.repository != name.path() || it.tag != tag.as_str())
-                {
-                    last = last.max(Some(end.record.time().moment()));
-                }
+        for ended in self.ended_overrides(scope)? {
+            // After a cut of the history, it may have been an override of any tag.
+            if ended.last.is_none_or(|(it, _)| it.repository == name.path() && it.tag == tag.as_str()) {
+                last = last.max(Some(ended.at.moment()));
             }
         }
         Ok(last)

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::record::{ScopeId, StoredRecord};
+use protocol::record::value::Value;
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::view::ImmutableTags;
 use protocol::{Digest, MediaType, RepositoryName, Tag, Timestamp};
 
@@ -126,6 +127,14 @@ pub enum RestoreOutcome {
     NoProject,
     /// Only the named site may write the project's tags. Nothing was written.
     NotHome(String),
+}
+
+/// The manifest that a record restores; `None` for any other record.
+#[must_use]
+pub fn restored_by(stored: &StoredRecord) -> Option<(RepositoryName, Digest)> {
+    let body = stored.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
+    let Ok(Value::Pushed(value)) = Value::read(body.kind, stored.value.as_deref()?) else { return None };
+    value.restored.and_then(|_| body.key.as_manifest())
 }
 
 /// An image in the recycle bin.

@@ -44,7 +44,7 @@
         <Figures {sites} {node} standings={list.data?.replication} />
       {/snippet}
     </Load>
-    {#if isMesh && (problems.data || problems.error)}<SiteMap sites={judged(sites, problems.data)} />{/if}
+    {#if isMesh}<SiteMap sites={judged(sites)} />{/if}
   </Load>
 
   {#await import('./Activity.svelte')}

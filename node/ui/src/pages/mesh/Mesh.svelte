@@ -12,11 +12,10 @@
   import Links from './Links.svelte';
   import SiteMap from './map/SiteMap.svelte';
   import SiteFilters from './SiteFilters.svelte';
-  import { filtered, judged, watchProblems, watchSites } from './sites';
+  import { filtered, judged, watchSiteList } from './sites';
   import SiteTable from './SiteTable.svelte';
 
-  const list = watchSites();
-  const problems = watchProblems();
+  const list = watchSiteList();
   const pending = resource(
     async () => (session.isAdmin && session.info?.authority ? body(api.GET('/mesh/pending')) : null),
     {
@@ -27,7 +26,7 @@
   const mesh = resource(async () => (isInviting ? body(api.GET('/mesh/sites')) : null));
 
   const phone = new MediaQuery('max-width: 40rem');
-  const sites = $derived(judged(list.data ?? [], problems.data));
+  const sites = $derived(judged(list.data?.sites));
   const shown = $derived(filtered(sites));
   const mapped = $derived(shown.filter(({ state }) => state !== 'removed'));
   const present = $derived(sites.filter(({ state }) => state !== 'removed'));
@@ -46,9 +45,7 @@
           {#if sites.length > 1}<SiteFilters {sites} />{:else if session.isAdmin}<Notice tone="info">
               {t.lone}
             </Notice>{/if}
-          <Load from={problems}>
-            {#if mapped.length > 1}<SiteMap sites={mapped} />{/if}
-          </Load>
+          {#if mapped.length > 1}<SiteMap sites={mapped} />{/if}
           <SiteTable sites={shown} compact={phone.current} />
         </Load>
       {:else if tab === 'links'}

@@ -23,14 +23,14 @@
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
   import SiteLog from './SiteLog.svelte';
-  import { isMember, judged, shownState, watchProblems, watchSites, type JudgedSite } from './sites';
+  import { isMember, judged, shownState, watchProblems, watchSiteList, type JudgedSite } from './sites';
 
   let { name }: { name: string } = $props();
 
-  const mesh = watchSites();
+  const mesh = watchSiteList();
   const problems = watchProblems();
   // A removed site's name may have passed to another. Removed ones come last, and are told apart by `node`.
-  const namesakes = $derived(mesh.data ? judged(mesh.data, problems.data).filter(({ site }) => site === name) : []);
+  const namesakes = $derived(judged(mesh.data?.sites.filter(({ site }) => site === name)));
   const site = $derived(namesakes.find(({ node }) => node === address.value('node')) ?? namesakes.at(0));
   const isReachable = $derived(!!site && isMember(site) && site.state !== 'offline' && site.state !== 'expired');
 

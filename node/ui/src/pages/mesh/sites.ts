@@ -11,10 +11,10 @@ export type Site = Omit<Api['ListedSite'], 'blamed'>;
 
 export const loadSites = async (selector?: string): Promise<Site[]> =>
   (await body(api.GET('/mesh/site-list', { params: { query: { site: selector } } }))).sites;
-const SITES: Freshness = { topics: ['mesh', 'replication'], every: 5_000 };
-export const watchSites = () => resource(() => loadSites(), SITES);
-/** The sites with the counts of their standings. */
-export const watchSiteList = () => resource(() => body(api.GET('/mesh/site-list')), SITES);
+const SITES: Freshness = { topics: ['mesh', 'replication', 'jobs'], every: 5_000 };
+/** The sites with their conditions, and the counts of their standings. */
+export const watchSiteList = () =>
+  resource(() => body(api.GET('/mesh/site-list', { params: { query: { condition: true } } })), SITES);
 export const watchLinks = () => resource(() => body(api.GET('/mesh/links')), { topics: ['mesh'], every: 5_000 });
 export const watchProblems = () =>
   resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
@@ -34,8 +34,18 @@ export function healthOf({ status, report, fresh, hearsay }: Site) {
 /** Every `NAME=VALUE` that one of the sites has. */
 export const labelsOf = (sites: Site[]) => [...new Set(sites.flatMap(({ labels }) => labelWords(labels)))].sort(byName);
 
-/** The worst first. */
-export const TONES: Tone[] = ['error', 'warning', 'neutral', 'info', 'good'];
+/** The colours of the node's marks, the worst first. */
+export const MARKS = {
+  error: 'error',
+  offline: 'warning',
+  warning: 'warning',
+  behind: 'warning',
+  unknown: 'neutral',
+  copying: 'info',
+  closed: 'neutral',
+  good: 'good',
+} as const satisfies Record<Mark, Tone>;
+export type Mark = Api['SiteMark'];
 export const STATE_TONES = {
   expired: 'error',
   offline: 'warning',
@@ -53,37 +63,15 @@ export const REPLICATION_TONES = {
 /** The standings that the node counts, in the order of a bar. */
 export const STANDINGS = ['complete', 'unknown', 'behind', 'failing'] as const;
 
-export interface JudgedSite extends Site {
-  /** The worst of its state and its problems. */
-  tone: Tone;
-  /** The titles of its problems, except those that its state or its figure of images in use tells. */
-  troubles: string[];
-  closed?: Api['Acknowledgement'];
-}
+export type JudgedSite = Site & Api['SiteCondition'] & { tone: Tone };
 
-/** The sites with their problems, the worst first. */
-export function judged(sites: Site[], found?: Api['MeshProblems']): JudgedSite[] {
-  const rank = ({ tone, state }: JudgedSite) => (state === 'removed' ? TONES.length : TONES.indexOf(tone));
-  // Only the groups name all their sites: the list of problems is cut.
-  const groups = (found?.groups ?? [])
-    .filter(({ severity }) => severity !== 'notice')
-    .map((group) => ({ group, sites: new Set(group.sites) }));
-  const groupsOf = ({ site }: Site) => groups.flatMap(({ group, sites }) => (sites.has(site) ? group : []));
+/** The sites of `watchSiteList` with the fields of their conditions, the worst first. */
+export function judged(sites: Site[] = []): JudgedSite[] {
+  const order = Object.keys(MARKS);
+  const rank = ({ mark, state }: JudgedSite) => (state === 'removed' ? order.length : order.indexOf(mark));
   return sites
-    .map((site) => (isMember(site) ? judge(site, groupsOf(site), found) : judge(site, [])))
+    .map((site) => ({ ...site, ...site.condition!, tone: MARKS[site.condition!.mark] }))
     .sort((a, b) => rank(a) - rank(b) || byName(a.site, b.site));
-}
-
-function judge(site: Site, groups: Api['ProblemGroup'][], found?: Api['MeshProblems']): JudgedSite {
-  const closed = found?.closed_sites?.find((it) => it.site === site.site)?.acknowledged;
-  const severities = groups.map(
-    (group) => (found!.problems.find((it) => it.kind === group.kind && it.site === site.site) ?? group).severity,
-  );
-  const tones: string[] = closed && site.state === 'offline' ? ['neutral'] : [STATE_TONES[site.state], ...severities];
-  const troubles = groups
-    .filter(({ kind }) => !['site_away', 'site_unknown', 'images_in_use', 'stale_image_set'].includes(kind))
-    .map(({ title }) => title);
-  return { ...site, closed, troubles, tone: TONES.find((tone) => tones.includes(tone))! };
 }
 
 /** The sites that match the filters in the address. A searched word is `NAME=VALUE`, `NAME!=VALUE`, or any part of a name or label. */

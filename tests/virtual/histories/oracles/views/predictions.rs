@@ -64,12 +64,7 @@ fn access(world: &World, view: View, action: &Action) -> Option<Verdict> {
     let is_repeated = pushed.is_some_and(|digest| read(&admin, &format!("{artifacts}/{digest}")).is_ok());
     Some(Box::new(move |_, reply| {
         let is_open = matches!(reply.status, None | Some(404)) || is_repeated && reply.is_done();
-        // The explanation is about a registry client's delete. Harbor's API also refuses that of an index's child.
-        let is_named_child = reply.to_string().contains("names this artifact") && why["allowed"] == true && {
-            let steps = why["steps"].to_string();
-            steps.contains("`artifact delete` refuses") || steps.contains("passed on to an authority")
-        };
-        if is_open || is_named_child || (why["allowed"] == true) == reply.is_done() {
+        if is_open || (why["allowed"] == true) == reply.is_done() {
             return Ok(());
         }
         Err(format!("it says allowed: {}, but the request gets {reply}", why["allowed"]))

@@ -1,6 +1,6 @@
 <!-- The symbol of a site's state, by shape and colour. An authority has a ring. -->
 <script lang="ts">
-  import { MARKS, type Mark } from './places';
+  import { MARKS, type Mark } from '../sites';
 
   let { mark, authority = false }: { mark?: Mark; authority?: boolean } = $props();
 

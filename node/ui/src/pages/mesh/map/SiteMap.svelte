@@ -5,16 +5,16 @@
   import { siteLink } from '@/frame/links';
   import { link } from '@/frame/router.svelte';
   import t from '@text/mesh';
-  import { withLabel, type JudgedSite } from '../sites';
+  import { MARKS, withLabel, type JudgedSite, type Mark } from '../sites';
   import Marker from './Marker.svelte';
-  import { markOf, MARKS, regionsOf, type Mark } from './places';
+  import { regionsOf } from './places';
 
   let { sites }: { sites: JudgedSite[] } = $props();
 
   const phone = new MediaQuery('max-width: 40rem');
   const namesAll = $derived(sites.length <= (phone.current ? 12 : 60));
   const regions = $derived(regionsOf(sites));
-  const marks = $derived(new Set(sites.map(markOf)));
+  const marks = $derived(new Set(sites.map(({ mark }) => mark)));
   const isNamed = (mark: Mark, { length }: JudgedSite[]) => namesAll || length <= (mark === 'good' ? 1 : 3);
   const listOf = (region: string, mark?: Mark) =>
     link('/mesh', {
@@ -25,7 +25,7 @@
 </script>
 
 {#snippet stop(site: JudgedSite, isHub = false)}
-  {const mark = $derived(markOf(site))}
+  {const mark = $derived(site.mark)}
   {const label = $derived(`${site.site}: ${[t.map.marks[mark], ...site.troubles].join(', ')}`)}
   <a
     class={['site', { hub: isHub }]}
@@ -65,7 +65,7 @@
             {#if leaves.length}
               {#if name || merged}<i></i>{/if}
               <div class={['sites', { leaves: name || merged }]}>
-                {#each Map.groupBy(leaves, markOf) as [mark, alike] (mark)}
+                {#each Map.groupBy(leaves, (it) => it.mark) as [mark, alike] (mark)}
                   {#if isNamed(mark, alike)}
                     {#each alike as site (site.node)}{@render stop(site)}{/each}
                   {:else}

@@ -2,30 +2,8 @@
 import { byName } from '@/frame/format';
 import type { JudgedSite } from '../sites';
 
-/** The worst first. */
-export const MARKS = {
-  error: 'error',
-  offline: 'warning',
-  warning: 'warning',
-  behind: 'warning',
-  unknown: 'neutral',
-  copying: 'info',
-  closed: 'neutral',
-  good: 'good',
-} as const;
-export type Mark = keyof typeof MARKS;
-
 const MOST_REGIONS = 10;
 const MOST_HUBS = 4;
-
-export function markOf({ state, tone, closed, replication, report }: JudgedSite): Mark {
-  if (state === 'offline') return closed ? 'closed' : 'offline';
-  if (tone === 'error' || replication.state === 'failing') return 'error';
-  if (tone === 'warning') return 'warning';
-  if (tone === 'neutral' || report?.overdue) return 'unknown';
-  if (replication.copying) return 'copying';
-  return replication.state === 'behind' || replication.state === 'unknown' ? replication.state : 'good';
-}
 
 /** The first groups by name, and then one without a name for the `merged` others. */
 function grouped(sites: JudgedSite[], most: number, nameOf: (site: JudgedSite) => string) {
@@ -36,16 +14,15 @@ function grouped(sites: JudgedSite[], most: number, nameOf: (site: JudgedSite) =
   return members.length ? [...groups, { name: '', members, merged: all.length - kept.size }] : groups;
 }
 
+/** The sites are in the order of `judged`. */
 export function regionsOf(sites: JudgedSite[]) {
-  const byMark = Map.groupBy(sites, markOf);
-  const sorted = (Object.keys(MARKS) as Mark[]).flatMap((mark) => byMark.get(mark) ?? []);
   const regionOf = new Map(sites.map(({ site, labels }) => [site, labels.region ?? '']));
   // A leaf with several hubs is drawn once, if possible at one of its region.
   const hubOf = ({ site, report }: JudgedSite) =>
     report?.hubs.find((hub) => regionOf.get(hub) === regionOf.get(site)) ?? report?.hubs[0] ?? '';
   const hubs = new Set(sites.map(hubOf));
 
-  return grouped(sorted, MOST_REGIONS, ({ site }) => regionOf.get(site)!).map((region) => ({
+  return grouped(sites, MOST_REGIONS, ({ site }) => regionOf.get(site)!).map((region) => ({
     ...region,
     branches: grouped(region.members, MOST_HUBS, (it) =>
       region.merged ? '' : hubs.has(it.site) ? it.site : hubOf(it),

@@ -11,7 +11,7 @@
   import t from '@text/rollouts';
   import { imageName } from '../policies';
   import RolloutBar from './RolloutBar.svelte';
-  import { countsOf, STATES, TONES, watchRollout } from './rollouts';
+  import { STATES, TONES, watchRollout } from './rollouts';
 
   interface Props {
     repository: string;
@@ -30,11 +30,14 @@
   // svelte-ignore state_referenced_locally
   let region = $state<string | null>(first ?? null);
   const image = $derived(byTag && tag ? `${repository}:${tag}` : `${repository}@${digest}`);
-  const found = watchRollout(() => image);
+  const found = watchRollout(
+    () => image,
+    () => (isOverride ? digest : undefined),
+  );
   let withStored = $state(false);
-  const all = $derived(found.data?.sites.filter((site) => !isOverride || site.override_digest === digest) ?? []);
+  const all = $derived(found.data?.sites ?? []);
   const regions = $derived([...new Set(all.map((site) => site.region ?? ''))].sort(byName));
-  const sites = $derived(all.filter((site) => region === null || site.region === region));
+  const sites = $derived(all.filter((site) => region === null || !regions.includes(region) || site.region === region));
   const rows = $derived(
     sites
       .filter(({ state }) => withStored || state !== 'stored')
@@ -51,7 +54,7 @@
 <Dialog title={t.of(imageName(repository, tag, digest))} wide onclose={close}>
   <Load from={found}>
     {#snippet children(rollout)}
-      <RolloutBar rollout={countsOf(sites)} />
+      <RolloutBar rollout={rollout.regions?.find((it) => it.region === region) ?? rollout} />
       <div class="row spread">
         <p class="muted">
           {isOverride

@@ -2,7 +2,7 @@
 
 use protocol::deletion::DeletionMark;
 use protocol::record::value::{ManifestValue, ProjectLife, ProjectValue, Value};
-use protocol::record::{HybridTime, RecordKind, ScopeId, StoredRecord};
+use protocol::record::{HybridTime, RecordKey, RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 
@@ -15,7 +15,7 @@ use crate::meta::redb::failure::Failure;
 use crate::meta::redb::past_deletes::{DeleteReader, went_with};
 use crate::meta::redb::tables::{Reading, StoredRepository, Tables};
 use crate::meta::redb::{records, tables};
-use crate::meta::{AuditContext, DeletedManifest, Listing, MetaError, MetaFuture, MetaStore};
+use crate::meta::{AuditContext, DeletedManifest, Listing, MetaError, MetaFuture, MetaStore, entry};
 
 impl MetaStore {
     /// All that [`MetaStore::delete_image`] would take now; `None` if the image is not there.
@@ -53,6 +53,36 @@ impl MetaStore {
                 Reference::Digest(digest) => reader.of_manifest(*digest),
                 Reference::Tag(tag) => reader.of_tag(tag),
             }
+        })
+    }
+
+    /// The time of a manifest's last delete, if the manifest is deleted or its present version follows that delete.
+    pub fn last_deleted_at(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<HybridTime>, MetaError> {
+        self.read(|view| {
+            let tables = view.all()?;
+            let Some((scope, _)) = tables.named(repository)? else { return Ok(None) };
+            Ok(tables.last_delete(&Topic::manifest(scope, repository, digest))?.map(|delete| delete.record.time()))
+        })
+    }
+
+    /// The labels that went with the last delete of a manifest, and are still off.
+    pub fn deleted_labels(&self, repository: &RepositoryName, digest: Digest) -> Result<Vec<u32>, MetaError> {
+        self.read(|view| {
+            let tables = view.all()?;
+            let Some((scope, at)) = tables.named(repository)? else { return Ok(Vec::new()) };
+            // Most manifests never had a label, and reading a delete costs as much as the whole image has parts.
+            let key = RecordKey::named(&format!("{repository}@{digest}"));
+            if !tables.entries.any(&entry::key(&Topic { scope, kind: RecordKind::LABELLED, key }))? {
+                return Ok(Vec::new());
+            }
+            let FoundDelete::Found(past) = DeleteReader::new(&tables, scope, at).of_manifest(digest)? else {
+                return Ok(Vec::new());
+            };
+            Ok(past.deletion.labels.into_iter().filter(|(of, _)| *of == digest).map(|(_, label)| label).collect())
         })
     }
 
