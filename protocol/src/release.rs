@@ -9,7 +9,8 @@ use crate::placement::PlacedImage;
 /// The media types of the configurations of container images.
 const IMAGE_CONFIGS: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
-const BUILD_CACHE: &str = "application/vnd.buildkit.cacheconfig.v0";
+/// The type of the configuration of a build cache.
+pub const BUILD_CACHE: &str = "application/vnd.buildkit.cacheconfig.v0";
 
 /// The most indexes with which one index is compared.
 const MAX_COMPARED: usize = 64;

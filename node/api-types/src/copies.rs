@@ -33,6 +33,21 @@ pub struct CopyCounts {
     pub one_copy_images: Vec<String>,
     /// The sites that did not answer.
     pub offline: Vec<String>,
+    /// The sites that have the only known copy of a part of some images. The first 20, those with the most images first.
+    #[serde(default)]
+    pub only_at_sites: Vec<SoleHolder>,
+    /// The same for regions, if the mesh has several.
+    #[serde(default)]
+    pub only_in_regions: Vec<SoleHolder>,
+}
+
+/// A site or a region, with the images that its loss would cost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SoleHolder {
+    pub name: String,
+    pub images: u64,
+    /// The first five of them.
+    pub examples: Vec<String>,
 }
 
 /// Images that have too few copies.
@@ -68,7 +83,7 @@ impl CopyCounts {
                 // A site on its own has nowhere to put a second copy.
                 (if self.sites > 1 { self.one_copy } else { 0 }, &self.one_copy_images, "only one known copy"),
                 (ProblemSeverity::Notice, "such an image is lost if the disk of its site fails"),
-                "place it at a second site: portolan replication policy create NAME --to SITE",
+                "a second authority copies it by itself, if it has room. Otherwise: portolan replication policy create NAME --to SITE",
             ),
         ];
         let rows = rows.into_iter().filter(|((count, ..), ..)| *count > 0);
@@ -115,6 +130,9 @@ pub struct LastCopies {
     pub offline: Vec<String>,
     /// The reason why the site can go only by force; null if it can go.
     pub refusal: Option<String>,
+    /// The reason why the site that has checked can't remove it, even by force.
+    #[serde(default)]
+    pub obstacle: Option<String>,
     /// The settings and pending tags that depend on the site, a sentence each. They do not stop its departure.
     #[serde(default)]
     pub dependents: Vec<String>,

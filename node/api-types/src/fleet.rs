@@ -43,6 +43,9 @@ pub struct Rollout {
     /// The same numbers for each region, by name.
     #[serde(default)]
     pub regions: Vec<RegionRollout>,
+    /// The number of regions in which one of the sites stores the image. A site without the label `region` is in none.
+    #[serde(default)]
+    pub stored_regions: u64,
 }
 
 /// The sites of a rollout in one region. The six numbers add up to `total`.

@@ -247,6 +247,8 @@ problem_kinds! {
     Damage = "damage", "Damaged or lost data", local: true;
     /// Images have no copy, or only one.
     Copies = "copies", "Too few copies", local: false;
+    /// This site stores bytes that a policy confines to other regions.
+    Residency = "residency", "Images outside their regions", local: true;
     /// The last run of a job failed.
     JobFailed = "job_failed", "Failed jobs", local: true;
     /// A background worker keeps failing.

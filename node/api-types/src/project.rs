@@ -146,6 +146,9 @@ pub struct ProjectMetadata {
     /// Portolan only: the number of sites, 1 to 8, that must store an image before its push is acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push_copies: Option<String>,
+    /// Portolan only: the number of regions, 1 to 8, in which an image must be stored before its push is acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push_regions: Option<String>,
 }
 
 /// The number of repositories and members of a project, and its quota.

@@ -240,3 +240,12 @@ pub struct TagReach {
     pub stored: u64,
     pub total: u64,
 }
+
+/// An artifact that was copied from another repository under one tag.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Promotion {
+    #[schemars(with = "String")]
+    pub digest: Digest,
+    /// Whether the tag waits until the artifact passes the project's gates.
+    pub pending: bool,
+}

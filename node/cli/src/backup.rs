@@ -237,8 +237,16 @@ fn progress(session: &mut Session<'_>) -> impl FnMut(u64) {
 }
 
 fn summary(BackupReport { header, contents }: &BackupReport) -> String {
+    let lacking = match contents.incomplete_images {
+        0 => String::new(),
+        images => format!(
+            "It lists {} whose layers this site did not have, counting each platform and signature. Only other sites \
+             can serve them.\n",
+            count(images, "image", "images")
+        ),
+    };
     format!(
-        "Back-up of {}: metadata, audit log and {} ({}).\n\
+        "Back-up of {}: metadata, audit log and {} ({}).\n{lacking}\
          Portolan {} and later can restore it; {} and later can serve the restored data.\n",
         moment(header.taken),
         count(contents.blobs, "blob", "blobs"),

@@ -184,7 +184,12 @@ impl Connection {
 
     /// Sends a POST without a body and ignores the response body.
     pub(super) fn post_empty(&self, path: &str) -> Result<(), Failure> {
-        self.accepted(Method::POST, path, Bytes::new(), SHORT).map(drop)
+        self.post_within(path, SHORT)
+    }
+
+    /// The same, for a request that may take long.
+    pub(super) fn post_within(&self, path: &str, within: Duration) -> Result<(), Failure> {
+        self.accepted(Method::POST, path, Bytes::new(), within).map(drop)
     }
 
     /// Posts a JSON document and decodes the response.

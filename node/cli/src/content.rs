@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::connection::Connection;
+use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::format::{bytes, count};
@@ -154,11 +154,11 @@ pub(super) enum ArtifactContent {
         /// PROJECT/REPOSITORY:TAG or @DIGEST.
         name: String,
     },
-    /// Copy an artifact to another repository.
+    /// Copy an artifact to another repository, with its signatures and scan results.
     Copy {
         /// PROJECT/REPOSITORY:TAG or @DIGEST.
         from: String,
-        /// PROJECT/REPOSITORY.
+        /// PROJECT/REPOSITORY:TAG sets that tag alone. With PROJECT/REPOSITORY the artifact keeps its tags.
         to: String,
     },
     /// Add or remove labels of an artifact.
@@ -246,7 +246,9 @@ impl ArtifactContent {
             }
             Self::Delete { name } => delete_artifact(session, &node, name),
             Self::Copy { from, to } => {
-                copy(&node, from, to)?;
+                if copy(&node, from, to)?.is_some_and(|it| it.pending) {
+                    session.terminal.warn("the tag waits until the image passes the project's gates: portolan tag pending");
+                }
                 session.done(&format!("{from} is copied to {to}"), &json!({ "from": from, "to": to }))
             }
             Self::Label(OnArtifact::Add(labelled)) => {
@@ -329,9 +331,18 @@ fn delete_artifact(session: &mut Session<'_>, node: &Connection, name: &str) -> 
     session.done(&format!("{name} is deleted{along}"), &json!({ "deleted": name, "took": took }))
 }
 
-fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
+fn copy(node: &Connection, from: &str, to: &str) -> Result<Option<api_types::release::Promotion>, Failure> {
     image(from)?;
-    node.post_empty(&format!("{}/artifacts?from={}", repository(to)?, segment(from)))
+    let (from, model::TypedImage { name, tag, digest }) = (segment(from), model::TypedImage::parse(to));
+    if digest.is_some() {
+        return Err(Failure::new(Code::Usage, format!("a copy keeps its digest: name {name}, with a tag or without")));
+    }
+    let place = repository(name)?;
+    let Some(tag) = tag else {
+        return node.post_within(&format!("{place}/artifacts?from={from}"), LONG).map(|()| None);
+    };
+    let place = place.replacen("/projects/", "/mesh/projects/", 1);
+    node.post(&format!("{place}/tags/{}/copy?from={from}", segment(tag)), LONG).map(Some)
 }
 
 /// The tags of a repository.

@@ -235,7 +235,7 @@ fn switch(session: &mut Session<'_>, node: &Connection, name: &str, disable: boo
 }
 
 /// Expands `pull`, `push` and roles into permissions. Clients check whether content exists before they push it.
-fn spelled(permissions: &[String]) -> Vec<String> {
+pub(crate) fn spelled(permissions: &[String]) -> Vec<String> {
     let mut out = Vec::new();
     for one in permissions.iter().map(|one| one.trim()).filter(|one| !one.is_empty()) {
         if let Some(role) =

@@ -56,9 +56,12 @@ pub(super) struct Rollout {
     /// Wait until the sites store the image. Exits with 7 on timeout.
     #[arg(long, requires = "source")]
     wait: bool,
-    /// Succeed once this many sites store it, such as 37 or 90%.
-    #[arg(long, value_name = "N|PERCENT", value_parser = MinSites::parse, default_value = "100%", requires = "wait")]
-    min_sites: MinSites,
+    /// Succeed once this many sites store it, such as 37 or 90%. Default: 100%, unless --min-regions is given.
+    #[arg(long, value_name = "N|PERCENT", value_parser = MinSites::parse, requires = "wait")]
+    min_sites: Option<MinSites>,
+    /// Succeed once sites in this many regions store it. Without --min-sites, any site of the project counts.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), requires = "wait")]
+    min_regions: Option<u64>,
     /// Longest time to wait.
     #[arg(long, value_name = "DURATION", default_value = "10m", requires = "wait")]
     timeout: Period,
@@ -78,18 +81,35 @@ impl Rollout {
         };
         let path = self.path(image, &sites)?;
         let progress = if self.wait { self.poll(session, &node, &path)? } else { node.read(&path)? };
-        session.terminal.answer(&text(&progress, self.all, session.host.clock.now()), &progress)?;
-        Ok(if self.wait && progress.stored < self.needed(&progress) { Exit::Degraded } else { Exit::Ok })
+        let text = text(&progress, self.all, session.host.clock.now()) + &self.regions_line(progress.stored_regions);
+        session.terminal.answer(&text, &progress)?;
+        Ok(if self.wait && !self.is_reached(&progress) { Exit::Degraded } else { Exit::Ok })
     }
 
     /// Without --wait or --site, the sites' reports stand for their answers.
     fn path(&self, image: &str, sites: &str) -> Result<String, Failure> {
         let reported = !self.wait && sites.is_empty();
-        Ok(format!("{}&metered=true&reported={reported}&site={sites}", crate::prefetch::path(image, "rollout")?))
+        let all_sites = if self.min_regions.is_some() && self.min_sites.is_none() { "&all_sites=true" } else { "" };
+        Ok(format!("{}&metered=true&reported={reported}&site={sites}{all_sites}", crate::prefetch::path(image, "rollout")?))
     }
 
-    fn needed(&self, progress: &Progress) -> u64 {
-        self.min_sites.of(progress.sites.len()).max(1) as u64
+    /// The number of sites, out of so many, that must store the images.
+    fn needed(&self, total: usize) -> usize {
+        let by_default = if self.min_regions.is_some() { 1 } else { total };
+        self.min_sites.as_ref().map_or(by_default, |min| min.of(total)).max(1)
+    }
+
+    fn has_regions(&self, stored: u64) -> bool {
+        self.min_regions.is_none_or(|needed| stored >= needed)
+    }
+
+    fn is_reached(&self, progress: &Progress) -> bool {
+        progress.stored >= self.needed(progress.sites.len()) as u64 && self.has_regions(progress.stored_regions)
+    }
+
+    fn regions_line(&self, stored: u64) -> String {
+        let line = |needed| format!("Stored in {}, of {needed} needed.\n", count(stored, "region", "regions"));
+        self.min_regions.map(line).unwrap_or_default()
     }
 
     /// Returns the rollout when enough sites store the image, when too few are counted, or on timeout.
@@ -102,8 +122,8 @@ impl Rollout {
             match answer.status {
                 StatusCode::OK => {
                     let progress: Received<Progress> = decode(&answer.body)?;
-                    let needed = self.needed(&progress);
-                    if progress.stored >= needed || waited >= timeout {
+                    let needed = self.needed(progress.sites.len()) as u64;
+                    if self.is_reached(&progress) || waited >= timeout {
                         return Ok(progress);
                     } else if progress.total < needed && waited >= ARRIVES {
                         session.terminal.warn(&format!("--min-sites is {needed}, more than the sites of this rollout"));

@@ -118,6 +118,7 @@ fn screen(
         rows.push(row(check.name, check.cause));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
     }
+    rows.extend(status.copies.iter().flat_map(super::doctor::copies::sole_holders).map(|text| row("only", text)));
     rows.extend(problems.map(|text| row("problems", text)));
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)

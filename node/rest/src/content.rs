@@ -3,6 +3,7 @@
 pub(crate) mod artifacts;
 mod lists;
 pub(crate) mod mirrored;
+pub(crate) mod promotion;
 pub(crate) mod repositories;
 pub(crate) mod search;
 mod show;

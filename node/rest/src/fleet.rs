@@ -5,7 +5,7 @@ use api_types::sites::NamedSite;
 use artifacts::READ_ARTIFACT;
 use auth::policy::{Permission, Resource, Verb};
 use base::workers::slot_pools::without_slot;
-use placement::{Reach, RolloutOptions, RolloutQuery, SiteQuery};
+use placement::{Reach, RolloutOptions, RolloutQuery, RolloutView, SiteQuery};
 use resources::from_word;
 use serde::de::DeserializeOwned;
 use server::Response;
@@ -22,8 +22,8 @@ use crate::{error, forwarding};
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRollout" => rollout(req).await,
-        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it. With `release`, a digest is counted for its leading tag, as in the list of rollouts. With `override`, a digest, only the sites count to which an override of the tag gives that version.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported"), Param::flag("release"), Param::text("override", Names::Nothing)]).gives(of::<Rollout>).list_queries().shows_state();
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it, or have `fleet:read`, which `site`, a selector, needs. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it. With `release`, a digest is counted for its leading tag, as in the list of rollouts. With `all_sites`, all sites of the project count, whatever the policies. With `override`, a digest, only the sites count to which an override of the tag gives that version.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported"), Param::flag("release"), Param::flag("all_sites"), Param::text("override", Names::Nothing)]).gives(of::<Rollout>).list_queries().shows_state();
     "listRollouts" => recent(req).await,
         get("/mesh/rollouts", "placement", FLEET, "The newest images that replication policies send to sites: 5 by default, at most 50. Also the running canaries and holds. `repository` is a part of a name, `site` a selector.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries().shows_state();
@@ -85,9 +85,10 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
     };
     let (placement, reach) = (&req.call.services().placement, reach(req)?);
     let is_release = crate::node::flag(&query, "release")?;
+    let view = RolloutView { reach, is_release, at_all_sites: crate::node::flag(&query, "all_sites")? };
     let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
     let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
-    match placement.rollout((&permit, permission), (&name, &reference), (reach, is_release), options.as_ref()).await {
+    match placement.rollout((&permit, permission), (&name, &reference), view, options.as_ref()).await {
         Ok(rollout) => match given(query.one("override")?) {
             Some(version) => ApiRequest::json(&placement::under_override(rollout, version)),
             None => ApiRequest::json(&rollout),

@@ -172,7 +172,7 @@ pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error
 
 pub(super) async fn find_last_copies(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let LastCopiesReq { site } = req.read().await?;
-    ApiRequest::json(&req.call.services().placement.last_copies(req.administrator()?, site.as_deref()).await?)
+    ApiRequest::json(&req.call.services().placement.last_copies(req.fleet()?, site.as_deref()).await?)
 }
 
 pub(super) async fn suspend_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

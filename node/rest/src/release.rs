@@ -1,6 +1,6 @@
 //! Releases: moving a tag, taking it back, and the version that each site serves.
 
-use api_types::release::{TagChange, TagMoveReq, TagRollbackReq, TagSites};
+use api_types::release::{Promotion, TagChange, TagMoveReq, TagRollbackReq, TagSites};
 use auth::policy::Resource::Repository;
 use auth::policy::Verb::Push;
 use model::permission::RELEASE;
@@ -24,6 +24,9 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "rollBackTag" => roll_back(req).await,
         post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/rollback", "artifact", on_project(Repository, Push), "Moves a tag to its previous version, or ends one of its overrides.")
             .takes(of::<TagRollbackReq>, NO_PROJECT).gives(of::<TagChange>).predicts();
+    "copyToTag" => copy_to_tag(req).await,
+        post(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/copy", "artifact", on_project(Repository, Push), "Copies an artifact from another repository, which the caller must be allowed to pull, and gives it this tag alone. Answers once the project's `push_copies` and `push_regions` are met.")
+            .with(&[Param::needed("from", Names::Image)]).gives(of::<Promotion>);
     "getTagSites" => sites(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/sites", "placement", Handler, "The version of a tag that each site serves, and those in use. For accounts that may pull it; `site`, a selector, needs `release:create`. Unmetered sites are asked if their report lacks the answer. With `metered` every site is asked, or with `reported` too, every one whose report lacks it.")
             .with(&[Param::text("site", Names::Nothing), Param::flag("metered"), Param::flag("reported")]).gives(of::<TagSites>).shows_state();
@@ -47,6 +50,13 @@ async fn roll_back(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
         return Err(error::bad_request("`at` ends an override, and takes no version"));
     }
     change(req, options, true, None).await
+}
+
+async fn copy_to_tag(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let tag = tag(req)?;
+    let (_, copied) = crate::content::promotion::copy_from_query(req, Some(&tag)).await?;
+    let pending = req.call.services().gates.would_hold(&repository(req)?, &copied.digest).await?;
+    ApiRequest::json(&Promotion { digest: copied.digest, pending })
 }
 
 async fn change(

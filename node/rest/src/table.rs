@@ -407,7 +407,7 @@ const LISTED: &[Route] = routes! { |req|
         post(Effect::Membership, "/mesh/endings", "mesh", Administrator, "Retires or revokes a site. The answer lists the sites it invited and the secrets it may know.")
             .takes(of::<RemoveSiteReq>, NO_PROJECT).gives(of::<RemovalAnswer>).despite_read_only();
     "findLastCopies" => mesh::find_last_copies(req).await,
-        post(Effect::Query, "/mesh/last-copies", "mesh", Administrator, "The images that the mesh would lose with a site. Changes nothing; the job hand-over copies them to other sites.")
+        post(Effect::Query, "/mesh/last-copies", "mesh", FLEET, "The images that the mesh would lose with a site. Changes nothing; the job hand-over copies them to other sites.")
             .takes(of::<LastCopiesReq>, NO_PROJECT).gives(of::<LastCopies>).predicts();
     "labelSite" => mesh::label_site(req).await,
         post(Effect::Membership, "/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")

@@ -75,6 +75,8 @@ pub enum Source {
     Wire(Incoming),
     /// Memory, for requests made in the process itself.
     Memory(Bytes),
+    /// Another site that passes a request on.
+    Relayed(tokio::sync::mpsc::Receiver<io::Result<Bytes>>),
 }
 
 /// The body of a request. Nothing of it is read, and no `100 Continue` is sent, before [`Receiving::next`].
@@ -113,6 +115,7 @@ impl Receiving {
     pub fn is_unread(&self) -> bool {
         match &self.source {
             Source::Memory(bytes) => !bytes.is_empty(),
+            Source::Relayed(pieces) => !pieces.is_closed() || !pieces.is_empty(),
             Source::Wire(incoming) => !http_body::Body::is_end_stream(incoming),
         }
     }
@@ -129,6 +132,13 @@ impl Receiving {
                     let all = std::mem::take(bytes);
                     self.taken += all.len() as u64;
                     return Ok((!all.is_empty()).then_some(all));
+                }
+                // The site that the client reached checks its rate.
+                Source::Relayed(pieces) => {
+                    let piece = tokio::time::timeout(2 * self.idle, pieces.recv()).await.map_err(|_| stalled())?;
+                    let piece = piece.transpose().map_err(|error| broken(&error))?;
+                    self.taken += piece.as_ref().map_or(0, Bytes::len) as u64;
+                    return Ok(piece);
                 }
                 Source::Wire(incoming) => tokio::time::timeout(self.idle, incoming.frame()).await,
             };
@@ -210,7 +220,7 @@ fn stalled() -> Error {
         .header(http::header::CONNECTION, http::HeaderValue::from_static("close"))
 }
 
-fn broken(error: &hyper::Error) -> Error {
+fn broken(error: &dyn std::fmt::Display) -> Error {
     Error::bad("SIZE_INVALID", "the request body is incomplete: send it again").cause(error)
 }
 

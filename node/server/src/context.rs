@@ -450,6 +450,16 @@ impl RequestContext {
         Ok(permit)
     }
 
+    /// Refuses a push at a site that knows of its removal, since the push would reach no other site.
+    pub async fn check_membership(&self) -> Result<(), Error> {
+        if self.site().knows_of_removal().await {
+            let message = "this site was removed from its mesh, so a push would reach no other site: push to a member. \
+                           An authority can invite this machine again";
+            return Err(Error::new(http::StatusCode::FORBIDDEN, "DENIED", message));
+        }
+        Ok(())
+    }
+
     /// Waits briefly until a site that is new or has lost its metadata has its records, and fails if it has not.
     pub(super) async fn await_first_records(&self) -> Result<(), Error> {
         if self.site().is_catching_up() && !self.site().await_catch_up(&|| self.site().is_catching_up()).await {

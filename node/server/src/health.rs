@@ -4,13 +4,14 @@
 //!
 //! A node whose store became read-only stays ready: it still serves pulls, which is what an edge is for, and says
 //! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
-//! after a join, and while it drains.
+//! after a join, and while it drains. `/readyz?connected` is for a balancer in front of several sites, and asks for more.
 
 use auth::ClientCredentials;
 use auth::policy::{Permission, Resource, Verb};
 use base::telemetry::Audience;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
+use site::balancing::Unfit;
 
 use crate::body::Body;
 use crate::challenge::Challenge;
@@ -41,17 +42,28 @@ pub(super) async fn answer(call: &mut RequestContext) -> Result<Response, Error>
     }
     Ok(match call.path() {
         "/metrics" => metrics(call).await,
-        "/readyz" => with_role(call, ready(call)),
+        "/readyz" => with_role(call, ready(call).await),
         _ => text(StatusCode::OK, "alive\n"),
     })
 }
 
-fn ready(call: &RequestContext) -> Response {
+async fn ready(call: &RequestContext) -> Response {
     if let Some(why) = call.app.readiness().not_ready() {
         return text(StatusCode::SERVICE_UNAVAILABLE, if why == "draining" { "draining\n" } else { "starting\n" });
     }
     if call.site().is_catching_up() {
         return text(StatusCode::SERVICE_UNAVAILABLE, "catching up\n");
+    }
+    if call.query().is_ok_and(|query| query.all("connected").next().is_some())
+        && let Some(unfit) = call.site().unfit_for_clients().await
+    {
+        let words = match unfit {
+            Unfit::Drained => "drained\n",
+            Unfit::Removed => "not in the mesh\n",
+            Unfit::CutOff => "cut off\n",
+            Unfit::Follower => "follower\n",
+        };
+        return text(StatusCode::SERVICE_UNAVAILABLE, words);
     }
     let read_only = call.app.parts.health.read_only().is_some();
     text(StatusCode::OK, if read_only { "ready, read-only\n" } else { "ready\n" })

@@ -62,6 +62,7 @@ impl Node {
         if let Some(password) = password {
             *made = Some(password.reveal().to_owned());
         }
+        authenticator.sign_tokens_with(secret.clone());
         if cluster.is_some() {
             authenticator.share_sessions(secret).await?;
         }

@@ -8,6 +8,7 @@ use base::os::RealNetwork;
 use base::workers::{TaskScope, report};
 use model::Model;
 use rest::forwarded_api::ForwardedApi;
+use server::v2::upload_relay;
 use server::nodes::LeaderClient;
 use site::accounts::{self, VerifierExchange};
 use site::blobs::SiteBlobs;
@@ -127,6 +128,7 @@ impl Node {
         node.protocols.add_streaming(&forward::ADMINISTRATION, &api, async |api, peer, request, responder| {
             forward::serve(&api.0, api.1.caller(peer), request, responder).await
         });
+        node.protocols.add_streaming(&upload_relay::UPLOAD, &self.app, upload_relay::serve);
         site.register(&mut node.protocols);
         self.handles.cache.register(&mut node.protocols);
         let blobs = SiteBlobs {

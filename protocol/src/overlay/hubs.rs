@@ -197,7 +197,7 @@ impl Overlay {
             }
             self.learn_hubs(&offer.hubs, roster, effects);
         }
-        for peer in self.surplus() {
+        for peer in self.surplus(roster) {
             self.leave(&peer, effects);
             self.away.failed(peer, Did::Surplus, now, &mut self.draw);
         }
@@ -219,17 +219,51 @@ impl Overlay {
             && let Some(hub) = self.next_hub(linked.is_empty(), now, roster)
         {
             self.approach(hub, Aim::Hub, now, roster, effects);
+        } else if let Some(hub) = self.missing_home_hub(now, roster) {
+            self.approach(hub, Aim::Hub, now, roster, effects);
         }
     }
 
+    /// Whether an unmetered site is of this site's region, which has a name.
+    fn is_at_home(&self, site: &NodeKey, roster: &dyn Roster) -> bool {
+        let region = self.here.as_ref().map(|here| &here.region).filter(|region| !region.is_empty());
+        region.is_some() && roster.place(site).is_some_and(|it| Some(&it.region) == region && !it.is_metered)
+    }
+
+    /// The hub of its own region that a leaf should try now, while all its hubs are abroad. Otherwise the images of its
+    /// region would cross to another one and back.
+    fn missing_home_hub(&self, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
+        if !self.hubs.is_leaf || !self.has_hub() || self.links.values().any(|link| link.aim() == Some(Aim::Hub)) {
+            return None;
+        }
+        if self.uplinks().any(|(peer, _)| self.is_at_home(peer, roster)) {
+            return None;
+        }
+        let is_due = |site: &&NodeKey| {
+            let is_eager = !self.plan.is_metered && self.away.failures(site) < EAGER_ATTEMPTS;
+            self.is_at_home(site, roster)
+                && self.evaluate(site, roster).is_some_and(|(kind, _)| {
+                    let is_known = kind == Kind::Authority || self.hubs.preferred.contains(site);
+                    is_known && !self.is_local(site, kind) && !self.is_known_leaf(site, now)
+                })
+                && self.is_unlinked(site)
+                && if is_eager { self.away.may_probe(site, now) } else { self.away.may_try(site, now) }
+        };
+        self.hubs.preferred.iter().chain(&self.hubs.fallbacks).find(is_due).copied()
+    }
+
     /// The uplinks that this site does not need.
-    fn surplus(&self) -> Vec<NodeKey> {
+    fn surplus(&self, roster: &dyn Roster) -> Vec<NodeKey> {
         let is_limited = |link: &Link| self.plan.is_metered && link.origin() != Some(Origin::AskedForAudience);
         let mut hubs: Vec<_> = self.uplinks().filter(|(_, link)| link.is_confirmed_hub() || is_limited(link)).collect();
         hubs.sort_by_key(|(peer, link)| {
             let is_proven = link.is_confirmed_hub() || link.reach == Reach::Dialable;
             (link.is_metered, !is_proven, !self.held.contains(peer), link.kind != Kind::Authority, link.since)
         });
+        // The best hub of this site's region stays, whatever its age.
+        if let Some(home) = hubs.iter().position(|(peer, link)| link.is_confirmed_hub() && self.is_at_home(peer, roster)) {
+            hubs[..=home].rotate_right(1);
+        }
         let named = |(peer, link): &(&NodeKey, &Link)| -> Vec<NodeKey> {
             link.received_offer.iter().flat_map(|offer| &offer.hubs).chain([*peer]).copied().collect()
         };

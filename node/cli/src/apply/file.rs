@@ -215,6 +215,11 @@ fn converted(key: &Key, mut fields: Fields) -> Result<Fields, String> {
                     return Err(format!("two rights are on {}", right["on"]));
                 }
             }
+            for permissions in rights.values_mut() {
+                if let Ok(words) = serde_json::from_value::<Vec<String>>(permissions.clone()) {
+                    *permissions = json!(crate::robot::spelled(&words));
+                }
+            }
             fields.insert("rights".into(), json!(rights));
         }
     }

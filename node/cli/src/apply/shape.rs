@@ -137,7 +137,7 @@ fn project() -> Vec<Property> {
         optional("proxy", Shape::Object(proxy), "Makes it a proxy cache"),
         section("members", "Roles in the whole project", member()),
         section("grants", "Roles in single repositories", grant.collect()),
-        robots(required("permissions", PERMISSIONS, "Such as repository:pull")),
+        robots(required("permissions", PERMISSIONS, "Such as pull, push or tag:delete")),
     ]);
     all.extend(kinds(true).map(|(_, kind)| governed(kind)));
     all

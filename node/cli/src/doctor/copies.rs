@@ -1,5 +1,6 @@
 //! The checks of the number of copies that images have.
 
+use api_types::copies::{CopyCounts, SoleHolder, first_of};
 use api_types::node::NodeStatus;
 use protocol::Timestamp;
 
@@ -27,4 +28,15 @@ pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
         Check::evaluated("copies", line(&format!("{}: {}", found.summary, found.examples)), Some(found.finding))
     });
     checks.collect()
+}
+
+/// A sentence for each site and region whose loss would cost images.
+pub(crate) fn sole_holders(counts: &CopyCounts) -> Vec<String> {
+    let sites = counts.only_at_sites.iter().map(|it| ("at the site", it));
+    let regions = counts.only_in_regions.iter().map(|it| ("in the region", it));
+    let sentence = |(place, SoleHolder { name, images, examples }): (_, &_)| {
+        let are = if *images == 1 { "image is" } else { "images are" };
+        line(&format!("{images} {are} only {place} {name}: {}", first_of(examples, *images)))
+    };
+    sites.chain(regions).map(sentence).collect()
 }

@@ -63,7 +63,11 @@ impl LastCopyFlags {
             }
             Err(failure) => return Err(failure),
         };
-        found.dependents.iter().for_each(|it| session.terminal.warn(&line(it)));
+        if found.obstacle.is_some() && !self.dry_run {
+            // The node refuses this with the same reason, before anybody is asked a question.
+            return depart(session, false, None);
+        }
+        found.dependents.iter().chain(&found.obstacle).for_each(|it| session.terminal.warn(&line(it)));
         if self.dry_run {
             session.terminal.answer(&format!("{}nothing was changed\n", text(&found)), &found)?;
             return Ok(if found.refusal.is_some() { Exit::Degraded } else { Exit::Ok });

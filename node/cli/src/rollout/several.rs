@@ -93,12 +93,15 @@ impl Rollout {
             let (sites, waited) = (obstacles(&images, &unjudged), clock.monotonic().saturating_sub(begun));
             let (stored, total) = (sites.values().filter(|it| it.is_none()).count(), sites.len());
             let summary = format!("All images are stored at {stored} of {}", count(total as u64, "site", "sites"));
-            let needed = self.min_sites.of(total).max(1);
+            let needed = self.needed(total);
+            let regions = images.iter().map(|image| image.stored_regions).min().unwrap_or(0);
+            let is_reached = stored >= needed && self.has_regions(regions);
             let is_stuck = !is_busy && waited >= ARRIVES && (total < needed || !unjudged.is_empty());
-            if !self.wait || stored >= needed || waited >= self.timeout.0 || is_stuck || !unnamed.is_empty() {
+            if !self.wait || is_reached || waited >= self.timeout.0 || is_stuck || !unnamed.is_empty() {
                 let mut rows = Vec::from_iter(images.iter().map(|it| vec![image_name(it), counts(it)]));
                 rows.extend(unjudged.iter().map(|(image, why)| vec![image.clone(), format!("unknown: {why}")]));
                 let mut text = format!("{}\n{summary}.\n", table(&["IMAGE", "STORED AT"], &rows));
+                text += &self.regions_line(regions);
                 let listed = sites.iter().filter(|(_, why)| self.all || why.is_some());
                 rows = listed.map(|(site, why)| vec![(*site).to_owned(), why.clone().unwrap_or_default()]).collect();
                 text.extend((!rows.is_empty()).then(|| format!("\n{}", table(&["SITE", "LACKS"], &rows))));
@@ -106,7 +109,7 @@ impl Rollout {
                 let data =
                     json!({ "stored": stored, "total": total, "sites": sites, "images": images, "unjudged": unjudged });
                 session.terminal.answer(&text, &data)?;
-                return Ok(if unjudged.is_empty() && (!self.wait || stored >= needed) {
+                return Ok(if unjudged.is_empty() && (!self.wait || is_reached) {
                     Exit::Ok
                 } else {
                     Exit::Degraded

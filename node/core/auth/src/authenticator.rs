@@ -10,6 +10,7 @@ mod carried;
 mod clustered;
 pub(crate) mod delegated;
 mod lasting;
+mod other_authorities;
 mod vouched;
 
 use std::net::IpAddr;
@@ -115,6 +116,8 @@ pub struct Authenticator {
     pub(super) parts: OpenAuth,
     pub(super) outside: Option<Arc<crate::external::ExternalReach>>,
     tokens: Reader,
+    /// Signs tokens for the other authorities.
+    node_secret: Option<other_authorities::TokenSigner>,
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
     sessions: Sessions,
@@ -155,6 +158,7 @@ impl Authenticator {
         Ok(Self {
             carrier: Sealer::of(&NodeSecret::from_seed(seed)),
             tokens: Reader::new(tokens),
+            node_secret: None,
             sessions: Sessions::new(session_key),
             session_epoch: Duration::ZERO,
             stored_sessions: None,
@@ -228,12 +232,15 @@ impl Authenticator {
             generation: 0,
             pass: None,
             delegation: None,
+            is_from_elsewhere: false,
         }
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
-        let claims = self.tokens.open(carried::bare(token.reveal())).ok_or(AuthError::Invalid)?;
+        let claims = self.tokens.open(carried::bare(token.reveal()), &|issuer| self.accepts_tokens_of(issuer));
+        let claims = claims.ok_or(AuthError::Invalid)?;
         let now = self.parts.clock.now();
+        let is_from_elsewhere = self.check_issuer(&claims, now)?;
         if &*claims.audience != SERVICE || claims.expires <= now {
             return Err(AuthError::Invalid);
         }
@@ -262,7 +269,7 @@ impl Authenticator {
                 Principal { delegation, ..found }
             }
         };
-        Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, ..principal })
+        Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, is_from_elsewhere, ..principal })
     }
 
     /// The time after which an unused session is over.
@@ -365,8 +372,8 @@ impl Authenticator {
         let most = minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.saturating_mul(60)));
         let expires_in = self.token_ttl().min(most);
         let expires = issued_at.plus(expires_in);
-        let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into() };
-        let token = self.tokens.sign(&claims).ok_or(AuthError::Invalid)?;
+        let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into(), issuer: None };
+        let token = self.for_other_authorities(claims).and_then(|claims| self.tokens.sign(&claims)).ok_or(AuthError::Invalid)?;
         Ok(IssuedToken { token, expires_in, issued_at })
     }
 

@@ -171,6 +171,8 @@ pub struct Principal {
     pass: Option<Arc<scanner_pass::Admission>>,
     /// The access key or workload trust that admitted it.
     delegation: Option<delegation::Delegation>,
+    /// Whether another authority has issued its token.
+    is_from_elsewhere: bool,
 }
 
 impl Principal {
@@ -186,6 +188,7 @@ impl Principal {
             generation: 0,
             pass: None,
             delegation: None,
+            is_from_elsewhere: false,
         }
     }
 
@@ -237,6 +240,12 @@ impl Principal {
     #[must_use]
     pub const fn is_interactive(&self) -> bool {
         self.interactive
+    }
+
+    /// Whether another authority has issued its token, which shows that the client's connections reach several.
+    #[must_use]
+    pub const fn has_token_of_other_site(&self) -> bool {
+        self.is_from_elsewhere
     }
 
     /// Whether the credential is a token issued for a push to this repository.

@@ -2,8 +2,8 @@
 //!
 //! The format is `v1.PAYLOAD.MAC`, both base64url. The MAC is HMAC-SHA256 under a key that only this site has. No
 //! header names an algorithm or a key, so neither can be confused (CVE-2025-24976, CVE-2026-33322): see
-//! `docs/internals/why/access.md`. A token is valid for minutes, at this site, for its scopes, and only while it carries the
-//! account's current generation.
+//! `docs/internals/why/access.md`. A token is valid for minutes, for its scopes, and only while it carries the account's
+//! current generation. An authority also signs the payload with its node key, so that the other authorities accept it.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::Timestamp;
+use protocol::identity::{NodeKey, NodeSecret, Signature, verify};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
@@ -40,6 +41,55 @@ pub(super) struct Claims {
     /// The scopes that the token is limited to.
     #[serde(rename = "scp", with = "scopes_as_text")]
     pub(super) scopes: Arc<[TokenScope]>,
+    /// Set by an authority of a mesh that has several.
+    #[serde(rename = "iss", default, skip_serializing_if = "Option::is_none")]
+    pub(super) issuer: Option<Issuer>,
+}
+
+/// The authority that issued a token, with its signature of the other claims.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) struct Issuer {
+    pub(super) node: NodeKey,
+    signature: [u8; 64],
+}
+
+impl From<Issuer> for String {
+    fn from(issuer: Issuer) -> Self {
+        BASE64.encode([&issuer.node.0[..], &issuer.signature].concat())
+    }
+}
+
+impl TryFrom<String> for Issuer {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let bytes = BASE64.decode(text).map_err(|_| "the issuer is not base64")?;
+        let (node, signature) = bytes.split_first_chunk().ok_or("the issuer has no key")?;
+        Ok(Self { node: NodeKey(*node), signature: signature.try_into().map_err(|_| "the issuer has no signature")? })
+    }
+}
+
+impl Claims {
+    /// The bytes that an issuer signs. Their beginning keeps them apart from all else that a node key signs.
+    fn signed_bytes(&self) -> Option<Vec<u8>> {
+        let claims = serde_json::to_vec(&Self { issuer: None, ..self.clone() }).ok()?;
+        Some([b"portolan registry token 1\0".as_slice(), &claims].concat())
+    }
+
+    /// Adds the signature of an authority.
+    pub(super) fn issued_by(self, secret: &NodeSecret) -> Option<Self> {
+        let signature = secret.sign(&self.signed_bytes()?).0;
+        Some(Self { issuer: Some(Issuer { node: secret.key(), signature }), ..self })
+    }
+
+    /// Reads a token that another site has issued. `is_trusted` is asked before the signature costs any time.
+    fn of_other_site(token: &str, is_trusted: &dyn Fn(&NodeKey) -> bool) -> Option<Self> {
+        let (signed, _) = token.rsplit_once('.').filter(|_| token.len() <= MAX_LEN)?;
+        let claims: Self = serde_json::from_slice(&BASE64.decode(signed.strip_prefix("v1.")?).ok()?).ok()?;
+        let issuer = claims.issuer.as_ref().filter(|issuer| is_trusted(&issuer.node))?;
+        verify(&issuer.node, &claims.signed_bytes()?, &Signature(issuer.signature)).then_some(claims)
+    }
 }
 
 mod scopes_as_text {
@@ -94,15 +144,16 @@ impl Reader {
         self.key.sign(claims)
     }
 
-    /// Verifies and parses a token: `None` unless our key signed it. The caller checks expiry and audience.
-    pub(super) fn open(&self, token: &str) -> Option<Arc<Claims>> {
+    /// Verifies and parses a token: `None` unless our key signed it, or an issuer that `is_trusted`. The caller checks
+    /// expiry and audience, and that it still trusts the issuer.
+    pub(super) fn open(&self, token: &str, is_trusted: &dyn Fn(&NodeKey) -> bool) -> Option<Arc<Claims>> {
         let (signed, mac): (_, &EncodedMac) = token.as_bytes().split_last_chunk()?;
         if let Some((known, claims)) = self.read.lock().get(signed)
             && is_same(known, mac)
         {
             return Some(Arc::clone(claims));
         }
-        let claims = Arc::new(self.key.open(token)?);
+        let claims = Arc::new(self.key.open(token).or_else(|| Claims::of_other_site(token, is_trusted))?);
         if token.len() > REMEMBERED_LEN {
             return Some(claims);
         }
@@ -186,6 +237,30 @@ mod tests {
             generation: 3,
             expires: Timestamp(99),
             scopes: [r"repository:a/b:pull,push".parse().unwrap(), TokenScope::Catalog].into(),
+            issuer: None,
+        }
+    }
+
+    #[test]
+    fn another_site_reads_only_the_unchanged_token_of_an_issuer_that_it_trusts() {
+        let issuer = NodeSecret::from_seed([1; 32]);
+        let stranger = NodeSecret::from_seed([2; 32]);
+        let there = Key::new(&[7; 32]).unwrap();
+        let reader = Reader::new(Key::new(&[8; 32]).unwrap());
+        let is_read = |claims: &Claims| reader.open(&there.sign(claims).unwrap(), &|it| *it == issuer.key()).is_some();
+        let signed = claims().issued_by(&issuer).unwrap();
+        assert!(is_read(&signed));
+        let of_stranger = claims().issued_by(&stranger).unwrap();
+        let borrowed_name = of_stranger.issuer.clone().map(|it| Issuer { node: issuer.key(), ..it });
+        for forged in [
+            claims(),
+            of_stranger,
+            Claims { issuer: borrowed_name, ..claims() },
+            Claims { account: Some("u2".into()), ..signed.clone() },
+            Claims { expires: Timestamp(100), ..signed.clone() },
+            Claims { scopes: [].into(), ..signed },
+        ] {
+            assert!(!is_read(&forged), "{forged:?}");
         }
     }
 
@@ -219,7 +294,7 @@ mod tests {
     fn a_long_token_is_read_and_not_remembered() {
         let reader = Reader::new(Key::new(&[7; 32]).unwrap());
         for claims in [claims(), Claims { scopes: vec![TokenScope::Catalog; 64].into(), ..claims() }] {
-            assert_eq!(*reader.open(&reader.sign(&claims).unwrap()).unwrap(), claims);
+            assert_eq!(*reader.open(&reader.sign(&claims).unwrap(), &|_| true).unwrap(), claims);
             assert_eq!(reader.read.lock().len(), 1);
         }
     }
@@ -229,10 +304,11 @@ mod tests {
         let reader = Reader::new(Key::new(&[7; 32]).unwrap());
         let token = reader.sign(&claims()).unwrap();
         for at in 0..token.len() {
-            assert_eq!(*reader.open(&token).unwrap(), claims());
+            assert_eq!(*reader.open(&token, &|_| true).unwrap(), claims());
             let mut changed = token.clone();
             changed.replace_range(at..=at, if token[at..].starts_with('A') { "Q" } else { "A" });
-            assert!(reader.open(&changed).is_none() && reader.open(&token[..at]).is_none(), "{changed}");
+            let is_refused = |token: &str| reader.open(token, &|_| true).is_none();
+            assert!(is_refused(&changed) && is_refused(&token[..at]), "{changed}");
         }
     }
 

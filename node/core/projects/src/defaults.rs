@@ -3,13 +3,13 @@
 use model::{ModelError, ModelSnapshot};
 use protocol::record::governed::Metadata;
 
-use crate::{COMPLETE_PULLS, PUSH_COPIES, TAG_FALLBACK, normal};
+use crate::{COMPLETE_PULLS, PUSH_COPIES, PUSH_REGIONS, TAG_FALLBACK, normal};
 
 /// The mesh's setting, such as `auto_scan=true,severity=high`.
 pub const SETTING: &str = "project_defaults";
 
 /// The project settings that can have a default. None of them shows or deletes an image.
-pub const NAMES: [&str; 10] = [
+pub const NAMES: [&str; 11] = [
     "auto_sbom_generation",
     "auto_scan",
     COMPLETE_PULLS,
@@ -17,6 +17,7 @@ pub const NAMES: [&str; 10] = [
     "enable_content_trust_cosign",
     "prevent_vul",
     PUSH_COPIES,
+    PUSH_REGIONS,
     "reuse_sys_cve_allowlist",
     "severity",
     TAG_FALLBACK,

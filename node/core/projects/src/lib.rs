@@ -3,6 +3,7 @@
 //! [`Projects`] reads no content, so request handlers may use it.
 
 mod callers;
+mod copy_demand;
 pub mod defaults;
 mod deleted;
 mod immutable;
@@ -24,13 +25,14 @@ use storage::Store;
 use transfer::Transfers;
 use wiring::Handles;
 
+pub use copy_demand::CopyDemand;
 pub use deleted::or_skipped;
 pub use immutable::immutable_in;
 pub use immutable_rule_kind::ImmutableRuleKind;
 pub use manage::NewProject;
 pub use metadata::{
-    ALLOWLIST, COMPLETE_PULLS, IN_PATH, PACED_COPIES, PUSH_COPIES, RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES,
-    SCANNER, TAG_FALLBACK, TAG_HOME, all, normal, push_copies,
+    ALLOWLIST, COMPLETE_PULLS, IN_PATH, PACED_COPIES, PUSH_COPIES, PUSH_REGIONS, RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES,
+    SCANNER, TAG_FALLBACK, TAG_HOME, all, normal, push_copies, push_regions,
 };
 pub use quota_kind::QuotaKind;
 pub use retention_schedule::{cron_of, normal_schedule};

@@ -93,10 +93,8 @@ impl Projects {
             new.metadata.insert(model::MADE_BY_ROBOT.into(), "true".into());
         }
         let is_ordinary = |id| !self.model.read(|snapshot| rights::is_administrator(snapshot, PrincipalKind::User(id)));
-        if self
-            .model
-            .read(|snapshot| crate::defaults::complete(snapshot, new.metadata.clone()))
-            .contains_key(crate::PUSH_COPIES)
+        let settings = self.model.read(|snapshot| crate::defaults::complete(snapshot, new.metadata.clone()));
+        if (settings.contains_key(crate::PUSH_COPIES) || settings.contains_key(crate::PUSH_REGIONS))
             && (permit.is_robot() || permit.owner().is_some_and(is_ordinary))
         {
             new.metadata.insert(crate::PACED_COPIES.into(), "true".into());

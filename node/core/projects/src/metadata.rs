@@ -28,6 +28,8 @@ pub const TAG_FALLBACK: &str = "tag_fallback";
 pub const COMPLETE_PULLS: &str = "complete_pulls";
 /// The number of sites that must store an image before its push is acknowledged.
 pub const PUSH_COPIES: &str = "push_copies";
+/// The number of regions in which an image must be stored before its push is acknowledged.
+pub const PUSH_REGIONS: &str = "push_regions";
 /// Whether a mirror's request whose name begins with this proxy project names the project. Unset: only for Docker Hub.
 pub const IN_PATH: &str = "proxy_cache_in_path";
 /// The key of the ignored vulnerabilities, stored as JSON. It has its own route and is not a metadata name.
@@ -61,8 +63,9 @@ enum Holds {
     Schedule,
 }
 
-const NAMES: [(&str, Holds); 29] = [
+const NAMES: [(&str, Holds); 30] = [
     (PUSH_COPIES, Holds::Copies),
+    (PUSH_REGIONS, Holds::Copies),
     (TAG_FALLBACK, Holds::Flag),
     (COMPLETE_PULLS, Holds::Flag),
     (IN_PATH, Holds::Flag),
@@ -98,10 +101,20 @@ pub fn names() -> impl Iterator<Item = (&'static str, bool)> {
     NAMES.into_iter().map(|(name, holds)| (name, holds == Holds::Flag))
 }
 
-/// The value of [`PUSH_COPIES`]; 1 if it is unset.
+/// The number of sites that must store a pushed image: [`PUSH_COPIES`], and at least one for each of [`PUSH_REGIONS`].
 #[must_use]
 pub fn push_copies(settings: &ProjectSettings) -> usize {
-    settings.metadata.get(PUSH_COPIES).and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).max(1)
+    count(settings, PUSH_COPIES).max(push_regions(settings))
+}
+
+/// The value of [`PUSH_REGIONS`]; 1 if it is unset.
+#[must_use]
+pub fn push_regions(settings: &ProjectSettings) -> usize {
+    count(settings, PUSH_REGIONS)
+}
+
+fn count(settings: &ProjectSettings, name: &str) -> usize {
+    settings.metadata.get(name).and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).max(1)
 }
 
 fn flag(text: &str) -> Option<bool> {
@@ -184,12 +197,17 @@ fn check_retention_right(
     }
 }
 
-/// Adds [`PACED_COPIES`] to a change of [`PUSH_COPIES`]. Forms send all settings, so an equal value changes nothing.
+/// Adds [`PACED_COPIES`] to a change of the copies that a push needs. Forms send all settings, so an equal value changes
+/// nothing.
 fn with_pace(snapshot: &ModelSnapshot, permit: &ProjectPermit, change: &ProjectChange) -> ProjectChange {
-    let (mut change, old) = (change.clone(), snapshot.project(permit.name()).map_or(1, |it| push_copies(&it.settings)));
-    let new = change.metadata.iter().rfind(|(name, _)| name == PUSH_COPIES);
-    let new = new.map_or(old, |(_, value)| value.as_ref().and_then(|it| it.parse().ok()).unwrap_or(1));
-    if new != old {
+    let mut change = change.clone();
+    let [copies, regions] = [PUSH_COPIES, PUSH_REGIONS].map(|setting| {
+        let old = snapshot.project(permit.name()).map_or(1, |it| count(&it.settings, setting));
+        let new = change.metadata.iter().rfind(|(name, _)| name == setting);
+        (old, new.map_or(old, |(_, value)| value.as_ref().and_then(|it| it.parse().ok()).unwrap_or(1)))
+    });
+    let new = copies.1.max(regions.1);
+    if copies.0 != copies.1 || regions.0 != regions.1 {
         let is_paced = new > 1 && !rights::is_administrator(snapshot, permit.holder());
         change.metadata.push((PACED_COPIES.into(), is_paced.then(|| "true".into())));
     }
@@ -325,6 +343,7 @@ mod tests {
     /// Read by pushes, pulls, retention, gates and scanning, whose tests switch them.
     const TESTED_ELSEWHERE: [&str; 14] = [
         PUSH_COPIES,
+        PUSH_REGIONS,
         IN_PATH,
         TAG_FALLBACK,
         COMPLETE_PULLS,

@@ -1,4 +1,5 @@
-//! Pushes that wait for copies, by the project setting `push_copies`. Other sites take the image by a hand-over.
+//! Pushes that wait for copies, by the project settings `push_copies` and `push_regions`. Other sites take the image by
+//! a hand-over. Whatever publishes a manifest or a tag owes the copies, also if it does not wait for them.
 //!
 //! Only a site's answer counts as a copy, and each request asks anew. So a retry is safe at any site, and after a restart.
 //!
@@ -14,7 +15,9 @@ use base::backoff::Backoff;
 use content::{ArtifactError, ImageFetch, ImageParts};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use projects::CopyDemand;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 use protocol::record::value::TagMode;
 use protocol::record::{RecordId, RecordKey, RecordKind, ScopeId};
 use protocol::roster::Roster as _;
@@ -29,7 +32,7 @@ use tokio::sync::Notify;
 use crate::{PushedManifest, Registry};
 
 /// The longest wait of a push. Some clients give up after 30 seconds without a response.
-const PUSH_WAITS: Duration = Duration::from_secs(25);
+pub const PUSH_WAITS: Duration = Duration::from_secs(25);
 
 /// The longest wait of the `HEAD` before a push.
 const HEAD_WAITS: Duration = Duration::from_secs(5);
@@ -49,6 +52,9 @@ const NO_ANSWER: u64 = u64::MAX;
 /// Most sites that one attempt asks.
 const MAX_ASKED: usize = 32;
 
+/// The labels by which an administrator spares a site's line.
+const LIMITS: [&str; 3] = ["monthly-bytes", "rate", "window"];
+
 /// Most sites that an error names.
 const MAX_NAMED: usize = 4;
 
@@ -67,15 +73,12 @@ pub(crate) struct OwedCopies {
 #[derive(Debug, thiserror::Error)]
 pub enum CopiesError {
     /// Too few sites have confirmed their copy.
-    #[error(
-        "the image is stored at {stored} of the {needed} sites that the project's push_copies requires ({cause}). \
-         {advice}"
-    )]
+    #[error("the image is stored at {stored} that the project's {setting} requires ({cause}). {advice}")]
     TooFew {
-        /// The sites that have it, including this one.
-        stored: usize,
-        /// The project's setting.
-        needed: usize,
+        /// The sites or regions that have it, out of those that must.
+        stored: String,
+        /// The project's setting that is not met.
+        setting: &'static str,
         /// The state of the other sites.
         cause: String,
         /// The next step for the user.
@@ -100,8 +103,9 @@ struct Copying<'a> {
     tags: &'a [Tag],
     /// The project's home, until the tags that it committed have arrived here.
     awaited_home: Option<String>,
-    needed: usize,
-    stored: usize,
+    demand: CopyDemand,
+    /// The sites that have confirmed a whole copy, which may include this one.
+    holders: Vec<NodeKey>,
     /// The last known state of each site that was asked and has no copy.
     states: BTreeMap<String, String>,
 }
@@ -116,34 +120,47 @@ fn parse_row(row: &str) -> Option<(RepositoryName, Digest, Option<Tag>)> {
 }
 
 impl Registry {
-    /// Waits until a pushed manifest is at as many sites as its project requires.
+    /// Records that a published manifest and its tags must reach other sites. The worker sees to that unless the caller
+    /// waits for them.
+    pub async fn owe_copies(&self, repository: &RepositoryName, pushed: &PushedManifest) -> Result<(), MetaError> {
+        if let Some(copying) = self.copying(repository, pushed.digest, &pushed.tags) {
+            self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
+            self.owed.is_used.store(true, Ordering::Relaxed);
+            self.owed.added.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Waits until a published manifest is at as many sites as its project requires.
     #[base::boxed]
-    pub async fn await_copies(&self, permit: &Permit<PushRight>, pushed: &PushedManifest) -> Result<(), CopiesError> {
-        let Some(mut copying) = self.copying(permit.repository(), pushed.digest, &pushed.tags) else {
-            return Ok(());
-        };
+    pub async fn await_copies(
+        &self,
+        repository: &RepositoryName,
+        pushed: &PushedManifest,
+        limit: Duration,
+    ) -> Result<(), CopiesError> {
+        let Some(mut copying) = self.copying(repository, pushed.digest, &pushed.tags) else { return Ok(()) };
         let mode = self.model.read(|snapshot| Some(snapshot.project_of(&copying.scope)?.settings.mode.clone()));
         if let Some(TagMode::Home(home)) = mode {
             copying.awaited_home = Some(home).filter(|home| !pushed.is_held && *home != self.site.name());
         }
-        self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
-        self.owed.is_used.store(true, Ordering::Relaxed);
-        self.owed.added.notify_one();
-        copying.within(PUSH_WAITS).await?;
+        copying.within(limit).await?;
         Ok(self.store.meta().put_locals(copying.rows(None)).await?)
     }
 
-    /// Fails if too few sites could confirm a push now. Returns the number that must, if that is more than one.
-    pub async fn rehearse_copies(&self, permit: &Permit<PushRight>) -> Result<Option<usize>, CopiesError> {
+    /// Fails if too few sites could confirm a push now. Returns the project's demand, if that is more than one site.
+    pub async fn rehearse_copies(&self, permit: &Permit<PushRight>) -> Result<Option<CopyDemand>, CopiesError> {
         let Some(copying) = self.copying(permit.repository(), Digest::sha256(&[]), &[]) else { return Ok(None) };
-        let sites = copying.receivers().await;
+        let mut sites = copying.receivers().await;
         copying.check_receivers(&sites)?;
         let online = copying.online_sites().await;
-        let count = 1 + sites.iter().filter(|site| online.contains(site)).count();
-        if count < copying.needed {
-            return Err(copying.too_few(format!("only {count} can be reached"), "Push when more sites are online"));
+        sites.retain(|site| online.contains_key(site));
+        sites.push(self.store.meta().author());
+        if copying.shortfall(&sites) > 0 {
+            let cause = format!("only {} can be reached", copying.extent(&sites));
+            return Err(copying.too_few(cause, "Push when more sites are online"));
         }
-        Ok(Some(copying.needed))
+        Ok(Some(copying.demand))
     }
 
     /// Whether a `HEAD` with this permit may concern an image that lacks copies. Cheap enough for every pull.
@@ -213,17 +230,19 @@ impl Registry {
     }
 
     /// The scope and the setting of a project that requires more than one copy.
-    fn copies_needed(&self, repository: &RepositoryName) -> Option<(ScopeId, usize)> {
+    fn copies_needed(&self, repository: &RepositoryName) -> Option<(ScopeId, CopyDemand)> {
         self.model.read(|snapshot| {
             let project = snapshot.project(&repository.project())?;
-            let needed = projects::push_copies(&project.settings);
-            (needed > 1).then_some((project.scope, needed))
+            let demand = CopyDemand::of(&project.settings);
+            (demand.sites > 1).then_some((project.scope, demand))
         })
     }
 
     fn copying<'a>(&'a self, repository: &'a RepositoryName, image: Digest, tags: &'a [Tag]) -> Option<Copying<'a>> {
-        let ((scope, needed), states) = (self.copies_needed(repository)?, BTreeMap::new());
-        Some(Copying { registry: self, scope, repository, image, tags, awaited_home: None, needed, stored: 1, states })
+        let (scope, demand) = self.copies_needed(repository)?;
+        let holders = vec![self.store.meta().author()];
+        let states = BTreeMap::new();
+        Some(Copying { registry: self, scope, repository, image, tags, awaited_home: None, demand, holders, states })
     }
 }
 
@@ -233,8 +252,31 @@ impl Copying<'_> {
         tags.map(|tag| (OWED.name(rows_of(self.repository, &self.image) + tag), value.clone())).collect()
     }
 
+    fn left_by(&self, sites: &[NodeKey]) -> CopyDemand {
+        let regions = Vec::from_iter(sites.iter().map(|site| self.registry.site.region_of(site)));
+        self.demand.left_by(regions.iter().map(String::as_str))
+    }
+
+    /// The number of further sites that must store the image besides these.
+    fn shortfall(&self, sites: &[NodeKey]) -> usize {
+        self.left_by(sites).sites
+    }
+
+    /// The number of these sites, with that of their regions if too few of those are the obstacle.
+    fn extent(&self, sites: &[NodeKey]) -> String {
+        match self.left_by(sites).regions {
+            0 => sites.len().to_string(),
+            lacking => format!("{}, in {} of the regions,", sites.len(), self.demand.regions - lacking),
+        }
+    }
+
     fn too_few(&self, cause: String, advice: &'static str) -> CopiesError {
-        CopiesError::TooFew { stored: self.stored, needed: self.needed, cause, advice }
+        let CopyDemand { sites, regions } = self.demand;
+        let (stored, setting) = match self.left_by(&self.holders).regions {
+            0 => (format!("{} of the {sites} sites", self.holders.len()), projects::PUSH_COPIES),
+            lacking => (format!("sites in {} of the {regions} regions", regions - lacking), projects::PUSH_REGIONS),
+        };
+        CopiesError::TooFew { stored, setting, cause, advice }
     }
 
     async fn within(&mut self, limit: Duration) -> Result<(), CopiesError> {
@@ -248,18 +290,21 @@ impl Copying<'_> {
     }
 
     fn check_receivers(&self, sites: &[NodeKey]) -> Result<(), CopiesError> {
-        if sites.len() + 1 < self.needed {
-            let rule = "a site must hold the project, lie in an allowed region and not be metered";
-            let cause = format!("only {} may store it: {rule}", sites.len() + 1);
+        let all = [sites, &[self.registry.store.meta().author()]].concat();
+        if self.shortfall(&all) > 0 {
+            let label = if self.demand.regions > 1 { " have the label region," } else { "" };
+            let rule = format!("a site must hold the project,{label} lie in an allowed region and not be metered");
+            let cause = format!("only {} may store it: {rule}", self.extent(&all));
             return Err(self.too_few(cause, "Add a site or lower the setting, and push again"));
         }
         Ok(())
     }
 
-    async fn online_sites(&self) -> BTreeSet<NodeKey> {
-        let Some(member) = self.registry.site.member() else { return BTreeSet::new() };
+    /// The sites that are online, each with its role if it is a neighbour.
+    async fn online_sites(&self) -> BTreeMap<NodeKey, Option<Role>> {
+        let Some(member) = self.registry.site.member() else { return BTreeMap::new() };
         let seen = member.online().await.map(|picture| picture.sites).unwrap_or_default();
-        seen.iter().filter(|it| it.link.is_some() || it.fresh).map(|it| it.key).collect()
+        seen.iter().filter(|it| it.link.is_some() || it.fresh).map(|it| (it.key, it.role)).collect()
     }
 
     async fn until_stored(&mut self) -> Result<(), CopiesError> {
@@ -287,8 +332,8 @@ impl Copying<'_> {
         Ok(true)
     }
 
-    /// The other sites that may store the image, online and near ones first. Equals are ranked by repository, so that the
-    /// platforms, signatures and versions of an image meet at one site.
+    /// The other sites that may store the image, online ones first and those on thin lines last. Equals are ranked by
+    /// repository, so that the platforms, signatures and versions of an image meet at one site.
     async fn receivers(&self) -> Vec<NodeKey> {
         let Registry { site, projects, .. } = self.registry;
         let roster = site.records().present();
@@ -300,11 +345,22 @@ impl Copying<'_> {
                 && (is_beside || !place.is_metered)
                 && roster.may_hold(key, &self.scope)
                 && projects.check_region_of(key, self.repository).is_ok();
-            let distance = (!online.contains(key), !is_beside, place.region != here.region, !place.is_authority);
+            let is_limited = LIMITS.iter().any(|label| roster.label(key, label).is_some());
+            let is_thin = is_limited || !place.is_authority && online.get(key) == Some(&Some(Role::Leaf));
+            let distance = (!online.contains_key(key), !is_beside, is_thin, !place.is_authority, place.region != here.region);
             let rank = *blake3::keyed_hash(&key.0, self.repository.as_str().as_bytes()).as_bytes();
             may_store.then_some((distance, rank, *key))
         });
-        BTreeSet::from_iter(ranked).into_iter().take(MAX_ASKED).map(|(.., key)| key).collect()
+        let mut sites = Vec::new();
+        let mut regions = BTreeSet::from([Arc::clone(&here.region)]);
+        for (.., key) in BTreeSet::from_iter(ranked) {
+            // The nearest sites may all be of one region.
+            let is_new_region = regions.len() < MAX_ASKED && roster.place(&key).is_some_and(|it| regions.insert(it.region));
+            if sites.len() < MAX_ASKED || is_new_region && self.demand.regions > 1 {
+                sites.push(key);
+            }
+        }
+        sites
     }
 
     async fn parts(&self) -> Result<ImageParts, ArtifactError> {
@@ -324,13 +380,14 @@ impl Copying<'_> {
             source: Some(self.registry.store.meta().author()),
             records: self.records(&parts).await?,
         };
-        self.stored = usize::from(parts.is_whole());
+        let me = self.registry.store.meta().author();
+        self.holders = Vec::from_iter(parts.is_whole().then_some(me));
         self.hand_over(&request, sites).await;
-        if !parts.is_whole() && self.stored + 1 == self.needed {
-            let is_whole = self.fetch_here().await?;
-            self.stored += usize::from(is_whole);
+        let with_me = [self.holders.as_slice(), &[me]].concat();
+        if !parts.is_whole() && self.shortfall(&self.holders) > 0 && self.shortfall(&with_me) == 0 && self.fetch_here().await? {
+            self.holders = with_me;
         }
-        Ok(self.stored >= self.needed)
+        Ok(self.shortfall(&self.holders) == 0)
     }
 
     /// The records in force of the image's manifests and of its tags, pending ones included.
@@ -353,12 +410,12 @@ impl Copying<'_> {
 
     /// Has as many sites fetch at a time as copies are missing. The next site steps in for one that refuses or does not
     /// answer.
-    async fn hand_over(&mut self, request: &HandOverRequest, sites: Vec<NodeKey>) {
+    async fn hand_over(&mut self, request: &HandOverRequest, mut sites: Vec<NodeKey>) {
         let Registry { site, clock, .. } = self.registry;
-        let (mut sites, mut running) = (sites.into_iter(), FuturesUnordered::new());
+        let mut running = FuturesUnordered::new();
         let mut expected = BTreeMap::<NodeKey, Arc<AtomicU64>>::new();
-        while self.stored < self.needed {
-            for peer in sites.by_ref().take((self.needed - self.stored).saturating_sub(expected.len())) {
+        while self.shortfall(&self.holders) > 0 {
+            while let Some(peer) = self.take_useful(&mut sites, expected.keys()) {
                 let received = Arc::new(AtomicU64::new(NO_ANSWER));
                 expected.insert(peer, Arc::clone(&received));
                 self.states.entry(site.name_of(&peer)).or_insert_with(|| "no answer".into());
@@ -378,9 +435,17 @@ impl Copying<'_> {
                 self.states.insert(site.name_of(&peer), reason);
             } else {
                 self.states.remove(&site.name_of(&peer));
-                self.stored += 1;
+                self.holders.push(peer);
             }
         }
+    }
+
+    /// Removes and returns the first site whose copy would add to those that are stored or expected.
+    fn take_useful<'a>(&self, sites: &mut Vec<NodeKey>, expected: impl Iterator<Item = &'a NodeKey>) -> Option<NodeKey> {
+        let planned = Vec::from_iter(expected.copied().chain(self.holders.iter().copied()));
+        let before = self.shortfall(&planned);
+        let position = sites.iter().position(|site| self.shortfall(&[planned.as_slice(), &[*site]].concat()) < before)?;
+        Some(sites.remove(position))
     }
 
     /// Makes the last copy at this site, which may have taken an index without the layers of its platforms.

@@ -22,6 +22,7 @@ mod referrers;
 mod rehearsal;
 mod repeated_pulls;
 pub mod replication_origin;
+mod split_pushes;
 mod tags;
 pub mod undone_deletes;
 mod uploads;
@@ -46,7 +47,7 @@ use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
 pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
-pub use copies::CopiesError;
+pub use copies::{CopiesError, PUSH_WAITS};
 pub use follower::FollowerReport;
 pub use imported_tags::as_import;
 pub use outage::availability::{Availability, LocalVersion, PullObstacle};
@@ -84,6 +85,9 @@ impl Core {
         gates.register(registrations);
         registrations.metrics(&registry);
         registrations.worker("copies of pushes", &registry, async |registry| registry.follow_owed_copies().await);
+        registrations.protocols.add(&split_pushes::PUSHED_PARTS, &registry, async |registry, peer, request| {
+            registry.serve_pushed_parts(peer, request).await
+        });
         (Self { projects, content, gates, registry }, unscanned)
     }
 }
@@ -111,6 +115,7 @@ pub struct Registry {
     outage: Arc<outage::OutageState>,
     damage: Arc<damage::DamageState>,
     owed: Arc<copies::OwedCopies>,
+    shared_name: Arc<split_pushes::SharedName>,
 }
 
 impl Registry {
@@ -129,6 +134,7 @@ impl Registry {
             outage: Arc::new(outage::OutageState::new(&*node.entropy)),
             damage: Arc::new(damage::DamageState::new(node)),
             owed: Arc::default(),
+            shared_name: Arc::default(),
         })
     }
 }

@@ -104,9 +104,9 @@ impl Registry {
             }
         };
         if let Some(request) = &request
-            && let Some(served) = self.earlier_version(request, &newest).await
+            && let Some(answer) = self.earlier_version(request, &newest).await
         {
-            return Ok(Some(served));
+            return answer.map(Some);
         }
         if let (Some(request), Err(ManifestError::Fetch(_))) = (&request, &newest)
             && let Ok(Some(digest)) = self.newest_version(permit.repository(), request.tag)

@@ -110,7 +110,13 @@ impl Registry {
         }
         let publish = self.under_rules_of(&project, permit, PublishManifest { tags: tags.clone(), ..publish });
         let (subject, quota) = (publish.subject, publish.quota);
+        let again = self.site.is_one_of_several_authorities().then(|| publish.clone());
         let mut outcome = self.gates.publish_or_hold(publish).await;
+        if let (Err(ManifestError::Missing { blobs, children }), Some(again)) = (&outcome, again)
+            && self.gather_parts(permit, blobs, children).await?
+        {
+            outcome = self.gates.publish_or_hold(PublishManifest { due: self.store.due(), ..again }).await;
+        }
         if let Some(limit) = quota {
             // A push that paused for long may have lost its first layers to the quota. Its client needs to hear the cause.
             if let Err(ManifestError::Missing { .. }) = outcome {
@@ -127,7 +133,9 @@ impl Registry {
         if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
             self.complete_pushed_index(scope, permit.repository(), digest).await?;
         }
-        Ok(PushedManifest { digest, subject, tags, is_held })
+        let pushed = PushedManifest { digest, subject, tags, is_held };
+        self.owe_copies(permit.repository(), &pushed).await?;
+        Ok(pushed)
     }
 
     /// Gives a push the rules of its project, which the store then enforces.

@@ -121,6 +121,11 @@ impl Registry {
         Self::owned(permit, self.store.uploads().info(id).await?)
     }
 
+    /// Whether this site has a session, whoever owns it.
+    pub async fn has_upload(&self, id: &UploadId) -> bool {
+        !matches!(self.store.uploads().info(id).await, Err(staging::StagingError::Unknown))
+    }
+
     /// Opens a session for writing.
     ///
     /// # Errors

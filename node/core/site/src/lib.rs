@@ -20,6 +20,7 @@
 pub mod accounts;
 pub mod admission;
 mod attempt_limit;
+pub mod balancing;
 pub mod blobs;
 pub mod ca;
 mod ca_escrow;

@@ -308,6 +308,10 @@ impl Site {
         self.kept_out.lock().clone()
     }
 
+    pub(crate) fn meta(&self) -> &storage::meta::MetaStore {
+        self.store.meta()
+    }
+
     /// Whether another node of the cluster acts for this site.
     pub(crate) fn is_follower(&self) -> bool {
         self.store.meta().is_follower()

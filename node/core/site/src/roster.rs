@@ -26,6 +26,12 @@ const NO_PROJECT: ScopeId = ScopeId([0; 32]);
 /// For each class of sites, whether it has some right.
 type Classes = Arc<[bool]>;
 
+/// Whether the value of a label such as `metered` means yes.
+#[must_use]
+pub fn is_on(value: &str) -> bool {
+    !["false", "no", "off", "0", ""].iter().any(|no| value.eq_ignore_ascii_case(no))
+}
+
 /// A member of the mesh.
 #[derive(Clone, Debug, PartialEq)]
 struct Site {
@@ -44,6 +50,8 @@ pub struct SiteRoster {
     me: NodeKey,
     trust: Arc<MeshTrust>,
     keys: Vec<NodeKey>,
+    /// Those of them that administer the mesh.
+    authorities: Vec<NodeKey>,
     sites: ShardedMap<NodeKey, Site>,
     /// The record rate limit of every node that has a grant, ended or not.
     allowances: ShardedMap<NodeKey, Option<RecordAllowance>>,
@@ -68,7 +76,8 @@ impl SiteRoster {
     fn empty(me: NodeKey, trust: Arc<MeshTrust>) -> Self {
         let (keys, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of) =
             Default::default();
-        Self { me, trust, keys, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of }
+        let authorities = Vec::new();
+        Self { me, trust, keys, authorities, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of }
     }
 
     /// The roster after a change of trust or projects. It judges only the sites that have changed.
@@ -92,6 +101,7 @@ impl SiteRoster {
         roster.classes = vec![None; roster.class_numbers.len()];
         for (key, site) in roster.sites.iter() {
             roster.keys.push(*key);
+            roster.authorities.extend(site.administers.then_some(*key));
             roster.classes[site.class] = Some(site.grant);
         }
         roster.work_out(scopes, self);
@@ -113,10 +123,7 @@ impl SiteRoster {
                 .rights
                 .iter()
                 .any(|right| right.action == GrantAction::Issue && right.over == RightExtent::Everything),
-            is_metered: said
-                .labels
-                .get("metered")
-                .is_some_and(|text| !["false", "no", "off", "0", ""].iter().any(|no| text.eq_ignore_ascii_case(no))),
+            is_metered: said.labels.get("metered").is_some_and(|text| is_on(text)),
         };
         let (known, next) = (self.class_numbers.get(&rights).copied(), self.class_numbers.len());
         let class = known.unwrap_or_else(|| *Arc::make_mut(&mut self.class_numbers).entry(rights).or_insert(next));
@@ -196,6 +203,18 @@ impl SiteRoster {
     #[must_use]
     pub fn keys(&self) -> &[NodeKey] {
         &self.keys
+    }
+
+    /// The members that may administer the mesh.
+    #[must_use]
+    pub fn authorities(&self) -> &[NodeKey] {
+        &self.authorities
+    }
+
+    /// The value of a site's label.
+    #[must_use]
+    pub fn label(&self, site: &NodeKey, name: &str) -> Option<&str> {
+        self.grant_of(site)?.labels.get(name).map(String::as_str)
     }
 
     /// The grant by which a site would be admitted.

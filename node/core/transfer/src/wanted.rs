@@ -23,6 +23,8 @@ pub(super) struct Said {
     pub(super) media_type: Option<MediaType>,
     /// The sites that pushed it.
     pub(super) authors: Vec<NodeKey>,
+    /// Whether one of them may only have tagged or restored it. The site that took the first push is then unknown.
+    pub(super) is_repeated: bool,
     blobs: Vec<BlobClaim>,
     children: Vec<Digest>,
     /// Its length.
@@ -61,7 +63,8 @@ impl Transfers {
         let topic = Topic::manifest(scope, repository, manifest);
         let heads = self.0.parts.store.meta().heads(&topic)?;
         let authors = heads.iter().map(|held| held.record.author()).collect();
-        let mut said = Said { has_record: !heads.is_empty(), authors, ..Said::default() };
+        let is_repeated = heads.iter().filter_map(|held| held.record.body()).any(|body| !body.prev.is_empty());
+        let mut said = Said { has_record: !heads.is_empty(), authors, is_repeated, ..Said::default() };
         for value in heads.iter().filter_map(|held| held.value.as_deref()) {
             let Ok(Value::Pushed(pushed)) = Value::read(topic.kind, value) else { continue };
             if pushed.deletes() {

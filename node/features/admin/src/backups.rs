@@ -108,6 +108,9 @@ impl Admin {
         let taken = backups.take(&source, &*self.clock, &mut |bytes| job.progress(bytes, None, "bytes"))?;
         let (number, contents) = (taken.backup.number, &taken.backup.report.contents);
         job.log(format!("back-up {number} is in {to}"));
+        if contents.incomplete_images > 0 {
+            job.log(format!("listed images whose layers this site does not have: {}", contents.incomplete_images));
+        }
         if !contents.has_node_key {
             job.log("the site's key is not in the back-up, and a restore needs it");
         }

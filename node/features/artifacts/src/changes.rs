@@ -6,6 +6,7 @@ use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use client::SourceTime;
 use content::{ArtifactError, ManifestError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use registry::PushedManifest;
 use storage::meta::deletion::{Deletion, FoundDelete, RestoreDeletions, RestoreOutcome};
 use storage::meta::{DeletedTag, PublishManifest, StoredManifest};
 
@@ -13,7 +14,7 @@ use crate::Artifacts;
 use crate::listing::parse;
 
 const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
-const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
+pub(super) const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
 const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 
 /// The intent with which a tag is set.
@@ -46,7 +47,7 @@ impl Artifacts {
         // Only one of two concurrent requests succeeds: the transaction that writes the tag checks whether it exists.
         match self.publish_stored(permit, name, stored, (vec![tag], TagWrite::Create), None, request).await {
             Err(ArtifactError::Manifest(ManifestError::TagExists(tag))) => Err(ArtifactError::TagExists(tag)),
-            done => done,
+            done => done.map(drop),
         }
     }
 
@@ -72,7 +73,7 @@ impl Artifacts {
                 ArtifactError::UnknownArtifact
             });
         };
-        self.publish_stored(permit, name, stored, (vec![tag], how), None, request).await
+        self.publish_stored(permit, name, stored, (vec![tag], how), None, request).await.map(drop)
     }
 
     /// Whether a manifest was deleted, and nothing keeps it alive.
@@ -91,7 +92,7 @@ impl Artifacts {
         (tags, how): (Vec<Tag>, TagWrite),
         source_pushed: Option<Timestamp>,
         request: &Arc<str>,
-    ) -> Result<(), ArtifactError> {
+    ) -> Result<PushedManifest, ArtifactError> {
         let StoredManifest { digest, media_type, bytes } = stored;
         let parsed = parse(&bytes, &media_type)?;
         let act = self.audit.act(permit.actor(), request);
@@ -101,10 +102,11 @@ impl Artifacts {
                 Some(self.content.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at)).await?);
         }
         let (sparse, quota) = (permit.project().settings.sparse, self.projects.quota_of(permit.name()));
-        self.gates
+        let subject = publish.subject;
+        let is_held = self.gates
             .publish_or_hold(PublishManifest {
                 project: Some(permit.project().scope),
-                tags,
+                tags: tags.clone(),
                 tags_are_new: how == TagWrite::Create,
                 is_rollback: how == TagWrite::Rollback,
                 sparse,
@@ -112,7 +114,9 @@ impl Artifacts {
                 ..publish
             })
             .await?;
-        Ok(())
+        let published = PushedManifest { digest, subject, tags, is_held };
+        self.registry.owe_copies(name, &published).await?;
+        Ok(published)
     }
 
     /// Undoes the delete of a tag whose image is there. The tag keeps its age, which a new one would not.

@@ -9,7 +9,9 @@ use base::workers::yield_now;
 use cache::ProxiedRepository;
 use content::{ArtifactError, CopyError, CopyPlan, ImageFetch, MAX_LOOKED, ManifestError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
-use storage::meta::{MetaError, MountBlob, StoredManifest};
+use registry::PushedManifest;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::meta::{MetaError, MountBlob, Operation, StoredManifest};
 use transfer::FetchError;
 
 use crate::Artifacts;
@@ -36,12 +38,35 @@ pub struct CopySource<'a> {
     pub repository: &'a RepositoryName,
     /// The artifact to copy.
     pub reference: &'a Reference,
+    /// The one tag that the copy gets. `None`: it gets the artifact's tags.
+    pub as_tag: Option<&'a Tag>,
+}
+
+/// The result of a copy.
+#[derive(Debug)]
+pub struct Copied {
+    /// The digest of the artifact.
+    pub digest: Digest,
+    /// All that was published, children first.
+    pub manifests: Vec<PushedManifest>,
+    /// The tags that were not set, because they name other artifacts.
+    pub taken: Vec<Tag>,
+}
+
+/// A validated copy.
+struct PlannedCopy {
+    plan: CopyPlan,
+    root: Digest,
+    /// The manifests in their order, with their tags.
+    order: Vec<(Digest, Vec<Tag>)>,
+    taken: Vec<Tag>,
 }
 
 impl Artifacts {
     /// Copies an artifact with its children, their accessories, and its tags. The requested tag is overwritten in `to`;
-    /// the other tags are copied only where they are free. Returns the tags that were not. As in Harbor, nothing is copied
-    /// if one of the tags is immutable in `to` and names another artifact there.
+    /// the other tags are copied only where they are free. As in Harbor, nothing is copied if one of the tags is
+    /// immutable in `to` and names another artifact there. A copy under one tag is what a pull and a push would do, and
+    /// needs only their rights.
     ///
     /// # Errors
     /// `ArtifactError::OfAnother`; `ArtifactError::UnknownArtifact`; `ArtifactError::Accessory`; `ArtifactError::TooMany`;
@@ -53,7 +78,7 @@ impl Artifacts {
         to: &RepositoryName,
         source: CopySource<'a>,
         request: &Arc<str>,
-    ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
+    ) -> Result<Copied, CopyError<ArtifactError>> {
         proven(source.permit, PULL, source.repository).map_err(CopyError::Refused)?;
         let cache = self.cache.proxied(source.repository);
         let is_pushed = self.resolve(source.repository, source.reference).is_ok();
@@ -61,8 +86,9 @@ impl Artifacts {
             repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
             ..source
         };
-        let (plan, order, taken) = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
+        let PlannedCopy { plan, root, order, taken } = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
         let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
+        let mut manifests = Vec::new();
         let copy = async {
             for (digest, mut tags) in order {
                 let stored = self.in_source(&source, digest).await?;
@@ -72,24 +98,29 @@ impl Artifacts {
                     let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
                     self.publish_stored(permit, to, stored.clone(), (batch, TagWrite::Move), pushed, request).await?;
                 }
-                self.publish_stored(permit, to, stored, (tags, TagWrite::Move), pushed, request).await?;
+                manifests.push(self.publish_stored(permit, to, stored, (tags, TagWrite::Move), pushed, request).await?);
             }
             // Signatures are copied after their image, whose tag a gate has held meanwhile.
             self.gates.promote_held_tags(Some(to)).await;
             Ok(())
         };
-        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
+        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await?;
+        let tags = manifests.iter().filter(|it| it.digest == root).flat_map(|it| &it.tags);
+        let after = serde_json::json!({ "copied_from": format!("{}@{root}", source.repository), "tags": Vec::from_iter(tags) });
+        let told = AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{to}@{root}"));
+        let told = told.within(to.project(), Some(permit.project().scope));
+        self.audit.record(permit.actor(), request, AuditEvent { after: Some(after), ..told });
+        Ok(Copied { digest: root, manifests, taken })
     }
 
-    /// Fetches the source's content from other sites, and validates the copy. Returns its manifests in order, with
-    /// their tags, and the tags that are not copied.
+    /// Fetches the source's content from other sites, and validates the copy.
     async fn plan_copy(
         &self,
         permit: &ProjectPermit,
         to: &RepositoryName,
         source: &CopySource<'_>,
-    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>, Vec<Tag>), ArtifactError> {
-        proven(permit, CREATE, to)?;
+    ) -> Result<PlannedCopy, ArtifactError> {
+        proven(permit, if source.as_tag.is_some() { crate::changes::PUSH } else { CREATE }, to)?;
         self.is_own(to)?;
         let regions = self.projects.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
         regions.map_err(ManifestError::from)?;
@@ -114,7 +145,7 @@ impl Artifacts {
             self.content.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
             order.push((digest, tags.remove(&digest).unwrap_or_default()));
         }
-        Ok((plan, order, taken))
+        Ok(PlannedCopy { plan, root, order, taken })
     }
 
     /// Resolves a reference as a pull does, and fetches what the cache lacks of the image.
@@ -156,13 +187,7 @@ impl Artifacts {
         root: &Digest,
     ) -> Result<(Vec<Tag>, Vec<Tag>), ArtifactError> {
         let (meta, mut copied, mut taken) = (self.store.meta(), Vec::new(), Vec::new());
-        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1)?;
-        if pushed.len() > MAX_LOOKED {
-            return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
-        }
-        let cached = self.images(source.repository).into_iter().find(|image| image.digest == *root);
-        let mut tags = cached.map(|image| image.tags).unwrap_or_default();
-        tags.extend(pushed.into_iter().map(|tag| tag.name));
+        let tags = source.as_tag.map_or_else(|| self.all_tags(source.repository, root), |tag| Ok(vec![tag.clone()]))?;
         let immutable = self.projects.immutable_tags(to);
         for tag in tags {
             let reference = Reference::Tag(tag.clone());
@@ -173,7 +198,8 @@ impl Artifacts {
             if let Some(old) = there {
                 immutable.check((to, &tag), old, Some(*root)).map_err(MetaError::Immutable)?;
             }
-            let is_taken = reference != *source.reference && there.is_some_and(|other| other != *root);
+            let is_named = source.as_tag.is_some() || reference == *source.reference;
+            let is_taken = !is_named && there.is_some_and(|other| other != *root);
             if is_taken {
                 taken.push(tag)
             } else {
@@ -182,6 +208,18 @@ impl Artifacts {
             yield_now().await;
         }
         Ok((copied, taken))
+    }
+
+    /// The pushed and the cached tags of an artifact.
+    fn all_tags(&self, repository: &RepositoryName, digest: &Digest) -> Result<Vec<Tag>, ArtifactError> {
+        let pushed = self.store.meta().tags_of(repository, digest, MAX_LOOKED + 1)?;
+        if pushed.len() > MAX_LOOKED {
+            return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
+        }
+        let cached = self.images(repository).into_iter().find(|image| image.digest == *digest);
+        let mut tags = cached.map(|image| image.tags).unwrap_or_default();
+        tags.extend(pushed.into_iter().map(|tag| tag.name));
+        Ok(tags)
     }
 
     /// Lists every manifest to copy: children before their index, and accessories after their subject. Adds the

@@ -40,7 +40,7 @@ use wiring::Handles;
 
 pub use changes::TagWrite;
 pub use chart::ChartPart;
-pub use copy::CopySource;
+pub use copy::{Copied, CopySource};
 pub use deletes::MAX_NAMED;
 pub use describe::{Child, MADE_BY, Platform, SBOM_TYPES, accessory_kind};
 pub use files::ArtifactText;

@@ -62,9 +62,10 @@ pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::checks::check_policy;
 pub use policy_kind::{PolicyChange, PolicyKind};
+pub use prune::confined::ConfinedBytes;
 pub use release::faults::Unserved;
 pub use release::{TagCommand, TagOverrideKind};
-pub use rollout::{RolloutOptions, RolloutQuery, under_override};
+pub use rollout::{RolloutOptions, RolloutQuery, RolloutView, under_override};
 pub use site_list::{SiteOrder, SiteQuery};
 pub use site_state::Reach;
 pub use sync::MANUAL;
@@ -102,6 +103,8 @@ pub struct Placement {
     plans: Arc<plan::FinishedPlans>,
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
+    /// The last count of the bytes that this site stores outside their regions.
+    confined: Arc<base::cost::Mutex<ConfinedBytes>>,
     in_use: Arc<in_use::InUse>,
     reports: Arc<ReportStore>,
     upgrade: Arc<base::cost::Mutex<Option<api_types::release::UpgradeStatus>>>,
@@ -120,7 +123,8 @@ impl Placement {
             prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),
             plans: Arc::default(),
             pruning: Arc::new(prune::PruneState::new(&node.config)),
-            copies: Arc::default(),
+            copies: Arc::new(copies::CopiesState::new(&node.config)),
+            confined: Arc::default(),
             upgrade: Arc::default(),
             in_use: Arc::new(in_use::InUse::new(&node.config)),
             reports: ReportStore::new(node, &core.projects, &core.content),
@@ -159,6 +163,10 @@ impl Placement {
         node.worker("overrides of changed sites", self, async |this| this.follow_site_changes().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
+        node.worker("second copies", self, async |this| this.site.after_adoption(Box::pin(this.follow_single_copies())).await);
+        node.protocols.add(&copies::second_copies::SPARE_LINE, self, async |this, _, bytes| Ok(this.spare_line(bytes)));
+        node.worker("bytes outside their regions", self, async |this| this.follow_confined_bytes().await);
+        node.job::<prune::confined::RelocateJob>(self);
         node.worker("leaving projects", self, async |this| {
             this.site.after_adoption(Box::pin(this.follow_leaving_projects())).await
         });

@@ -26,6 +26,8 @@ pub(super) struct PlanWarnings {
     selected: BTreeMap<u32, BTreeMap<ScopeId, ProjectEntry>>,
     /// For each site outside the allowed regions, the repositories to which it pushed.
     pushed_outside: BTreeMap<String, BTreeSet<String>>,
+    /// For each such site, the confined bytes that it stores; `None` if it has not told.
+    stored_outside: BTreeMap<String, Option<u64>>,
     /// The repositories whose policies allow no region in common.
     nowhere: BTreeSet<String>,
     /// The images that lack a platform, by policy and warning.
@@ -115,6 +117,16 @@ impl PlanWarnings {
     /// Records that a rule places an image of a project.
     pub(super) fn record_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
         self.selected.entry(rule.policy().id).or_default().entry(project.scope).or_insert_with(|| project.clone());
+    }
+
+    /// Adds to the bytes that a site stores outside their regions.
+    pub(super) fn record_outside(&mut self, site: &str, bytes: Option<u64>) {
+        let sum = self.stored_outside.entry(site.to_owned()).or_insert(Some(0));
+        *sum = sum.zip(bytes).map(|(sum, more)| sum.saturating_add(more));
+    }
+
+    pub(super) fn is_unknown_outside(&self, site: &str) -> bool {
+        self.stored_outside.get(site) == Some(&None)
     }
 
     /// Records an image whose index lacks a platform of the rule.
@@ -212,7 +224,15 @@ impl PlanWarnings {
         let unmatched = self.unmatched.iter().map(|((policy, warning), images)| {
             format!("{policy}: {warning} in {}", some(images.iter().map(String::as_str)))
         });
-        let mut all: Vec<_> = general.into_iter().flatten().chain(external).chain(unmatched).collect();
+        let stored = self.stored_outside.iter().filter_map(|(site, bytes)| {
+            let size = show_size(bytes.filter(|bytes| *bytes > 0)?);
+            let remedy = format!("portolan job run relocate --wait --site {site}");
+            Some(format!("{site} is outside the allowed regions, and stores {size} of these images. To move them: {remedy}"))
+        });
+        let untold = some(self.stored_outside.iter().filter(|(_, it)| it.is_none()).map(|(site, _)| site.as_str()));
+        let untold = (!untold.is_empty())
+            .then(|| format!("it is not known what these sites outside the allowed regions store: {untold}"));
+        let mut all: Vec<_> = general.into_iter().flatten().chain(stored).chain(untold).chain(external).chain(unmatched).collect();
         all.extend(self.sentences);
         let more = all.len().saturating_sub(MAX_WARNINGS);
         all.truncate(MAX_WARNINGS);

@@ -8,6 +8,7 @@ mod adapter_choice;
 mod adapter_client;
 mod built_in;
 mod content;
+mod copied;
 mod engine;
 mod epochs;
 mod evidence;

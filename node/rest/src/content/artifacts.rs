@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use api_types::content::LabelReq;
-use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, CopySource, READ_ARTIFACT, SearchedFields};
+use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, Copied, READ_ARTIFACT, SearchedFields};
 use auth::policy::{LIST_ARTIFACTS, PULL, Permission, ProjectPermit, Resource, Verb, VisibleModel};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -339,15 +339,8 @@ pub(crate) async fn remove_label(req: &ApiRequest<'_>) -> Result<Response, Error
 
 /// Copies an artifact from another repository of this node.
 pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = req.call.query()?;
-    let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
-    let (from, wanted) = parse(from)
-        .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
-    req.call.check_as_visitor(&from, wanted.clone().into()).await?;
-    let source = req.permit_repository(PULL, &from)?;
+    let (wanted, Copied { taken, .. }) = super::promotion::copy_from_query(req, None).await?;
     let to = repository(req)?;
-    let source = CopySource { permit: &source, repository: &from, reference: &wanted };
-    let taken = req.call.services().artifacts.copy_artifact(req.project()?, &to, source, &req.call.id).await?;
     let warning = (!taken.is_empty()).then(|| {
         let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
         let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
@@ -358,14 +351,6 @@ pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
     });
     let created = req.created(&format!("{}/{wanted}", req.call.path().trim_end_matches('/')));
     Ok(ApiRequest::warning(created, warning.as_deref()))
-}
-
-/// Reads `project/repository:tag` or `project/repository@digest`.
-fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
-    let model::TypedImage { name, tag, digest } = model::TypedImage::parse(text);
-    let reference =
-        if let Some(digest) = digest { Reference::Digest(digest.parse().ok()?) } else { tag?.parse().ok()? };
-    Some((name.parse().ok()?, reference))
 }
 
 /// A page of an artifact's accessories.

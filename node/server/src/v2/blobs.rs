@@ -168,6 +168,12 @@ pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &
     let blob = match call.may::<PushRight>(name) {
         Some(push) => match call.registry().blob_for_push(&push, digest).await {
             Err(error) if is_read_only(&error) => call.registry().blob(&permit, digest).await,
+            Err(BlobError::Unknown) if intent == Intent::Push => {
+                if call.principal.has_token_of_other_site() {
+                    call.registry().note_shared_name();
+                }
+                call.registry().blob_at_other_authority(&push, *digest).await.ok_or(BlobError::Unknown)
+            }
             answered => answered,
         },
         None => call.registry().blob(&permit, digest).await,

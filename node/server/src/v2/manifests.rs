@@ -181,6 +181,7 @@ pub(super) async fn put(
     call.permit::<PushRight>(name)?;
     call.projects().check_region(name)?;
     push_guards::check_short_name(call, name, push_guards::tag_of(reference))?;
+    call.check_membership().await?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let (media_type, source_time) = (content_type(call)?, source_time(call)?);
     let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));
@@ -198,12 +199,14 @@ pub(super) async fn put(
         is_partial: is_partial(call),
         refuses_blocked: true,
     };
-    let (permit, pushed) = publish_in_turn(call, name, push).await?;
-    call.registry().await_copies(&permit, &pushed).await.map_err(|error| too_few_copies(call, &error))?;
+    let pushed = publish_in_turn(call, name, push).await?;
+    let copied = call.registry().await_copies(name, &pushed, registry::PUSH_WAITS).await;
+    copied.map_err(|error| too_few_copies(call, &error))?;
     Ok(created(name, &pushed))
 }
 
-pub(super) fn too_few_copies(call: &RequestContext, error: &CopiesError) -> Error {
+/// The response to a change that is stored, but not yet at as many sites as its project demands.
+pub fn too_few_copies(call: &RequestContext, error: &CopiesError) -> Error {
     match error {
         // Docker hides the text of a 503, and does not repeat the request.
         CopiesError::TooFew { .. } if super::blobs::is_docker(call) => {
@@ -218,7 +221,7 @@ async fn publish_in_turn(
     call: &RequestContext,
     name: &RepositoryName,
     push: registry::ManifestPush,
-) -> Result<(Permit<PushRight>, PushedManifest), Error> {
+) -> Result<PushedManifest, Error> {
     if push.body.len() < LARGE {
         return publish(call, name, push).await;
     }
@@ -236,12 +239,11 @@ async fn publish(
     call: &RequestContext,
     name: &RepositoryName,
     push: registry::ManifestPush,
-) -> Result<(Permit<PushRight>, PushedManifest), Error> {
+) -> Result<PushedManifest, Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
     push_guards::check_imported_tags(call, name, &push.reference, &push.tags)?;
     let permit = push_guards::mark_import(call, permit);
-    let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
-    Ok((permit, pushed))
+    Ok(call.registry().push_manifest(&permit, push, &call.id).await?)
 }
 
 fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {

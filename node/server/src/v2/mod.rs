@@ -20,6 +20,7 @@ mod referrers;
 pub mod rehearsal;
 pub mod route;
 mod tags;
+pub mod upload_relay;
 mod uploads;
 mod visitors;
 
@@ -36,6 +37,7 @@ use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, list_queries};
+pub use manifests::too_few_copies;
 pub(crate) use prepared::PreparedAnswers;
 pub(crate) use probes::PullProbes;
 use route::{Route, RouteError};
@@ -163,10 +165,9 @@ pub(crate) async fn handle(call: &RequestContext, route: &Route, body: &mut Rece
         (Route::Blob { name, digest }, Method::HEAD) => Box::pin(blobs::head(call, name, digest)).await,
         (Route::Blob { name, digest }, Method::DELETE) => Box::pin(blobs::delete(call, name, digest)).await,
         (Route::Uploads { name }, Method::POST) => Box::pin(uploads::post(call, name, body)).await,
-        (Route::Upload { name, id }, Method::GET | Method::HEAD) => Box::pin(uploads::get(call, name, id)).await,
-        (Route::Upload { name, id }, Method::PATCH) => Box::pin(uploads::patch(call, name, id, body)).await,
-        (Route::Upload { name, id }, Method::PUT) => Box::pin(uploads::put(call, name, id, body)).await,
-        (Route::Upload { name, id }, Method::DELETE) => Box::pin(uploads::delete(call, name, id)).await,
+        (Route::Upload { name, id }, Method::GET | Method::HEAD | Method::PATCH | Method::PUT | Method::DELETE) => {
+            Box::pin(uploads::in_session(call, name, id, body)).await
+        }
         (route, _) => Err(Error::method(route.methods())),
     }
 }

@@ -105,10 +105,11 @@ impl<'a> Rehearsal<'a> {
         if is_short_name {
             push_guards::check_name_without_project(call, self.name, self.reference.and_then(push_guards::tag_of))?;
         }
+        call.check_membership().await?;
         registry.rehearse_push(&permit, self.reference, &call.id, &mut self.steps).await?;
         let copies = registry.rehearse_copies(&permit).await;
         if let Some(copies) = copies.map_err(|error| manifests::too_few_copies(call, &error))? {
-            self.note("copies", format!("it is acknowledged once {copies} sites have it, and so many are online"));
+            self.note("copies", format!("it is acknowledged once {copies} have it, and so many are online"));
         }
         Ok(())
     }

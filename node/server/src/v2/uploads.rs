@@ -6,13 +6,13 @@
 use auth::RepositoryAction;
 use auth::policy::{Permit, PushRight};
 use http::header::{CONTENT_RANGE, LOCATION, RANGE};
-use http::{HeaderName, StatusCode};
+use http::{HeaderName, Method, StatusCode};
 use protocol::byte_range::parse_chunk;
 use protocol::{Algorithm, ByteRange, Digest, RepositoryName};
 use registry::{MountOutcome, ReceivedBlob, UploadError};
 use storage::uploads::{SessionInfo, UploadId, Writer};
 
-use super::{bare, location, set, set_digest};
+use super::{bare, location, set, set_digest, upload_relay};
 use crate::body::Receiving;
 use crate::challenge::Challenge;
 use crate::context::RequestContext;
@@ -38,6 +38,7 @@ pub(super) async fn post(
         from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
     })?;
     super::push_guards::check_short_name(call, name, None)?;
+    call.check_membership().await?;
     if let Some(text) = query.one("mount")? {
         let digest: Digest = text.parse()?;
         if query.one("from")?.is_none_or(str::is_empty) {
@@ -83,6 +84,9 @@ async fn mount(
     match outcome.map_err(|error| Error::upload(error, permit.repository()))? {
         MountOutcome::Done(received) => {
             call.app.metrics().mounts.inc();
+            if call.principal.has_token_of_other_site() {
+                Box::pin(call.registry().announce_shared_name(permit)).await;
+            }
             Ok(created(permit.repository(), &received))
         }
         MountOutcome::Upload(session) => {
@@ -120,15 +124,38 @@ async fn whole(
     finish(call, permit.repository(), writer, digest).await
 }
 
+/// Answers a request in a session, here or at the authority that has begun it.
+pub(super) async fn in_session(
+    call: &RequestContext,
+    name: &RepositoryName,
+    id: &UploadId,
+    body: &mut Receiving,
+) -> Result<Response, Error> {
+    call.permit::<PushRight>(name)?;
+    if call.site().is_one_of_several_authorities() && !call.registry().has_upload(id).await {
+        // The bytes would pass through this site.
+        call.projects().check_region(name)?;
+        if let Some(answer) = Box::pin(upload_relay::relay(call, id, body)).await {
+            return answer;
+        }
+    }
+    match *call.method() {
+        Method::PATCH => patch(call, name, id, body).await,
+        Method::PUT => put(call, name, id, body).await,
+        Method::DELETE => delete(call, name, id).await,
+        _ => get(call, name, id).await,
+    }
+}
+
 /// Returns the progress of a session.
-pub(super) async fn get(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
+async fn get(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     let permit = call.permit::<PushRight>(name)?;
     let session = call.registry().upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(progress(StatusCode::NO_CONTENT, &session))
 }
 
 /// Appends the next chunk, or a streamed body.
-pub(super) async fn patch(
+async fn patch(
     call: &RequestContext,
     name: &RepositoryName,
     id: &UploadId,
@@ -149,7 +176,7 @@ pub(super) async fn patch(
 }
 
 /// Appends the last chunk, if any, and completes the session.
-pub(super) async fn put(
+async fn put(
     call: &RequestContext,
     name: &RepositoryName,
     id: &UploadId,
@@ -168,7 +195,7 @@ pub(super) async fn put(
 }
 
 /// Cancels a session.
-pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
+async fn delete(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     // Cancelling needs the right to push, not the right to delete content.
     let permit = call.permit::<PushRight>(name)?;
     call.registry().cancel_upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
@@ -249,6 +276,9 @@ async fn finish(
     let finished = call.registry().finish_upload(&permit, writer, digest, &call.id).await;
     let received = finished.map_err(|error| Error::upload(error, permit.repository()))?;
     call.app.metrics().uploads_finished.inc();
+    if call.principal.has_token_of_other_site() || call.through().is_some() {
+        Box::pin(call.registry().announce_shared_name(&permit)).await;
+    }
     Ok(created(permit.repository(), &received))
 }
 

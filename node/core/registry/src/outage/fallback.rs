@@ -92,18 +92,19 @@ impl Registry {
         }
     }
 
-    /// The earlier version to serve, if the newest one could not be read or its other parts are unavailable.
+    /// The answer that replaces the newest version, if that could not be read or its other parts are unavailable: an
+    /// earlier version, or for a build cache a miss.
     pub(crate) async fn earlier_version<Share>(
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: &Result<Served, ManifestError>,
-    ) -> Option<Served> {
+    ) -> Option<Result<Served, ManifestError>> {
         match newest {
             Ok(served) => {
                 let key = self.outage.settled.miss((request.permit.repository(), request.tag, served.digest()))?;
                 Box::pin(self.fall_back_when_incomplete(request, served, key)).await
             }
-            Err(error) if is_unavailable(error) => Box::pin(self.fall_back(request)).await,
+            Err(error) if is_unavailable(error) => Box::pin(self.fall_back(request)).await.map(Ok),
             Err(_) => None,
         }
     }
@@ -124,22 +125,39 @@ impl Registry {
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         served: &Served,
         key: Unsettled,
-    ) -> Option<Served> {
+    ) -> Option<Result<Served, ManifestError>> {
         let (name, tag, newest) = (request.permit.repository(), request.tag, served.digest());
         let fallback = logged(name, self.fallback_for(name, tag, newest).await)?;
         // A warning says that the upstream has just failed to confirm the tag.
         match fallback {
             Some(fallback) if fallback.awaits_evidence => return None,
             Some(fallback) if served.warning.is_some() || !self.can_fetch(request, newest, &fallback).await => {
-                return self.serve_fallback(request, newest, fallback).await;
+                return self.serve_fallback(request, newest, fallback).await.map(Ok);
             }
             Some(_) => {}
+            // BuildKit builds without a cache that it does not find, but fails if a layer of one is refused.
+            None if logged(name, self.is_partial_build_cache(name, newest).await)? => {
+                let all = Fallback { digest: newest, platforms: BTreeSet::new(), awaits_evidence: false };
+                if !self.can_fetch(request, newest, &all).await {
+                    return Some(Err(ManifestError::Unknown));
+                }
+            }
             // An earlier version can become servable at any time: its block ends, or its signature or last part arrives.
             None if self.may_gain_fallback(name, tag, newest).await => {}
             None => self.outage.settled.insert(key),
         }
         self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
         None
+    }
+
+    /// Whether a manifest is a build cache of which this site lacks layers.
+    pub(super) async fn is_partial_build_cache(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
+        if self.content.pushed_parts(name, digest).await?.missing().next().is_none() {
+            return Ok(false);
+        }
+        let Some(stored) = self.store.meta().manifest(name, &Reference::Digest(digest))? else { return Ok(false) };
+        let parsed = protocol::Manifest::parse(&stored.bytes, Some(&stored.media_type));
+        Ok(parsed.is_ok_and(|it| it.blobs().any(|blob| blob.media_type.as_str() == protocol::release::BUILD_CACHE)))
     }
 
     /// The fallback, if the gates have refused the newest version for evidence that can't arrive.

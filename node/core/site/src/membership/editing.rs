@@ -14,8 +14,9 @@ use super::renewal::{Labels, check_readable};
 use super::{MeshError, Operation, Site};
 
 /// The labels that sites act on.
-pub const BUILT_IN_LABELS: [&str; 9] = [
+pub const BUILT_IN_LABELS: [&str; 10] = [
     "region",
+    crate::balancing::DRAIN_LABEL,
     "uplink",
     "metered",
     super::uplink::ALLOWANCE_LABEL,

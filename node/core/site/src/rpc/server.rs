@@ -138,6 +138,11 @@ impl<R: Send> Responder<R> {
         })
     }
 
+    /// The next frame of a request that has several; `None` at its end.
+    pub async fn receive(&mut self, max_frame: usize) -> io::Result<Option<Bytes>> {
+        self.exchange.recv.next_within(max_frame).await.map_err(Error::other)
+    }
+
     /// Sends the remaining replies, and ends the response.
     pub fn finish(mut self, replies: Vec<R>) -> PortFuture<'static, ()> {
         Box::pin(async move {

@@ -16,6 +16,7 @@ mod newest;
 mod problem;
 mod recovered;
 pub(crate) mod report;
+mod residency;
 mod sites;
 #[cfg(test)]
 mod tests;
@@ -179,6 +180,7 @@ impl Admin {
         let gap = self.store.meta().journal_gap()?.filter(|_| self.model.may_govern());
         local.extend(gap.and_then(|gap| recovered::lost_access_changes(site, gap, now)));
         local.extend(recovered::undone_deletes(site, &self.registry.undone_deletes()?));
+        local.extend(residency::problems(site, &self.placement.confined_bytes()));
         local.extend(work::deleted_upstream(&self.cache.kept_after_deletion()));
         local.extend(self.last_backups()?.failed.map(|failure| work::backup(site, failure)));
         local.extend(self.accounts.source_states().iter().filter_map(|it| work::identity_source(site, it)));

@@ -1,6 +1,6 @@
 //! Counts the copies of all images in the background, at authorities. State: the last count, in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::copies::CopyCounts;
@@ -9,7 +9,8 @@ use content::ArtifactError;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 
-use super::survey::CopySurvey;
+use super::sole_holders::SoleHolders;
+use super::survey::{CopySurvey, PartHolders};
 use crate::Placement;
 use crate::walk::{ImageBatch, ImageWalk, RepositoryWalk};
 
@@ -90,6 +91,7 @@ impl Placement {
         self.copies.metered_answers.lock().expire(self.clock.monotonic());
         survey.offline.extend(offline);
         let sites = survey.roster.keys().len() as u64;
+        let mut sole = SoleHolders::new(&survey.roster);
         let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };
         while let Some((project, name)) = repositories.next().await? {
             if total(&counts) >= MAX_IMAGES {
@@ -103,21 +105,23 @@ impl Placement {
                 if total(&counts) >= MAX_IMAGES || self.projects.check_region(&name).is_err() {
                     counts.uncounted += batch.images.len() as u64;
                 } else {
-                    count_batch(&mut survey, batch, &mut counts).await;
+                    let copies = survey.copies_of(&batch).await;
+                    self.queue_single_copies(&survey, &batch, &copies);
+                    batch.images.iter().for_each(|image| sole.add(&survey.roster, image, &copies));
+                    count_batch(&survey, batch, &copies, &mut counts);
                 }
             }
         }
-        Ok(CopyCounts { offline: survey.offline_names(), ..counts })
+        let (only_at_sites, only_in_regions) = sole.finish(|site| self.site.name_of(site));
+        Ok(CopyCounts { offline: survey.offline_names(), only_at_sites, only_in_regions, ..counts })
     }
 }
 
-async fn count_batch(survey: &mut CopySurvey<'_>, batch: ImageBatch, counts: &mut CopyCounts) {
-    let mut copies: BTreeMap<_, _> = batch.parts().map(|it| (it.digest, usize::from(it.is_here))).collect();
-    survey.add_copies(&batch, &mut copies, 2).await;
+fn count_batch(survey: &CopySurvey<'_>, batch: ImageBatch, copies: &PartHolders, counts: &mut CopyCounts) {
     let holders = survey.holders(&batch.scope, &batch.repository);
     let is_certain = !holders.iter().any(|peer| survey.offline.contains(peer));
     for image in batch.images {
-        let (count, names) = match image.parts.iter().filter_map(|part| copies.get(&part.digest)).min() {
+        let (count, names) = match image.parts.iter().filter_map(|part| copies.get(&part.digest)).map(Vec::len).min() {
             None => (&mut counts.uncounted, None),
             Some(0) if is_certain => (&mut counts.no_copy, Some(&mut counts.no_copy_images)),
             Some(0) => (&mut counts.unknown, Some(&mut counts.unknown_images)),

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use api_types::copies::{LastCopies, LastCopy, first_of};
 use api_types::fingerprint::Fingerprint;
-use auth::policy::AdminPermit;
+use auth::policy::{AdminPermit, FleetPermit};
 use content::ArtifactError;
 use jobs::JobHandle;
 use protocol::identity::NodeKey;
@@ -115,9 +115,14 @@ impl Placement {
     /// The images that the mesh would lose with a site; `None` is this site. Changes nothing.
     ///
     /// # Errors
-    /// [`MeshError`], also if this site could not remove that site, or could not leave.
-    pub async fn last_copies(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
-        Ok(self.check_departure(self.departing_node(site)?, None).await?.report())
+    /// [`MeshError`]. That this site could not remove that one, or could not leave, is a finding and no error.
+    pub async fn last_copies(&self, _permit: &FleetPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
+        let (node, obstacle) = match (self.departing_node(site), site) {
+            (Err(MeshError::NotBelow(why)), Some(site)) => (self.site.node_of(&self.site.records().trust(), site)?, Some(why)),
+            (Err(MeshError::Invalid(why)), None) => (self.store.meta().author(), Some(why)),
+            (node, _) => (node?, None),
+        };
+        Ok(LastCopies { obstacle, ..self.check_departure(node, None).await?.report() })
     }
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has

@@ -5,6 +5,8 @@
 //!
 //! - `survey`: walks the images, and asks sites for their parts;
 //! - `count`: the background count for `status`, `doctor`, the list of problems and the metrics;
+//! - `sole_holders`: the part of that which tells what the loss of a site or a region would cost;
+//! - `second_copies`: authorities fetch the images that have only one;
 //! - `departure`: the last copies of a site, and the refusal to let it go; `dependents`: what else needs it;
 //! - `hand_over`: the job that moves them to other sites;
 //! - `receive`: the receiver's side of that, and of a push that waits for copies.
@@ -17,6 +19,8 @@ mod dependents;
 pub(crate) mod hand_over;
 mod metered_answers;
 mod receive;
+pub(crate) mod second_copies;
+mod sole_holders;
 mod survey;
 
 use std::time::Duration;
@@ -34,6 +38,9 @@ const RECEIVING: usize = 4;
 pub(super) struct CopiesState {
     counts: Mutex<Option<CopyCounts>>,
     metered_answers: Mutex<metered_answers::MeteredAnswers>,
+    second: second_copies::SecondCopies,
+    /// The uploads for second copies that this site has agreed to lately: their monotonic times and bytes.
+    granted_uploads: Mutex<Vec<(Duration, u64)>>,
     receiving: Semaphore,
     /// The same for paced copies and for readings, which must not hold up the others.
     receiving_slowly: Semaphore,
@@ -43,9 +50,11 @@ pub(super) struct CopiesState {
     last_reading: Mutex<Option<(NodeKey, Duration)>>,
 }
 
-impl Default for CopiesState {
-    fn default() -> Self {
+impl CopiesState {
+    pub(super) fn new(config: &base::config::Config) -> Self {
         Self {
+            second: second_copies::SecondCopies::new(config.storage.second_copy),
+            granted_uploads: Mutex::default(),
             counts: Mutex::default(),
             metered_answers: Mutex::default(),
             receiving: Semaphore::new(RECEIVING),

@@ -23,13 +23,16 @@ const AT_ONCE: usize = 16;
 /// Most sites that are asked for an image because a policy sends it there.
 const MAX_PLACED: usize = 4;
 
+/// For each part, the sites that are known to have it, this one included.
+pub(super) type PartHolders = BTreeMap<Digest, Vec<NodeKey>>;
+
 /// The queries to other sites during one walk.
 pub(super) struct CopySurvey<'a> {
     placement: &'a Placement,
     pub(super) roster: Arc<SiteRoster>,
     /// The departing site. If set, only the copies of sites that stay and may keep them count.
     departing: Option<NodeKey>,
-    /// The other sites, the connected ones first.
+    /// The other sites: the authorities, and then the connected ones first.
     peers: Vec<NodeKey>,
     /// Sites that did not respond, and are not queried again.
     pub(super) offline: BTreeSet<NodeKey>,
@@ -39,14 +42,17 @@ pub(super) struct CopySurvey<'a> {
     placed: BTreeMap<Digest, BTreeSet<NodeKey>>,
     /// Its repository, and the number of sites that were offline then.
     placed_for: Option<(RepositoryName, usize)>,
+    /// Whether any policy may send the surveyed images. Otherwise their repository need not be read.
+    pub(super) follows_policies: bool,
 }
 
 impl<'a> CopySurvey<'a> {
     pub(super) async fn new(placement: &'a Placement, departing: Option<NodeKey>) -> Self {
-        let peers = placement.site.neighbours(|peer| Some(*peer) != departing).await;
+        let mut peers = placement.site.neighbours(|peer| Some(*peer) != departing).await;
         let roster = placement.site.records().present();
+        peers.sort_by_key(|peer| !roster.administers(peer));
         let (offline, staying, placed, placed_for) = Default::default();
-        Self { placement, roster, departing, peers, offline, staying, placed, placed_for }
+        Self { placement, roster, departing, peers, offline, staying, placed, placed_for, follows_policies: true }
     }
 
     /// The other sites whose copies of a repository count.
@@ -61,6 +67,17 @@ impl<'a> CopySurvey<'a> {
     pub(super) fn offline_names(&self) -> Vec<String> {
         let names: BTreeSet<String> = self.offline.iter().map(|peer| self.placement.site.name_of(peer)).collect();
         names.into_iter().collect()
+    }
+
+    /// Finds two holders of each part of a batch, if it has them. All authorities are asked.
+    pub(super) async fn copies_of(&mut self, batch: &ImageBatch) -> PartHolders {
+        let me = self.roster.me();
+        let mut holders = PartHolders::from_iter(batch.parts().map(|it| (it.digest, Vec::from_iter(it.is_here.then_some(me)))));
+        let mut copies = holders.iter().map(|(part, sites)| (*part, sites.len())).collect();
+        for (site, parts) in self.add_copies(batch, &mut copies, 2).await {
+            parts.into_iter().for_each(|part| holders.entry(part).or_default().push(site));
+        }
+        holders
     }
 
     /// Adds the copies at other sites to those parts of a batch that `copies` lists, until each has `enough`. Likely
@@ -106,7 +123,7 @@ impl<'a> CopySurvey<'a> {
         let Some(member) = self.placement.site.member().filter(|_| !wanted.is_empty()) else { return likely };
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
         let subject = Some((batch.repository.clone(), self.offline.len()));
-        if self.placed_for != subject {
+        if self.follows_policies && self.placed_for != subject {
             self.placed = self.placed_sites(&batch.repository).await.unwrap_or_default();
             self.placed_for = subject;
         }

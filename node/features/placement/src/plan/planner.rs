@@ -16,6 +16,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use super::PlanJob;
 use super::tally::{Batch, BitSet, Demand, ImageForm, SiteTally, Tally};
 use crate::ledger::{MAX_DIGESTS_ASKED, MAX_SITES_ASKED};
+use crate::walk::ImageWalk;
 use crate::warnings::PlanWarnings;
 use crate::{Placement, SHOWN_TAGS};
 
@@ -47,6 +48,7 @@ struct Planner<'a> {
     warnings: PlanWarnings,
     plan: PolicyPlan,
     only_pruning: bool,
+    asks_nobody: bool,
     /// The policy, and each image so far with the sites that would prune it.
     fingerprint: Fingerprint,
 }
@@ -86,6 +88,7 @@ impl PlanJob {
             warnings,
             plan: PolicyPlan::default(),
             only_pruning: self.only_pruning,
+            asks_nobody: self.offline,
             fingerprint: Fingerprint::of(&(self.scope, &self.policy)),
         };
         planner.walk().await?;
@@ -168,6 +171,36 @@ impl Planner<'_> {
         all
     }
 
+    /// Asks the sites outside the allowed regions for the layers of a repository that they store.
+    async fn count_outside(
+        &mut self,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+        regions: &BTreeSet<String>,
+    ) -> Result<(), ArtifactError> {
+        let (service, view) = (self.placement, self.view);
+        let outside = Vec::from_iter(view.sites_for(project).filter(|site| !regions.contains(site.region())));
+        // Other sites deny having bytes that may not enter this site's region.
+        let may_ask = !self.asks_nobody && service.projects.check_region(name).is_ok();
+        let mut walk = ImageWalk::open(service, project.scope, name).await?;
+        while let Some(batch) = walk.next(service).await?.filter(|_| !outside.is_empty() && !self.is_late()) {
+            let sizes = BTreeMap::from_iter(batch.parts().filter(|it| !it.is_manifest).map(|it| (it.digest, it.size)));
+            let query = Arc::new(BTreeMap::from([(project.scope, Vec::from_iter(sizes.keys().copied()))]));
+            let is_asked = |site: &&&protocol::placement::PlacedSite| {
+                site.key == *view.me() || may_ask && !self.warnings.is_unknown_outside(&site.name)
+            };
+            let asked = outside.iter().filter(is_asked).map(|site| site.key).collect();
+            let began = service.clock.monotonic();
+            let answers = service.reports.live_parts(asked, &mut |_| Some(Arc::clone(&query))).await?;
+            self.waited += service.clock.monotonic().saturating_sub(began);
+            for site in &outside {
+                let held = |flags: &Vec<bool>| sizes.values().zip(flags).filter(|(_, has)| **has).map(|it| it.0).sum();
+                self.warnings.record_outside(&site.name, answers.get(&site.key).map(held));
+            }
+        }
+        Ok(())
+    }
+
     async fn add_wanted(
         &mut self,
         project: &ProjectEntry,
@@ -177,6 +210,9 @@ impl Planner<'_> {
         let (service, path, place) = (self.placement, name.path(), (project.scope, name));
         let images = service.inventory(self.view.rules(), name).await?.images;
         self.warnings.check_pushes(service, self.view, place, &placement.residency(path), &images).await?;
+        if let Some(regions) = placement.residency(path).regions() {
+            self.count_outside(project, name, &regions).await?;
+        }
         let mut all = self.assign(placement, path, &images);
         all.retain(|(_, wanted)| !wanted.is_empty());
         let those = |is_chosen: &dyn Fn(&PlacementRule) -> bool| -> BTreeSet<usize> {

@@ -101,17 +101,19 @@ impl Placement {
                 return Ok(());
             }
             let (kept, short): (Vec<_>, Vec<_>) =
-                batch.into_iter().zip(keepers).partition(|(_, sites)| sites.len() >= unwanted.copies);
+                batch.into_iter().zip(keepers).partition(|(_, sites)| self.lacks_promises(&unwanted, sites) == 0);
             for ((manifest, _), sites) in short {
                 tally.too_few_copies += 1;
                 let (given, needed) = (sites.len(), unwanted.copies);
-                log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
+                let regions = if unwanted.regions > 1 { format!(" in {} regions", unwanted.regions) } else { String::new() };
+                log(format!("{name}@{manifest} stays: {given} of {needed} other sites{regions} promised to keep it"));
             }
             Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
             for blob in kept.iter().flat_map(|((_, blobs), _)| blobs) {
                 unreleased.entry(*blob).and_modify(|manifests| *manifests -= 1);
             }
             for ((manifest, mut blobs), kept_at) in kept {
+                let kept_at = Vec::from_iter(kept_at.iter().map(|site| self.site.name_of(site)));
                 blobs.retain(|blob| unreleased.get(blob) == Some(&0) && unreleased.remove(blob).is_some());
                 let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
                 let (repository, project, act) = (name.clone(), unwanted.scope, job.map_or_else(own, JobHandle::act));
@@ -137,11 +139,18 @@ impl Placement {
         Ok(())
     }
 
-    /// For each manifest, the names of the sites that promised to keep it.
-    async fn gather_promises(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<Vec<String>> {
+    /// The number of further promises that it takes besides those of these sites.
+    fn lacks_promises(&self, unwanted: &UnwantedBlobs, sites: &[NodeKey]) -> usize {
+        let regions = Vec::from_iter(sites.iter().map(|site| self.site.region_of(site)));
+        let demand = projects::CopyDemand { sites: unwanted.copies, regions: unwanted.regions };
+        demand.shortfall(regions.iter().map(String::as_str))
+    }
+
+    /// For each manifest, the sites that promised to keep it.
+    async fn gather_promises(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<Vec<NodeKey>> {
         let mut keepers = vec![Vec::new(); batch.len()];
         for peer in self.likely_keepers(view, unwanted, batch).await {
-            let open = batch.iter().zip(&mut keepers).filter(|(_, sites)| sites.len() < unwanted.copies);
+            let open = batch.iter().zip(&mut keepers).filter(|(_, sites)| self.lacks_promises(unwanted, sites) > 0);
             let (manifests, sites): (Vec<_>, Vec<_>) = open.map(|(one, sites)| (one.clone(), sites)).unzip();
             if manifests.is_empty() {
                 break;
@@ -150,7 +159,7 @@ impl Placement {
             for (sites, is_given) in
                 sites.into_iter().zip(self.site.ask_to_keep(peer, &request).await.unwrap_or_default())
             {
-                sites.extend(is_given.then(|| self.site.name_of(&peer)));
+                sites.extend(is_given.then_some(peer));
             }
         }
         keepers

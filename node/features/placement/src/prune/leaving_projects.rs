@@ -85,7 +85,7 @@ impl Placement {
 
         let policy = "projects of the site".to_owned();
         let (manifests, used) = (self.stored_blobs(name, None).await?, [].into());
-        let unwanted = UnwantedBlobs { scope, repository: name.clone(), policy, copies, manifests, used };
+        let unwanted = UnwantedBlobs { scope, repository: name.clone(), policy, copies, regions: 1, manifests, used };
         self.drop_unwanted(&view, unwanted, None, &mut PruneTally::default()).await?;
 
         let mut left = self.manifests_only_here(scope, name, &receivers).await?;

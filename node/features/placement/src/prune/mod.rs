@@ -3,6 +3,7 @@
 //!
 //! State: [`PruneState`].
 
+pub(crate) mod confined;
 mod dropping;
 mod leaving_projects;
 mod promises;

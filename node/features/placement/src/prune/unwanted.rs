@@ -32,6 +32,8 @@ pub(super) struct UnwantedBlobs {
     pub(super) policy: String,
     /// The number of other sites that must promise to keep a manifest.
     pub(super) copies: usize,
+    /// The number of regions that they must span.
+    pub(super) regions: usize,
     /// The blobs to drop, by the manifests that name them.
     pub(super) manifests: BTreeMap<Digest, Vec<Digest>>,
     /// The last pull or else the push of each, except those of versions that are kept for rollbacks.
@@ -135,8 +137,9 @@ impl Placement {
             manifests.retain(|_, blobs| !blobs.is_empty());
         }
         let copies = min_copies(&placement, path).max(projects::push_copies(&project.settings));
+        let regions = projects::push_regions(&project.settings);
         let (scope, repository) = (project.scope, name.clone());
-        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, manifests, used }))
+        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, regions, manifests, used }))
     }
 
     fn is_recent(&self, pulled: Option<Timestamp>, unused_for: Duration) -> bool {

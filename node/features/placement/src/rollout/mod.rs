@@ -6,7 +6,7 @@ mod tags;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use api_types::fleet::{RecentRollouts, Rollout};
+use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
 use auth::policy::{FleetPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
@@ -38,6 +38,17 @@ pub struct RolloutOptions {
     pub permit: FleetPermit,
     /// The sites to count, in place of those that policies select.
     pub sites: Option<SiteFilter>,
+}
+
+/// The way in which one rollout is counted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RolloutView {
+    /// The sites that may be asked.
+    pub reach: Reach,
+    /// Whether an image that is named by its digest is counted as in the list of rollouts.
+    pub is_release: bool,
+    /// Whether all sites of the project count, and not only those to which policies send the image.
+    pub at_all_sites: bool,
 }
 
 /// The filters of a list of rollouts.
@@ -85,12 +96,12 @@ pub fn under_override(mut rollout: Rollout, version: &str) -> Rollout {
 }
 
 impl Placement {
-    /// The rollout of one image. With `is_release`, one that is named by its digest is counted as in the list of rollouts.
+    /// The rollout of one image.
     pub async fn rollout(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
         (name, reference): (&RepositoryName, &Reference),
-        (reach, is_release): (Reach, bool),
+        RolloutView { reach, is_release, at_all_sites }: RolloutView,
         options: Option<&RolloutOptions>,
     ) -> Result<Rollout, ArtifactError> {
         proven(permit, permission, name)?;
@@ -99,6 +110,7 @@ impl Placement {
         // The name may have passed to another project while this was queued.
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
+        let release = if at_all_sites { Release { rules: Vec::new(), ..release } } else { release };
         let release = match reference {
             Reference::Tag(tag) => self.under_tag(release, tag.clone())?,
             Reference::Digest(digest) if is_release && release.image.digest == *digest => {
@@ -114,6 +126,8 @@ impl Placement {
         let filter = options.and_then(|it| it.sites.as_ref());
         let mut rollout =
             survey.rollout(project, &release, &survey.audience(project, &release, filter)?, filter).await?;
+        let storing = rollout.sites.iter().filter(|site| site.state == RolloutState::Stored && !site.region.is_empty());
+        rollout.stored_regions = BTreeSet::from_iter(storing.map(|site| &site.region)).len() as u64;
         // Labels are not for everybody who may pull.
         rollout.sites.iter_mut().filter(|_| options.is_none()).for_each(|site| site.region.clear());
         Ok(tally(rollout, None))
@@ -190,6 +204,18 @@ impl Placement {
             });
         }
         Ok(reasons)
+    }
+
+    /// Whether a policy sends an image, or the one that it is a part of, to sites without waiting for a pull.
+    pub(crate) async fn is_sent_by_policy(
+        &self,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<bool, ArtifactError> {
+        let view = self.content.placement_view().await;
+        let release = self.find_release(&view, project, name, &Reference::Digest(digest)).await?;
+        Ok(release.is_some_and(|release| !release.rules.is_empty()))
     }
 
     /// A release as it counts for one of its tags.

@@ -445,6 +445,8 @@ pub struct Storage {
     pub refuse_uploads_at: u8,
     /// Refuse uploads when less than this much disk space is free, whatever the percentage.
     pub keep_free: ByteSize,
+    /// At an authority: fetch each image that has only one copy in the mesh, so that the loss of one site loses no image.
+    pub second_copy: bool,
     /// The interval between snapshots of the metadata.
     pub snapshot_every: Period,
     /// The number of metadata snapshots that are kept.
@@ -464,6 +466,7 @@ impl Default for Storage {
             ballast: ByteSize(32 << 20),
             refuse_uploads_at: 95,
             keep_free: ByteSize(64 << 20),
+            second_copy: true,
             snapshot_every: Period(Duration::from_secs(3600)),
             snapshots_kept: 3,
         }

@@ -60,6 +60,9 @@ pub struct BackupContents {
     pub damaged: Vec<Digest>,
     /// Whether the node's key is in it; not in a bucket, nor when `storage.key` keeps the key elsewhere.
     pub has_node_key: bool,
+    /// The images that the node listed without having all their layers. Each platform and signature counts as one.
+    #[serde(default)]
+    pub incomplete_images: u64,
 }
 
 /// The report on a back-up that was taken, checked or restored.

@@ -179,6 +179,7 @@ impl<'a> BackupSource<'a> {
             })?;
             if is_complete {
                 contents.has_node_key = state.node_key().is_some();
+                contents.incomplete_images = state.metadata.incomplete_manifests()?;
                 return Ok((state, contents));
             }
             state.metadata.each_blob_page(|page| {

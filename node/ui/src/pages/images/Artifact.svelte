@@ -11,6 +11,7 @@
   import LabelBadge from '../projects/LabelBadge.svelte';
   import BlockButton from '../security/BlockButton.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
+  import CopyDialog from './CopyDialog.svelte';
   import Exposure from './Exposure.svelte';
   import History from './History.svelte';
   import { isDigest, isUnread, loadArtifact, typeName } from './image';
@@ -28,6 +29,8 @@
       topics: ['images', 'access'],
     },
   );
+
+  let isCopying = $state(false);
 
   const wording = $derived(found.data?.type === 'IMAGE' ? 'open' : 'openArtifact');
 
@@ -55,6 +58,7 @@
     {/if}
   {/snippet}
   {#snippet actions()}
+    {#if found.data && session.info?.user}<button onclick={() => (isCopying = true)}>{t.promote.open}</button>{/if}
     {#if found.data && session.isAdmin}
       <BlockButton digest={found.data.digest} label={security.denials[wording]} />
     {/if}
@@ -80,3 +84,7 @@
     {/snippet}
   </Load>
 </Page>
+
+{#if isCopying && found.data}
+  <CopyDialog {repository} digest={found.data.digest} {tag} onclose={() => (isCopying = false)} />
+{/if}

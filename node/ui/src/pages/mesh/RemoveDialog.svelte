@@ -96,6 +96,7 @@
       </ul>
       {#if found.offline.length}<p class="muted">{t.offline(found.offline)}</p>{/if}
     {/if}
+    {#if found?.obstacle}<Notice tone="error">{found.obstacle}</Notice>{/if}
     {#each found?.dependents ?? [] as text (text)}<Notice tone="warning">{text}</Notice>{/each}
     {#if progress?.total}
       <Meter

@@ -8,6 +8,7 @@
   import t from '@text/operations';
   import Engines from './Engines.svelte';
   import { linkThere, there } from './site';
+  import SoleCopies from './SoleCopies.svelte';
   import Upkeep from './Upkeep.svelte';
 
   const usage = resource(() => body(api.GET('/mesh/node/usage', there())), { topics: ['images'], every: 15_000 });
@@ -41,6 +42,7 @@
           </Table>
         </Card>
       {/if}
+      {#if node.data?.copies && node.data.copies.sites > 1}<SoleCopies counts={node.data.copies} />{/if}
       <Card title={t.byProject} lead={t.byProjectLead}>
         <LocalTable
           label={t.byProject}

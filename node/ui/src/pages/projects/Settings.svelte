@@ -24,18 +24,19 @@
     fallsBack: project.metadata?.tag_fallback !== 'false',
     completes: project.metadata?.complete_pulls !== 'false',
     copies: Number(project.metadata?.push_copies || 1),
+    regions: Number(project.metadata?.push_regions || 1),
     quota: limit,
   }));
   const mesh = resource(async () => (session.isAdmin ? body(api.GET('/mesh/sites')) : null));
   const sites = $derived(mesh.data?.sites.filter(({ standing }) => standing !== 'ended').map(({ site }) => site));
 
   async function save() {
-    const { isPublic, home, fallsBack, completes, copies, quota } = form.changed;
-    if ([isPublic, home, fallsBack, completes, copies].some((value) => value !== undefined)) {
+    const { isPublic, home, fallsBack, completes, copies, regions, quota } = form.changed;
+    if ([isPublic, home, fallsBack, completes, copies, regions].some((value) => value !== undefined)) {
       const switches = { tag_fallback: fallsBack?.toString(), complete_pulls: completes?.toString() };
       const change = {
         public: isPublic,
-        metadata: { tag_home: home?.trim(), push_copies: copies?.toString(), ...switches },
+        metadata: { tag_home: home?.trim(), push_copies: copies?.toString(), push_regions: regions?.toString(), ...switches },
       };
       await api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
     }
@@ -93,6 +94,7 @@
             required
             bind:value={form.fields.copies}
           />
+          <Field label={t.settings.regions} hint={t.settings.regionsHint} type="number" min={1} max={8} required bind:value={form.fields.regions} />
           <Field
             label={t.settings.tagHome}
             hint={t.settings.tagHomeHint}

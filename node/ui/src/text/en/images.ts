@@ -115,6 +115,19 @@ export default {
     unreadable: 'A configuration can’t be read here, so the two are not compared.',
   },
 
+  promote: {
+    open: 'Promote',
+    title: 'Copy to another repository',
+    text: 'Its signatures, SBOMs and scan results go with it. The copy gets only the tag that you give here.',
+    repository: 'Repository',
+    repositoryHint: 'With its project, such as prod/till. You need the right to push there.',
+    tag: 'Tag',
+    tagHint: 'If that repository has the tag, it moves to this image.',
+    submit: 'Copy',
+    done: (name: string) => `The image is now ${name}.`,
+    pending: (name: string) => `The image is copied. ${name} waits until it passes the project's gates.`,
+  },
+
   artifact: {
     tabs: {
       overview: 'Overview',

@@ -86,6 +86,8 @@ export default {
     completesHint:
       'A site fetches the layers that a client already had, so that any machine can pull the image offline.',
     copies: 'Copies before a push is acknowledged',
+    regions: 'Regions before a push is acknowledged',
+    regionsHint: 'A push succeeds only when sites in this many regions store the image. A site needs the label region.',
     copiesHint: 'A push succeeds only when this many sites store the image. With 1, the site that takes it is enough.',
     tagHome: 'Tag home',
     tagHomeHint:

@@ -38,7 +38,7 @@ pub(crate) enum CopiedTables {
 
 impl CopiedTables {
     pub(super) fn include(self, table: &str) -> bool {
-        self == Self::All || ["settings_", "held_", "objects_"].iter().any(|start| table.starts_with(start))
+        self == Self::All || ["settings_", "held_", "objects_", "totals_", "pins_"].iter().any(|start| table.starts_with(start))
     }
 }
 
@@ -96,6 +96,28 @@ impl MetadataCopy {
     #[must_use]
     pub const fn first_reader(&self) -> &'static str {
         FIRST_READERS[(self.format - tables::OLDEST_FORMAT) as usize]
+    }
+
+    /// The number of listed manifests that a node with this metadata can't serve whole from its own disk.
+    pub(crate) fn incomplete_manifests(&self) -> Result<u64, MetaError> {
+        let count = || -> Result<u64, Failure> {
+            let view = View(self.database.begin_read()?);
+            let (pins, held) = (view.pins()?, view.held()?);
+            let mut lacking = std::collections::BTreeSet::new();
+            pins.scan(&[], None, |key, _| {
+                // The key has a project's number, a repository's name with a zero after it, the blob, and the manifest.
+                let end = key.iter().skip(size_of::<u64>()).position(|byte| *byte == 0).map(|at| at + size_of::<u64>() + 1);
+                let parts = end.and_then(|end| Some((&key[..end], tables::split_digest(&key[end..])?)));
+                let (repository, (blob, manifest)) = parts.ok_or_else(|| pins.damaged(key, "the pin can't be read"))?;
+                if !held.has(&blob.to_key())? {
+                    lacking.insert(tables::join(&[repository, manifest]));
+                }
+                Ok(true)
+            })?;
+            Ok(view.remote_count()? + lacking.len() as u64)
+        };
+        // A stopped node may not have been upgraded yet, and older formats lack these tables.
+        if self.format == tables::FORMAT { Ok(count()?) } else { Ok(0) }
     }
 
     /// Visits every blob that a node with this metadata serves.
