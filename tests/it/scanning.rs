@@ -159,6 +159,25 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
 }
 
 #[test]
+fn a_verdict_follows_a_promotion_unless_the_target_trusts_other_sites() {
+    tools::need(&["trivy"]);
+    let node = TestNode::with(scanning::with_trivy(Setup::default()));
+    with_database(&node);
+    switch_on(&node, "library", "auto_scan");
+    scanning::push(&node, "vulnerable", "library/app:1");
+    let verdict = until_found(&node, "library/app:1", json!({ "critical": 1, "medium": 1 }));
+    for project in ["prod", "strict"] {
+        said(&node, &["project", "create", project]);
+    }
+    said(&node, &["gate", "create", "far", "--project", "strict", "--severity", "high", "--scanned-by", "elsewhere"]);
+    for target in ["prod/app:stable", "strict/app:stable"] {
+        said(&node, &["artifact", "copy", "library/app:1", target]);
+    }
+    assert_eq!(scan_of(&node, "prod/app:stable")["verdict"]["findings"], verdict["findings"]);
+    assert!(scan_of(&node, "strict/app:stable")["verdict"].is_null());
+}
+
+#[test]
 fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() {
     tools::need(&["trivy"]);
     let trivy = WatchedTrivy::new();

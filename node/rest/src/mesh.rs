@@ -172,7 +172,12 @@ pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error
 
 pub(super) async fn find_last_copies(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let LastCopiesReq { site } = req.read().await?;
-    ApiRequest::json(&req.call.services().placement.last_copies(req.fleet()?, site.as_deref()).await?)
+    let mut found = req.call.services().placement.last_copies(req.fleet()?, site.as_deref()).await?;
+    // These name the gates, webhooks and pending tags of projects in which a fleet viewer may have no role.
+    if !req.call.authorizer().is_administrator(&req.call.principal) {
+        found.dependents.clear();
+    }
+    ApiRequest::json(&found)
 }
 
 pub(super) async fn suspend_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

@@ -85,6 +85,37 @@ fn leaves_change_to_another_hub() {
 }
 
 #[test]
+fn leaves_return_to_the_hub_of_their_region() {
+    let regions = ["eu", "us", "ap"];
+    let authorities = regions.map(|region| SitePlacement { is_authority: true, ..place(region) });
+    let mut network = TestNetwork::new(authorities.into_iter().chain((0..12).map(|n| place(regions[n % 3]))).collect(), 1);
+    network.hidden.extend(3..15);
+    let inviter = network.book.keys[0];
+    for site in 1..15 {
+        network.with(site, |overlay, now, roster| {
+            overlay.located(inviter, false, now, roster);
+            Vec::new()
+        });
+    }
+    network.run(2 * MINUTE);
+    for away in 0..3 {
+        network.fall(away);
+        network.run(2 * MINUTE);
+        network.rise(away);
+        let other = network.book.keys[(away + 1) % 3];
+        network.with(away, |overlay, now, roster| {
+            overlay.located(other, false, now, roster);
+            Vec::new()
+        });
+        network.run(5 * MINUTE);
+        for leaf in 3..15 {
+            let hubs = Vec::from_iter(network.overlay(leaf).uplinks().map(|(hub, _)| *hub));
+            assert!(hubs.len() == 2 && hubs.contains(&network.book.keys[leaf % 3]), "{leaf} after {away} was away");
+        }
+    }
+}
+
+#[test]
 fn settled_fleet_dials_nobody() {
     for shops in [Shops::PrivateApn, Shops::BehindNats, Shops::Metered, Shops::OnLans] {
         let mut network = fleet(1, shops);

@@ -27,6 +27,7 @@ mod leaves;
 mod loss;
 mod meter;
 mod pull;
+mod regions;
 mod sharing;
 mod sheet;
 mod site;
@@ -48,7 +49,7 @@ const SET_UP: Duration = Duration::from_secs(120);
 type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 16] = [
+const PARTS: [Part; 17] = [
     ("sizing", Row::Sizing, sizing::run),
     ("swarm", Row::Links, swarm::run),
     ("uplink", Row::Links, uplink::run),
@@ -57,6 +58,7 @@ const PARTS: [Part; 16] = [
     ("sharing", Row::Links, sharing::run),
     ("small", Row::Links, small::run),
     ("trouble", Row::Links, trouble::run),
+    ("regions", Row::Links, regions::run),
     ("cost", Row::Links, cost::run),
     ("delta-bytes", Row::Deltas, deltas::bytes),
     ("delta-fast", Row::Deltas, deltas::fast),

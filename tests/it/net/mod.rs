@@ -3,6 +3,7 @@
 mod company_proxy;
 mod leaves;
 mod nat;
+mod regions;
 mod residency;
 mod schedules;
 mod sites;

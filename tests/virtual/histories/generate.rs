@@ -114,6 +114,7 @@ const GROUPS: &[&[Kind]] = &[
         (1, |draw| Action::Kill { at: draw.site() }),
         (3, |draw| Action::PowerCut { at: draw.site() }),
         (2, Draw::power_cut_in_push),
+        (1, |draw| { let (project, tag, image) = draw.pushed_next(); Action::LoseRegion { at: draw.site(), project, tag, image } }),
     ],
     &[(3, |draw| Action::FillDisk { at: draw.faulty_site(), free_kib: draw.among(&[0, 200, 1100, 4000]) })],
     &[(3, |draw| Action::SetClock { at: draw.faulty_site(), seconds_ahead: draw.among(&CLOCK_ERRORS) })],

@@ -61,6 +61,14 @@ impl Site {
         }
     }
 
+    /// The value of its label `region`. Each region has an authority.
+    pub(crate) fn region(self) -> &'static str {
+        match self {
+            Self::Hq | Self::Shop | Self::Annex => "north",
+            Self::Standby | Self::Hub | Self::Kiosk => "south",
+        }
+    }
+
     pub(crate) fn is_authority(self) -> bool {
         Self::AUTHORITIES.contains(&self)
     }

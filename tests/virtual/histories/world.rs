@@ -73,7 +73,8 @@ impl World {
         let send = |method, route: &str, body| self.send(Site::Hq, method, route, &body).expect_done().json();
         let first_name = self.get(Site::Hq, "mesh/sites").json()["site"].take();
         send("POST", "mesh/site-name", json!({ "site": first_name, "name": Site::Hq.name() }));
-        send("POST", "mesh/labels", json!({ "site": Site::Hq.name(), "labels": { "tier": Site::Hq.tier() } }));
+        let labels = json!({ "tier": Site::Hq.tier(), "region": Site::Hq.region() });
+        send("POST", "mesh/labels", json!({ "site": Site::Hq.name(), "labels": labels }));
         for name in [MEMBER, STRANGER] {
             let email = format!("{name}@shop.example");
             send("POST", "users", json!({ "username": name, "email": email, "realname": name, "password": PASSWORD }));
@@ -107,7 +108,7 @@ impl World {
 
     /// Invites a site at an authority, and starts it on a new machine.
     pub(crate) fn join(&mut self, site: Site, authority: Site) -> Reply {
-        let mut labels = json!({ "tier": site.tier() });
+        let mut labels = json!({ "tier": site.tier(), "region": site.region() });
         if site == Site::Kiosk {
             labels["metered"] = json!("true");
         }

@@ -41,6 +41,7 @@ mod publishing;
 mod push_copies;
 mod rebuild;
 mod recovery;
+mod regions;
 mod removers;
 mod restore;
 mod retention;

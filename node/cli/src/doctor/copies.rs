@@ -36,7 +36,7 @@ pub(crate) fn sole_holders(counts: &CopyCounts) -> Vec<String> {
     let regions = counts.only_in_regions.iter().map(|it| ("in the region", it));
     let sentence = |(place, SoleHolder { name, images, examples }): (_, &_)| {
         let are = if *images == 1 { "image is" } else { "images are" };
-        line(&format!("{images} {are} only {place} {name}: {}", first_of(examples, *images)))
+        line(&format!("{images} {are} only {place} {name}: {}", first_of(examples, *images))).into_owned()
     };
     sites.chain(regions).map(sentence).collect()
 }

@@ -353,6 +353,7 @@ async fn a_token_ends_with_its_time_its_audience_and_its_generation() {
             generation: house.admin().stamp(),
             expires: issued.issued_at.plus(Duration::from_secs(10)),
             scopes: Arc::new([]),
+            issuer: None,
         };
         change(&mut claims);
         ClientCredentials::Bearer(ClientSecret::new(auth.tokens.sign(&claims).unwrap()))

@@ -341,7 +341,7 @@ mod tests {
     ];
 
     /// Read by pushes, pulls, retention, gates and scanning, whose tests switch them.
-    const TESTED_ELSEWHERE: [&str; 14] = [
+    const TESTED_ELSEWHERE: [&str; 15] = [
         PUSH_COPIES,
         PUSH_REGIONS,
         IN_PATH,

@@ -122,8 +122,8 @@ fn parse_row(row: &str) -> Option<(RepositoryName, Digest, Option<Tag>)> {
 impl Registry {
     /// Records that a published manifest and its tags must reach other sites. The worker sees to that unless the caller
     /// waits for them.
-    pub async fn owe_copies(&self, repository: &RepositoryName, pushed: &PushedManifest) -> Result<(), MetaError> {
-        if let Some(copying) = self.copying(repository, pushed.digest, &pushed.tags) {
+    pub async fn owe_copies(&self, repository: &RepositoryName, image: Digest, tags: &[Tag]) -> Result<(), MetaError> {
+        if let Some(copying) = self.copying(repository, image, tags) {
             self.store.meta().put_locals(copying.rows(Some(Vec::new()))).await?;
             self.owed.is_used.store(true, Ordering::Relaxed);
             self.owed.added.notify_one();
@@ -230,7 +230,7 @@ impl Registry {
     }
 
     /// The scope and the setting of a project that requires more than one copy.
-    fn copies_needed(&self, repository: &RepositoryName) -> Option<(ScopeId, CopyDemand)> {
+    pub(crate) fn copies_needed(&self, repository: &RepositoryName) -> Option<(ScopeId, CopyDemand)> {
         self.model.read(|snapshot| {
             let project = snapshot.project(&repository.project())?;
             let demand = CopyDemand::of(&project.settings);

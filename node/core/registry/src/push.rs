@@ -133,9 +133,8 @@ impl Registry {
         if let Some(scope) = permit.project().filter(|_| parsed.kind().is_index() && self.site.member().is_some()) {
             self.complete_pushed_index(scope, permit.repository(), digest).await?;
         }
-        let pushed = PushedManifest { digest, subject, tags, is_held };
-        self.owe_copies(permit.repository(), &pushed).await?;
-        Ok(pushed)
+        self.owe_copies(permit.repository(), digest, &tags).await?;
+        Ok(PushedManifest { digest, subject, tags, is_held })
     }
 
     /// Gives a push the rules of its project, which the store then enforces.
@@ -189,6 +188,9 @@ impl Registry {
         }
         if !self.creates_projects() {
             return Ok(None);
+        }
+        if let Some(project) = self.await_project_of_other_authority(name).await? {
+            return Ok(Some(project));
         }
         let made = self.projects.make_project(act, NewProject::named(name.clone()), None).await;
         match made {

@@ -64,6 +64,10 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<bool, ManifestError> {
+        // The push may have failed for too few copies at another site, which this one does not know.
+        if self.copies_needed(permit.repository()).is_some() {
+            return Ok(false);
+        }
         let Some(stored) = self.whole_manifest(permit, reference, false).await? else { return Ok(false) };
         Ok(!matches!(reference, Reference::Tag(tag) if self.override_here(permit.repository(), tag)?.is_some())
             && !self.gates.objects_to(permit, &stored.digest).await?)

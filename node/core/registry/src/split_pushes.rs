@@ -9,16 +9,18 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use auth::policy::{Permit, PushRight};
+use auth::policy::{Permit, PullRight, PushRight};
 use content::{Blob, ManifestError};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::{Digest, Reference, RepositoryName};
+use protocol::{Digest, ProjectName, Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 use site::rpc::{Callers, Message, PeerProtocol, Route};
+use storage::error::InternalError;
+use storage::meta::{MetaError, StoredProject};
 use transfer::{FetchBasis, WantedContent};
 
 use crate::Registry;
@@ -45,6 +47,9 @@ const TELL_AGAIN: Duration = Duration::from_secs(10);
 /// The time in which the record of a manifest that another authority has must arrive, and the interval between checks.
 const RECORD_ARRIVES: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(25);
+
+/// The time that an authority leaves to each one before it, to create the project of a first push.
+const CREATION_TURN: Duration = Duration::from_secs(1);
 
 /// The layers of one push that are fetched at the same time.
 const AT_ONCE: usize = 4;
@@ -74,7 +79,7 @@ impl Registry {
     pub async fn announce_shared_name(&self, permit: &Permit<PushRight>) {
         let now = self.clock.monotonic();
         if now.as_secs() >= self.shared_name.tell_again_at.load(Ordering::Relaxed) {
-            let mut answers = self.ask_for_parts(permit, Vec::new()).await;
+            let mut answers = self.ask_for_parts(permit.project(), permit.repository(), Vec::new()).await;
             while answers.next().await.is_some() {}
             self.shared_name.tell_again_at.store((now + TELL_AGAIN).as_secs(), Ordering::Relaxed);
         }
@@ -83,11 +88,49 @@ impl Registry {
     /// Finds a blob at another authority, which then keeps it for the manifest.
     #[base::boxed]
     pub async fn blob_at_other_authority(&self, permit: &Permit<PushRight>, digest: Digest) -> Option<Blob> {
+        let size = self.size_at_other_authority(permit.project(), permit.repository(), digest).await?;
+        Some(Blob { digest, size })
+    }
+
+    /// Waits for the records that list a blob, if another authority has it and may have served its manifest already.
+    /// Returns whether they have arrived.
+    #[base::boxed]
+    pub async fn await_blob_of_other_authority(&self, permit: &Permit<PullRight>, digest: Digest) -> bool {
+        let name = permit.repository();
+        if self.size_at_other_authority(permit.project(), name, digest).await.is_none() {
+            return false;
+        }
+        let end = self.clock.monotonic() + PUSHED_PARTS.timeout;
+        while self.clock.monotonic() < end {
+            if matches!(self.transfers.wanted(name, &digest).await, Ok(Some(_))) {
+                return true;
+            }
+            self.clock.sleep(LOOK).await;
+        }
+        false
+    }
+
+    async fn size_at_other_authority(&self, scope: Option<ScopeId>, name: &RepositoryName, digest: Digest) -> Option<u64> {
         if self.clock.monotonic().as_secs() >= self.shared_name.until.load(Ordering::Relaxed) {
             return None;
         }
-        let size = *self.find_parts(permit, vec![digest]).await.get(&digest)?;
-        Some(Blob { digest, size })
+        self.find_parts(scope, name, vec![digest]).await.get(&digest).copied()
+    }
+
+    /// Waits a turn for each authority that goes before this one in creating a project. The first uploads of a push may
+    /// reach several at once, and each would create a project of that name.
+    #[base::boxed]
+    pub(crate) async fn await_project_of_other_authority(&self, name: &ProjectName) -> Result<Option<StoredProject>, MetaError> {
+        let me = self.store.meta().author();
+        let turns = self.site.fellow_authorities().await.into_iter().filter(|site| *site < me).take(4).map(|_| CREATION_TURN);
+        let end = self.clock.monotonic() + turns.sum::<Duration>();
+        loop {
+            let project = self.store.meta().project(name)?;
+            if project.is_some() || self.clock.monotonic() >= end {
+                return Ok(project);
+            }
+            self.clock.sleep(LOOK).await;
+        }
     }
 
     /// Fetches the parts that a pushed manifest lacks, if other authorities have all of them. Returns whether they had.
@@ -100,7 +143,7 @@ impl Registry {
     ) -> Result<bool, ManifestError> {
         let (name, parts) = (permit.repository(), [blobs, children].concat());
         let Some(scope) = permit.project() else { return Ok(false) };
-        let sizes = self.find_parts(permit, parts.clone()).await;
+        let sizes = self.find_parts(Some(scope), name, parts.clone()).await;
         if !parts.iter().all(|part| sizes.contains_key(part)) {
             return Ok(false);
         }
@@ -114,9 +157,12 @@ impl Registry {
                 image: None,
                 basis: FetchBasis::Repository(scope, name.clone()),
             };
-            async move { self.transfers.from_sites(wanted).await?.whole().await.map(drop) }
+            let transfers = self.transfers.clone();
+            async move { transfers.from_sites(wanted).await?.whole().await.map(drop) }
         });
-        futures::stream::iter(Vec::from_iter(fetches)).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        // It outlives the request, so that a client which gives up waiting finds the layers here when it tries again.
+        let all = futures::stream::iter(Vec::from_iter(fetches)).buffer_unordered(AT_ONCE).try_collect::<()>();
+        self.scope.run("layers of a split push", all).await.map_err(InternalError::from)??;
         let end = self.clock.monotonic() + RECORD_ARRIVES;
         for child in children {
             while !self.content.lists(name, &Reference::Digest(*child))? && self.clock.monotonic() < end {
@@ -127,11 +173,11 @@ impl Registry {
     }
 
     /// The sizes of those parts that other authorities have.
-    async fn find_parts(&self, permit: &Permit<PushRight>, mut parts: Vec<Digest>) -> BTreeMap<Digest, u64> {
+    async fn find_parts(&self, scope: Option<ScopeId>, name: &RepositoryName, mut parts: Vec<Digest>) -> BTreeMap<Digest, u64> {
         parts.sort_unstable();
         parts.dedup();
         parts.truncate(MAX_PARTS);
-        let mut answers = self.ask_for_parts(permit, parts.clone()).await;
+        let mut answers = self.ask_for_parts(scope, name, parts.clone()).await;
         let mut sizes = BTreeMap::new();
         while sizes.len() < parts.len()
             && let Some(answer) = answers.next().await
@@ -144,11 +190,12 @@ impl Registry {
 
     async fn ask_for_parts(
         &self,
-        permit: &Permit<PushRight>,
+        scope: Option<ScopeId>,
+        name: &RepositoryName,
         parts: Vec<Digest>,
     ) -> FuturesUnordered<site::rpc::CallFuture<'static, Vec<Option<u64>>>> {
-        let Some(scope) = permit.project() else { return FuturesUnordered::new() };
-        let request = SoughtParts { scope, repository: permit.repository().clone(), parts };
+        let Some(scope) = scope else { return FuturesUnordered::new() };
+        let request = SoughtParts { scope, repository: name.clone(), parts };
         let mut others = self.site.fellow_authorities().await;
         others.retain(|site| self.may_share(site, &request));
         others.into_iter().map(|site| self.site.call(&PUSHED_PARTS, site, &request)).collect()

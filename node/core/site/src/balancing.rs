@@ -80,7 +80,7 @@ impl Site {
         let Some(member) = self.member() else { return Some(Unfit::CutOff) };
         let Some(picture) = member.picture().await else { return Some(Unfit::CutOff) };
         let mut others = picture.sites.iter().filter(|it| it.key != roster.me() && roster.administers(&it.key));
-        let hears_authority = others.any(|site| site.link.is_some() || !site.is_lost);
+        let hears_authority = others.any(|site| site.link.is_some() || site.fresh && !site.is_lost);
         // One of two authorities can't tell its own outage from that of the other, unless it hears nobody at all.
         let needs_authority = !roster.administers(&roster.me()) || roster.authorities().len() > 2;
         (picture.alone.is_some() || needs_authority && !hears_authority).then_some(Unfit::CutOff)

@@ -114,9 +114,8 @@ impl Artifacts {
                 ..publish
             })
             .await?;
-        let published = PushedManifest { digest, subject, tags, is_held };
-        self.registry.owe_copies(name, &published).await?;
-        Ok(published)
+        self.registry.owe_copies(name, digest, &tags).await?;
+        Ok(PushedManifest { digest, subject, tags, is_held })
     }
 
     /// Undoes the delete of a tag whose image is there. The tag keeps its age, which a new one would not.

@@ -71,6 +71,8 @@ impl Lifecycle {
             Ok(())
         };
         self.content.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
+        let owed = self.registry.owe_copies(repository, image, tag.as_slice()).await;
+        base::workers::report("the copies that a restored image needs can't be recorded", owed);
         Ok(image)
     }
 

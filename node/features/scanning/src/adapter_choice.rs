@@ -56,6 +56,18 @@ impl Scanning {
         Some(self.model.read(|snapshot| chosen(snapshot, project))).filter(|scanner| self.uses_adapter(scanner))
     }
 
+    /// The name by which the verdicts of a scanner go, if both projects have chosen it and this site knows that name.
+    pub(crate) fn common_scanner(&self, one: &ProjectEntry, other: &ProjectEntry) -> Option<String> {
+        let [scanner, others] = [one, other].map(|project| self.model.read(|snapshot| chosen(snapshot, project)));
+        if scanner.id != others.id || scanner.disabled {
+            None
+        } else if scanner.id == BUILT_IN_SCANNER {
+            Some(model::BUILT_IN_NAME.to_owned())
+        } else {
+            Some(self.last_contact(&scanner)?.metadata?.scanner.name.clone())
+        }
+    }
+
     fn uses_adapter(&self, scanner: &ScannerAdapter) -> bool {
         let is_for_here =
             || if scanner.site.is_empty() { self.site.administers() } else { scanner.site == self.site.name() };

@@ -20,14 +20,14 @@ impl Scanning {
         (target, to): (&ProjectPermit, &RepositoryName),
         manifests: &[Digest],
     ) {
-        let scanner = |permit: &ProjectPermit| self.adapter_for(permit.project()).map(|adapter| adapter.id);
+        let Some(scanner) = self.common_scanner(source.project(), target.project()) else { return };
         let Some(settings) = self.scan_settings(&target.project().scope) else { return };
         // The record is signed here, so the target's gates must count this site too.
-        if scanner(source) != scanner(target) || !settings.counts(&self.site.name()) {
+        if !settings.counts(&self.site.name()) {
             return;
         }
         for digest in manifests {
-            let outcome = self.copy_verdict((source.project(), from), (target.project(), to), &settings, digest).await;
+            let outcome = self.copy_verdict((source.project(), from), (target.project(), to), (&settings, &scanner), digest).await;
             if let Err(ScanFailure(cause)) = outcome {
                 tracing::info!(cause, %to, %digest, "a scan result did not follow the copy of its image");
             }
@@ -39,11 +39,13 @@ impl Scanning {
         &self,
         (source, from): (&ProjectEntry, &RepositoryName),
         (target, to): (&ProjectEntry, &RepositoryName),
-        settings: &ScanSettings,
+        (settings, scanner): (&ScanSettings, &str),
         digest: &Digest,
     ) -> Result<(), ScanFailure> {
         let verdicts = self.gates.verdicts_of(source.scope, from, digest).map_err(failure)?;
-        let accepted = verdicts.iter().find(|one| settings.counts(&one.site) && self.may_scan_for(one, target));
+        // The source may have had another scanner at the time.
+        let mut of_scanner = verdicts.iter().filter(|one| one.verdict.scanner == scanner);
+        let accepted = of_scanner.find(|one| settings.counts(&one.site) && self.may_scan_for(one, target));
         let Some(accepted) = accepted else { return Ok(()) };
         let _writing = self.state.writing.lock().await;
         if !self.gates.verdicts_of(target.scope, to, digest).map_err(failure)?.is_empty() {

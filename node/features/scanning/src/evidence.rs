@@ -115,6 +115,7 @@ impl Scanning {
             .publish_here(PublishManifest { project: Some(image.scope), quota, ..publish })
             .await
             .map_err(failure)?;
+        self.registry.owe_copies(&image.repository, digest, &[]).await.map_err(failure)?;
         Ok(digest)
     }
 

@@ -42,7 +42,7 @@ use projects::Projects;
 use protocol::io::{Clock, Entropy};
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
-use registry::Core;
+use registry::{Core, Registry};
 use scanners::ScannerFolder;
 use site::Site;
 use storage::meta::{ActorOrigin, AuditContext};
@@ -79,6 +79,7 @@ pub struct Scanning {
     projects: Arc<Projects>,
     content: Arc<Content>,
     gates: Arc<Gates>,
+    registry: Arc<Registry>,
     artifacts: Arc<Artifacts>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -94,7 +95,7 @@ impl Scanning {
     pub fn new(node: &Handles, core: &Core, artifacts: &Arc<Artifacts>) -> Arc<Self> {
         Arc::new(wiring::service! {
             ..node { store, disk, model, site, transfers, cache, audit, jobs, clock, entropy, scope },
-            ..core { projects, content, gates },
+            ..core { projects, content, gates, registry },
             artifacts: Arc::clone(artifacts),
             state: Arc::default(),
             adapters: Arc::default(),

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use api_types::content::LabelReq;
 use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, Copied, READ_ARTIFACT, SearchedFields};
-use auth::policy::{LIST_ARTIFACTS, PULL, Permission, ProjectPermit, Resource, Verb, VisibleModel};
+use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, VisibleModel};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use protocol::{Reference, RepositoryName, Timestamp};
+use protocol::{Reference, Timestamp};
 use scanning::{OverviewParts, REPORT_TYPES, is_same_type};
 use server::Response;
 use server::body::Body;

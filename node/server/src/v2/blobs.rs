@@ -42,6 +42,14 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     {
         found = Box::pin(call.registry().read_blob(&permit, digest)).await;
     }
+    if matches!(found, Err(BlobError::Unknown)) {
+        if call.principal.has_token_of_other_site() {
+            call.registry().note_shared_name();
+        }
+        if call.registry().await_blob_of_other_authority(&permit, *digest).await {
+            found = Box::pin(call.registry().read_blob(&permit, digest)).await;
+        }
+    }
     if let Err(BlobError::Refused(why)) = &found {
         push_check::challenge_refused(call, name, why)?;
         super::record_refusal(call, &permit, &Reference::Digest(*digest), why);

@@ -85,14 +85,24 @@ pub(super) async fn relay(call: &RequestContext, id: &UploadId, body: &mut Recei
         Ok::<_, CallError>((upload.reply().await? == HAS_SESSION).then_some(upload))
     };
     let mut answers = FuturesUnordered::from_iter(call.site().fellow_authorities().await.into_iter().map(ask));
+    let mut silence = None;
     while let Some(answer) = answers.next().await {
-        if let Ok(Some(upload)) = answer {
-            drop(answers);
-            call.registry().note_shared_name();
-            return Some(pass_on(call, upload, body).await);
+        match answer {
+            Ok(Some(upload)) => {
+                drop(answers);
+                call.registry().note_shared_name();
+                return Some(pass_on(call, upload, body).await);
+            }
+            Ok(None) | Err(CallError::Dropped) => {}
+            Err(error) => silence = Some(error),
         }
     }
-    None
+    silence.map(|error| Err(lost(&error)))
+}
+
+/// BuildKit uploads a layer again after this response, but not after a 404.
+fn lost(cause: &dyn std::fmt::Display) -> Error {
+    Error::unavailable(1, "the site that has this upload does not answer: start the upload again").cause(cause)
 }
 
 async fn pass_on(call: &RequestContext, mut upload: UploadCall, body: &mut Receiving) -> Result<Response, Error> {
@@ -115,9 +125,6 @@ async fn pass_on(call: &RequestContext, mut upload: UploadCall, body: &mut Recei
     if sent.is_ok() {
         drop(upload.send(&Vec::new(), true).await);
     }
-    let lost = |cause: &dyn std::fmt::Display| {
-        Error::unavailable(1, "the site that has this upload no longer answers: start the upload again").cause(cause)
-    };
     let reply = upload.reply().await.map_err(|error| lost(&error))?;
     let relayed: RelayedResponse = serde_json::from_slice(&reply).map_err(|error| lost(&error))?;
     let status = StatusCode::from_u16(relayed.status).ok().filter(|it| !it.is_redirection() && !it.is_informational());

@@ -4,6 +4,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::thread;
 use std::time::Duration;
 
+use serde_json::json;
 use virtual_fleet::advance;
 
 use super::content;
@@ -69,6 +70,31 @@ pub(super) fn cut_power_in_push(
     });
     world.model.note_push(at, project, tag, image, reply.effect);
     restart(world, at);
+    reply
+}
+
+/// An image that was acknowledged with two regions demanded is served while the region of its push is gone.
+pub(super) fn lose_region(world: &mut World, at: Site, (project, tag): (Project, Tag), image: u8) -> Reply {
+    let demand = |world: &mut World, regions: &str| {
+        oracles::converge(world);
+        let name = project.repository().split_once('/').unwrap().0;
+        let reply = world.send(Site::Hq, "PUT", &format!("projects/{name}"), &json!({ "metadata": { "push_regions": regions } }));
+        oracles::converge(world);
+        reply
+    };
+    let demanded = demand(world, "2");
+    if !demanded.is_done() {
+        return demanded;
+    }
+    let reply = content::push(world, at, project, tag, image);
+    if reply.is_done() {
+        let (lost, others): (Vec<_>, Vec<_>) = world.sites().into_iter().partition(|site| site.region() == at.region());
+        lost.into_iter().for_each(|site| cut(world, site));
+        let survivor = others.into_iter().find(|site| site.is_authority()).unwrap();
+        let served = oracles::retry(Duration::from_secs(60), || oracles::pushes::check_served(world, survivor, project, image));
+        oracles::report(served.err().map(|why| format!("pushes: without the region {}, {why}", at.region())));
+    }
+    demand(world, "1").expect_done();
     reply
 }
 

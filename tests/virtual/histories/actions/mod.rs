@@ -90,6 +90,8 @@ pub(crate) enum Action {
     PowerCut { at: Site },
     /// The power fails after so many further writes to the disk.
     PowerCutInPush { at: Site, project: Project, tag: Tag, image: u8, writes: usize },
+    /// Ends all faults, pushes with two regions demanded, and cuts off the site's whole region at the 201.
+    LoseRegion { at: Site, project: Project, tag: Tag, image: u8 },
     FillDisk { at: Site, free_kib: u64 },
     SetClock { at: Site, seconds_ahead: i64 },
     FailUpstream,
@@ -206,6 +208,7 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
         Action::PowerCutInPush { at, project, tag, image, writes } => {
             faults::cut_power_in_push(world, at, (project, tag), image, writes)
         }
+        Action::LoseRegion { at, project, tag, image } => faults::lose_region(world, at, (project, tag), image),
         Action::FillDisk { at, free_kib } => done(|| faults::fill_disk(world, at, free_kib)),
         Action::SetClock { at, seconds_ahead } => done(|| faults::set_clock(world, at, seconds_ahead)),
         Action::FailUpstream => done(|| world.upstream.set_failing(true)),

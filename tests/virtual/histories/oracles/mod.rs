@@ -7,7 +7,7 @@ pub(crate) mod deleted;
 pub(crate) mod kept;
 mod privacy;
 mod problems;
-mod pushes;
+pub(crate) mod pushes;
 mod stored;
 pub(crate) mod undo;
 pub(crate) mod views;

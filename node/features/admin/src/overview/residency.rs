@@ -2,8 +2,8 @@
 
 use api_types::overview::ProblemKind;
 use api_types::overview::ProblemSeverity::Warning;
+use base::typed_size::show_size;
 use placement::ConfinedBytes;
-use resources::show_size;
 
 use super::problem::Problem;
 
@@ -20,5 +20,9 @@ pub(super) fn problems(site: &str, confined: &ConfinedBytes) -> Vec<Problem> {
             .because([format!("this concerns {}", site::some(confined.repositories.iter().map(String::as_str)))])
             .command_for(command, site)
     };
-    rows.map(problem).collect()
+    let unknown = confined.has_failed.then(|| {
+        let summary = format!("It is not known whether {site} stores images that a policy confines to other regions.");
+        Problem::new(ProblemKind::Residency, Warning, summary, "The count has failed: see the site's log.").keyed("unknown")
+    });
+    rows.map(problem).chain(unknown).collect()
 }

@@ -16,7 +16,7 @@ use content::ArtifactError;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
-use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::record::{KindValue as _, RecordKind, ScopeId, StoredRecord};
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
 use site::rpc::{Callers, Message, PeerProtocol, Route};
@@ -224,8 +224,8 @@ impl Placement {
                         None => waiting.remove(&image),
                     };
                 }
-                Err(Some(due)) => drop(self.clock.within(due.saturating_sub(self.clock.monotonic()), added.changed()).await),
-                Err(None) => drop(added.changed().await),
+                Err(Some(due)) => _ = self.clock.within(due.saturating_sub(self.clock.monotonic()), added.changed()).await,
+                Err(None) => _ = added.changed().await,
             }
         }
     }

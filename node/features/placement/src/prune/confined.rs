@@ -11,6 +11,7 @@ use base::workers::report;
 use content::ArtifactError;
 use jobs::{JobHandle, JobKind, JobRules, Removes};
 use model::ProjectEntry;
+use projects::CopyDemand;
 use protocol::RepositoryName;
 use protocol::record::ScopeId;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,6 @@ use site::hand_over::HandOverRequest;
 use site::residency::{RepositoryResidency, ResidencyRefusal};
 
 use super::PruneTally;
-use super::leaving_projects::MAX_SPARE;
 use super::unwanted::UnwantedBlobs;
 use crate::Placement;
 use crate::walk::RepositoryWalk;
@@ -29,8 +29,8 @@ const AGAIN: Duration = Duration::from_secs(10);
 /// The least time between two looks at the policies.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The most deleted images that are counted.
-const MAX_DELETED: usize = 10_000;
+/// The deleted manifests that are read at a time.
+const PAGE: usize = 500;
 
 /// The most repositories that a count names.
 const MAX_NAMED: usize = 5;
@@ -48,6 +48,8 @@ pub struct ConfinedBytes {
     pub deleted_bytes: u64,
     /// The first repositories.
     pub repositories: Vec<String>,
+    /// Whether the last count has failed, so that the figures say nothing.
+    pub has_failed: bool,
 }
 
 /// The job has no parameters.
@@ -106,7 +108,9 @@ impl Placement {
             let is_counted = counted_for.as_ref().is_some_and(|it| it.0.is_same(&rules) && it.1 == region);
             let began = self.clock.monotonic();
             let mut is_settled = is_counted;
-            if !is_counted && let Some(count) = report("confined bytes can't be counted", self.count_confined().await) {
+            if !is_counted {
+                let count = report("confined bytes can't be counted", self.count_confined().await);
+                let count = count.unwrap_or_else(|| ConfinedBytes { has_failed: true, ..ConfinedBytes::default() });
                 is_settled = count == ConfinedBytes::default();
                 *self.confined.lock() = count;
             }
@@ -141,14 +145,21 @@ impl Placement {
                 }
             }
         }
-        count.bytes = sizes.into_values().sum();
-        for hold in self.store.meta().binned_images(None, MAX_DELETED)?.items.into_iter().map(|image| image.hold) {
-            if self.confinement(hold.project, &hold.repository).is_some() {
-                for blob in self.store.meta().blobs_on_hold(&hold)? {
-                    count.deleted_bytes += self.store.meta().held(&blob)?.map_or(0, |row| row.size);
-                    names.insert(hold.repository.to_string());
+        count.bytes = sizes.values().sum();
+        let mut holds = self.store.meta().holds(None, PAGE)?;
+        while !holds.is_empty() {
+            for (hold, _) in holds.iter().filter(|(hold, _)| self.confinement(hold.project, &hold.repository).is_some()) {
+                for blob in self.store.meta().blobs_on_hold(hold)? {
+                    if let Some(row) = self.store.meta().held(&blob)?
+                        && sizes.insert(blob, row.size).is_none()
+                    {
+                        count.deleted_bytes += row.size;
+                        names.insert(hold.repository.to_string());
+                    }
                 }
             }
+            tokio::task::yield_now().await;
+            holds = self.store.meta().holds(holds.pop().map(|(hold, _)| hold), PAGE)?;
         }
         count.repositories = names.into_iter().take(MAX_NAMED).collect();
         Ok(count)
@@ -164,9 +175,7 @@ impl Placement {
         tally: &mut PruneTally,
     ) -> Result<(), ArtifactError> {
         let scope = project.scope;
-        let mut receivers = self.receivers(&scope, name).await;
-        let copies = projects::push_copies(&project.settings).min(receivers.len()).max(1);
-        receivers.truncate(copies + MAX_SPARE);
+        let (mut receivers, CopyDemand { sites: copies, regions }) = self.successors(project, name).await;
         for round in 0..ROUNDS {
             let manifests = self.stored_blobs(name, None).await?;
             if manifests.is_empty() || job.should_stop() {
@@ -194,7 +203,7 @@ impl Placement {
                 break;
             }
             let (repository, policy, used) = (name.clone(), policy.to_owned(), BTreeMap::new());
-            let unwanted = UnwantedBlobs { scope, repository, policy, copies, regions: 1, manifests, used };
+            let unwanted = UnwantedBlobs { scope, repository, policy, copies, regions, manifests, used };
             self.drop_unwanted(&self.content.placement_view().await, unwanted, Some(job), tally).await?;
         }
         Ok(())

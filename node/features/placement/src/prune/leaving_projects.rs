@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use base::backoff::Backoff;
 use base::workers::report;
 use model::ProjectEntry;
+use projects::CopyDemand;
 use protocol::identity::NodeKey;
 use protocol::record::{RecordId, ScopeId};
 use protocol::roster::Roster as _;
@@ -68,6 +69,28 @@ impl Placement {
         receivers
     }
 
+    /// The sites that are asked to take a repository from this one, and the copies that they must have before it goes.
+    pub(super) async fn successors(&self, project: &ProjectEntry, name: &RepositoryName) -> (Vec<NodeKey>, CopyDemand) {
+        let view = self.content.placement_view().await;
+        let demand = CopyDemand::of(&project.settings);
+        let mut receivers = self.receivers(&project.scope, name).await;
+        // Offline sites count, so an outage does not lower the number of copies.
+        let unmetered = receivers.iter().filter(|site| !self.site.is_metered(site)).count();
+        let by_policy = min_copies(&view.for_project(project), name.path()).min(receivers.len());
+        let sites = demand.sites.min(unmetered).max(by_policy).max(1);
+        let mut regions = BTreeSet::new();
+        if demand.regions > 1 {
+            // The first site of each region goes before the second of any.
+            let (first, further): (Vec<_>, Vec<_>) = receivers.into_iter().partition(|site| {
+                let region = self.site.region_of(site);
+                !self.site.is_metered(site) && !region.is_empty() && regions.insert(region)
+            });
+            receivers = [first, further].concat();
+        }
+        receivers.truncate(sites + MAX_SPARE);
+        (receivers, CopyDemand { sites, regions: demand.regions.min(regions.len()).max(1) })
+    }
+
     /// Returns the reason why some of the repository has to stay for now. `silent` collects the sites that did not answer.
     async fn hand_over_repository(
         &self,
@@ -76,16 +99,11 @@ impl Placement {
         silent: &mut BTreeSet<NodeKey>,
     ) -> Result<Option<String>, InternalError> {
         let (view, roster, scope) = (self.content.placement_view().await, self.site.records().present(), project.scope);
-        let mut receivers = self.receivers(&scope, name).await;
-        // Offline sites count, so an outage does not lower the number of copies.
-        let unmetered = receivers.iter().filter(|site| !self.site.is_metered(site)).count();
-        let by_policy = min_copies(&view.for_project(project), name.path()).min(receivers.len());
-        let copies = projects::push_copies(&project.settings).min(unmetered).max(by_policy).max(1);
-        receivers.truncate(copies + MAX_SPARE);
+        let (receivers, CopyDemand { sites: copies, regions }) = self.successors(project, name).await;
 
         let policy = "projects of the site".to_owned();
         let (manifests, used) = (self.stored_blobs(name, None).await?, [].into());
-        let unwanted = UnwantedBlobs { scope, repository: name.clone(), policy, copies, regions: 1, manifests, used };
+        let unwanted = UnwantedBlobs { scope, repository: name.clone(), policy, copies, regions, manifests, used };
         self.drop_unwanted(&view, unwanted, None, &mut PruneTally::default()).await?;
 
         let mut left = self.manifests_only_here(scope, name, &receivers).await?;

@@ -33,7 +33,7 @@ impl Placement {
         for id in self.model.read(|snapshot| snapshot.tag_overrides().ended(&scope)) {
             for end in meta.heads(&Topic { scope, kind, key: RecordKey::named(&id.to_string()) })? {
                 let Some(body) = end.record.body() else { continue };
-                let last = meta.held_records(body.prev.iter().copied().collect())?.into_iter().find_map(|version| {
+                let last = meta.held_records(body.prev.to_vec())?.into_iter().find_map(|version| {
                     let Value::TagOverride(item) = Value::read(kind, version.value.as_deref()?).ok()? else {
                         return None;
                     };

@@ -1,0 +1,59 @@
+//! Bytes that a site stored before a policy confined them to other regions.
+
+use serde_json::Value;
+use tests::image::digest_of;
+use tests::mesh::prune::{in_step, pull, push_layers, run, stores};
+use tests::mesh::undelete::until;
+use tests::mesh::{APP, cli};
+use tests::node::TestNode;
+use tests::push;
+
+use super::{LAYER, two_regions};
+
+const POLICY: &str = "replication policy create eu-only --project library --allowed-region eu --mode on-pull";
+
+fn problem(node: &TestNode) -> Option<Value> {
+    run(node, "problem list")["problems"].as_array()?.iter().find(|it| it["kind"] == "residency").cloned()
+}
+
+/// Runs the command that the problem names, at the site that shows it.
+fn follow_advice(node: &TestNode) {
+    let command = problem(node).unwrap()["command"].as_str().unwrap().to_owned();
+    run(node, command.strip_prefix("portolan ").unwrap());
+}
+
+#[virtual_fleet::test]
+fn confined_bytes_are_a_problem_until_its_command_has_moved_them() {
+    let (mut eu, us) = two_regions();
+    eu.stop();
+    let image = push_layers(&us, "library/app:1", &["only abroad"], LAYER);
+    eu.setup_mut().set("PORTOLAN__STORAGE__SECOND_COPY", "false");
+    eu.restart();
+    in_step(&eu, &us);
+    let preview = cli(&eu, &format!("{POLICY} --dry-run")).expect_success().everything();
+    assert!(preview.contains("us is outside the allowed regions, and stores 195"), "{preview}");
+    assert_eq!(problem(&eu), None);
+
+    run(&eu, POLICY);
+    until("the problem at both", || problem(&eu).is_some() && problem(&us).is_some());
+    follow_advice(&eu);
+    until("the end of the problem", || problem(&eu).is_none());
+    assert!(stores(&eu, &image.layers[0]) && !stores(&us, &image.layers[0]));
+    drop(us);
+    pull(&eu, APP, &image);
+}
+
+#[virtual_fleet::test]
+fn the_layers_of_a_deleted_index_count_too() {
+    let (eu, us) = two_regions();
+    let (platform, layer) = tests::mesh::push_copies::upload(&us, 1);
+    let platform = platform.to_string().into_bytes();
+    push::manifest(&us.admin(), APP, &digest_of(&platform), &platform).expect(201);
+    push::manifest(&us.admin(), APP, "1", push::index(&[&platform]).to_string().as_bytes()).expect(201);
+    run(&us, &format!("artifact delete {APP}:1"));
+    run(&eu, POLICY);
+    until("the problem", || problem(&eu).is_some_and(|it| it.to_string().contains("deleted images")));
+    follow_advice(&eu);
+    until("the end of the problem", || problem(&eu).is_none());
+    assert!(!stores(&us, &layer));
+}
