@@ -161,7 +161,7 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
 #[test]
 fn a_verdict_follows_a_promotion_unless_the_target_trusts_other_sites() {
     tools::need(&["trivy"]);
-    let node = TestNode::with(scanning::with_trivy(Setup::default()));
+    let node = TestNode::with(with_trivy(Setup::default()));
     with_database(&node);
     switch_on(&node, "library", "auto_scan");
     scanning::push(&node, "vulnerable", "library/app:1");
@@ -169,7 +169,7 @@ fn a_verdict_follows_a_promotion_unless_the_target_trusts_other_sites() {
     for project in ["prod", "strict"] {
         said(&node, &["project", "create", project]);
     }
-    said(&node, &["gate", "create", "far", "--project", "strict", "--severity", "high", "--scanned-by", "elsewhere"]);
+    said(&node, &["gate", "create", "far", "--project", "strict", "--severity", "high", "--scanned-at", "elsewhere"]);
     for target in ["prod/app:stable", "strict/app:stable"] {
         said(&node, &["artifact", "copy", "library/app:1", target]);
     }

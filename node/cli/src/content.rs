@@ -247,7 +247,9 @@ impl ArtifactContent {
             Self::Delete { name } => delete_artifact(session, &node, name),
             Self::Copy { from, to } => {
                 if copy(&node, from, to)?.is_some_and(|it| it.pending) {
-                    session.terminal.warn("the tag waits until the image passes the project's gates: portolan tag pending");
+                    session
+                        .terminal
+                        .warn("the tag waits until the image passes the project's gates: portolan tag pending");
                 }
                 session.done(&format!("{from} is copied to {to}"), &json!({ "from": from, "to": to }))
             }

@@ -90,7 +90,10 @@ impl Rollout {
     fn path(&self, image: &str, sites: &str) -> Result<String, Failure> {
         let reported = !self.wait && sites.is_empty();
         let all_sites = if self.min_regions.is_some() && self.min_sites.is_none() { "&all_sites=true" } else { "" };
-        Ok(format!("{}&metered=true&reported={reported}&site={sites}{all_sites}", crate::prefetch::path(image, "rollout")?))
+        Ok(format!(
+            "{}&metered=true&reported={reported}&site={sites}{all_sites}",
+            crate::prefetch::path(image, "rollout")?
+        ))
     }
 
     /// The number of sites, out of so many, that must store the images.

@@ -261,7 +261,9 @@ impl Overlay {
             (link.is_metered, !is_proven, !self.held.contains(peer), link.kind != Kind::Authority, link.since)
         });
         // The best hub of this site's region stays, whatever its age.
-        if let Some(home) = hubs.iter().position(|(peer, link)| link.is_confirmed_hub() && self.is_at_home(peer, roster)) {
+        if let Some(home) =
+            hubs.iter().position(|(peer, link)| link.is_confirmed_hub() && self.is_at_home(peer, roster))
+        {
             hubs[..=home].rotate_right(1);
         }
         let named = |(peer, link): &(&NodeKey, &Link)| -> Vec<NodeKey> {

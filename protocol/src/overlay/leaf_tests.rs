@@ -88,7 +88,8 @@ fn leaves_change_to_another_hub() {
 fn leaves_return_to_the_hub_of_their_region() {
     let regions = ["eu", "us", "ap"];
     let authorities = regions.map(|region| SitePlacement { is_authority: true, ..place(region) });
-    let mut network = TestNetwork::new(authorities.into_iter().chain((0..12).map(|n| place(regions[n % 3]))).collect(), 1);
+    let mut network =
+        TestNetwork::new(authorities.into_iter().chain((0..12).map(|n| place(regions[n % 3]))).collect(), 1);
     network.hidden.extend(3..15);
     let inviter = network.book.keys[0];
     for site in 1..15 {

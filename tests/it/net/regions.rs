@@ -50,11 +50,14 @@ fn start_balancer(host: &Host, regions: &[Host], folder: &std::path::Path) -> Da
 /// Pushes an image whose layer is made from its tag. Returns whether the push was acknowledged.
 fn try_push(client: &Web, tag: &str) -> bool {
     let send = |method, path: String, body: &[u8]| {
-        let answer = client.try_send(method, &format!("/v2/prod/load/{path}"), &[("Content-Type", push::MANIFEST)], body);
+        let answer =
+            client.try_send(method, &format!("/v2/prod/load/{path}"), &[("Content-Type", push::MANIFEST)], body);
         answer.is_some_and(|answer| answer.status == 201)
     };
     let layer = incompressible(tag, 300_000);
-    [b"{}".as_slice(), &layer].iter().all(|blob| send("POST", format!("blobs/uploads/?digest={}", digest_of(blob)), blob))
+    [b"{}".as_slice(), &layer]
+        .iter()
+        .all(|blob| send("POST", format!("blobs/uploads/?digest={}", digest_of(blob)), blob))
         && send("PUT", format!("manifests/{tag}"), push::image_manifest(b"{}", &[&layer]).to_string().as_bytes())
 }
 
@@ -91,7 +94,8 @@ fn real_clients_outlive_the_loss_of_a_region() {
     let loaded = podman.load(&images().archive, LOADED_NAME);
     let release = |version: &str| {
         let digest = docker.build(&format!("dev/api:{version}"), version);
-        let promotion = format!("/api/v2.0/mesh/projects/prod/repositories/api/tags/{version}/copy?from=dev/api:{version}");
+        let promotion =
+            format!("/api/v2.0/mesh/projects/prod/repositories/api/tags/{version}/copy?from=dev/api:{version}");
         assert_eq!(client.send("POST", &promotion, &[], &[]).expect(200).json()["digest"], digest);
         podman.pull(&format!("prod/api:{version}")).expect_success();
         podman.push(&loaded, &format!("prod/podman-{version}:1"));

@@ -282,7 +282,7 @@ fn canary_returns_with_its_version_unless_its_tag_has_moved_on() {
     let plant = TestNode::with(setup(Some(invite(&hub, "plant", &[]))));
     let [first, second, third] = ["v1", "v2", "v3"].map(|tag| push::image(&hub.admin(), APP, tag, tag));
     let overrides = || ask(&hub, "override list --project library");
-    let plant_serves = |image: &tests::image::Image| {
+    let plant_serves = |image: &push::PushedImage| {
         plant.web().get(&format!("/v2/{APP}/manifests/prod")).header("Docker-Content-Digest") == image.digest
     };
     let delete_canary = || {

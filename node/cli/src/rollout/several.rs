@@ -109,11 +109,7 @@ impl Rollout {
                 let data =
                     json!({ "stored": stored, "total": total, "sites": sites, "images": images, "unjudged": unjudged });
                 session.terminal.answer(&text, &data)?;
-                return Ok(if unjudged.is_empty() && (!self.wait || is_reached) {
-                    Exit::Ok
-                } else {
-                    Exit::Degraded
-                });
+                return Ok(if unjudged.is_empty() && (!self.wait || is_reached) { Exit::Ok } else { Exit::Degraded });
             } else if summary != shown {
                 session.terminal.progress(&summary);
                 shown = summary;

@@ -372,8 +372,12 @@ impl Authenticator {
         let most = minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.saturating_mul(60)));
         let expires_in = self.token_ttl().min(most);
         let expires = issued_at.plus(expires_in);
-        let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into(), issuer: None };
-        let token = self.for_other_authorities(claims).and_then(|claims| self.tokens.sign(&claims)).ok_or(AuthError::Invalid)?;
+        let claims =
+            Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into(), issuer: None };
+        let token = self
+            .for_other_authorities(claims)
+            .and_then(|claims| self.tokens.sign(&claims))
+            .ok_or(AuthError::Invalid)?;
         Ok(IssuedToken { token, expires_in, issued_at })
     }
 

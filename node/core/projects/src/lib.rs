@@ -31,8 +31,8 @@ pub use immutable::immutable_in;
 pub use immutable_rule_kind::ImmutableRuleKind;
 pub use manage::NewProject;
 pub use metadata::{
-    ALLOWLIST, COMPLETE_PULLS, IN_PATH, PACED_COPIES, PUSH_COPIES, PUSH_REGIONS, RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES,
-    SCANNER, TAG_FALLBACK, TAG_HOME, all, normal, push_copies, push_regions,
+    ALLOWLIST, COMPLETE_PULLS, IN_PATH, PACED_COPIES, PUSH_COPIES, PUSH_REGIONS, RETENTION_SCHEDULE,
+    RETENTION_WITHOUT_SITES, SCANNER, TAG_FALLBACK, TAG_HOME, all, normal, push_copies, push_regions,
 };
 pub use quota_kind::QuotaKind;
 pub use retention_schedule::{cron_of, normal_schedule};

@@ -347,7 +347,8 @@ impl Copying<'_> {
                 && projects.check_region_of(key, self.repository).is_ok();
             let is_limited = LIMITS.iter().any(|label| roster.label(key, label).is_some());
             let is_thin = is_limited || !place.is_authority && online.get(key) == Some(&Some(Role::Leaf));
-            let distance = (!online.contains_key(key), !is_beside, is_thin, !place.is_authority, place.region != here.region);
+            let distance =
+                (!online.contains_key(key), !is_beside, is_thin, !place.is_authority, place.region != here.region);
             let rank = *blake3::keyed_hash(&key.0, self.repository.as_str().as_bytes()).as_bytes();
             may_store.then_some((distance, rank, *key))
         });
@@ -355,7 +356,8 @@ impl Copying<'_> {
         let mut regions = BTreeSet::from([Arc::clone(&here.region)]);
         for (.., key) in BTreeSet::from_iter(ranked) {
             // The nearest sites may all be of one region.
-            let is_new_region = regions.len() < MAX_ASKED && roster.place(&key).is_some_and(|it| regions.insert(it.region));
+            let is_new_region =
+                regions.len() < MAX_ASKED && roster.place(&key).is_some_and(|it| regions.insert(it.region));
             if sites.len() < MAX_ASKED || is_new_region && self.demand.regions > 1 {
                 sites.push(key);
             }
@@ -384,7 +386,11 @@ impl Copying<'_> {
         self.holders = Vec::from_iter(parts.is_whole().then_some(me));
         self.hand_over(&request, sites).await;
         let with_me = [self.holders.as_slice(), &[me]].concat();
-        if !parts.is_whole() && self.shortfall(&self.holders) > 0 && self.shortfall(&with_me) == 0 && self.fetch_here().await? {
+        if !parts.is_whole()
+            && self.shortfall(&self.holders) > 0
+            && self.shortfall(&with_me) == 0
+            && self.fetch_here().await?
+        {
             self.holders = with_me;
         }
         Ok(self.shortfall(&self.holders) == 0)
@@ -441,10 +447,15 @@ impl Copying<'_> {
     }
 
     /// Removes and returns the first site whose copy would add to those that are stored or expected.
-    fn take_useful<'a>(&self, sites: &mut Vec<NodeKey>, expected: impl Iterator<Item = &'a NodeKey>) -> Option<NodeKey> {
+    fn take_useful<'a>(
+        &self,
+        sites: &mut Vec<NodeKey>,
+        expected: impl Iterator<Item = &'a NodeKey>,
+    ) -> Option<NodeKey> {
         let planned = Vec::from_iter(expected.copied().chain(self.holders.iter().copied()));
         let before = self.shortfall(&planned);
-        let position = sites.iter().position(|site| self.shortfall(&[planned.as_slice(), &[*site]].concat()) < before)?;
+        let position =
+            sites.iter().position(|site| self.shortfall(&[planned.as_slice(), &[*site]].concat()) < before)?;
         Some(sites.remove(position))
     }
 

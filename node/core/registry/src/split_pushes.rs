@@ -110,7 +110,12 @@ impl Registry {
         false
     }
 
-    async fn size_at_other_authority(&self, scope: Option<ScopeId>, name: &RepositoryName, digest: Digest) -> Option<u64> {
+    async fn size_at_other_authority(
+        &self,
+        scope: Option<ScopeId>,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Option<u64> {
         if self.clock.monotonic().as_secs() >= self.shared_name.until.load(Ordering::Relaxed) {
             return None;
         }
@@ -120,9 +125,13 @@ impl Registry {
     /// Waits a turn for each authority that goes before this one in creating a project. The first uploads of a push may
     /// reach several at once, and each would create a project of that name.
     #[base::boxed]
-    pub(crate) async fn await_project_of_other_authority(&self, name: &ProjectName) -> Result<Option<StoredProject>, MetaError> {
+    pub(crate) async fn await_project_of_other_authority(
+        &self,
+        name: &ProjectName,
+    ) -> Result<Option<StoredProject>, MetaError> {
         let me = self.store.meta().author();
-        let turns = self.site.fellow_authorities().await.into_iter().filter(|site| *site < me).take(4).map(|_| CREATION_TURN);
+        let turns =
+            self.site.fellow_authorities().await.into_iter().filter(|site| *site < me).take(4).map(|_| CREATION_TURN);
         let end = self.clock.monotonic() + turns.sum::<Duration>();
         loop {
             let project = self.store.meta().project(name)?;
@@ -173,7 +182,12 @@ impl Registry {
     }
 
     /// The sizes of those parts that other authorities have.
-    async fn find_parts(&self, scope: Option<ScopeId>, name: &RepositoryName, mut parts: Vec<Digest>) -> BTreeMap<Digest, u64> {
+    async fn find_parts(
+        &self,
+        scope: Option<ScopeId>,
+        name: &RepositoryName,
+        mut parts: Vec<Digest>,
+    ) -> BTreeMap<Digest, u64> {
         parts.sort_unstable();
         parts.dedup();
         parts.truncate(MAX_PARTS);

@@ -77,7 +77,20 @@ impl SiteRoster {
         let (keys, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of) =
             Default::default();
         let authorities = Vec::new();
-        Self { me, trust, keys, authorities, sites, allowances, class_numbers, classes, names, allowed, audiences, audience_of }
+        Self {
+            me,
+            trust,
+            keys,
+            authorities,
+            sites,
+            allowances,
+            class_numbers,
+            classes,
+            names,
+            allowed,
+            audiences,
+            audience_of,
+        }
     }
 
     /// The roster after a change of trust or projects. It judges only the sites that have changed.

@@ -103,7 +103,8 @@ impl Artifacts {
         }
         let (sparse, quota) = (permit.project().settings.sparse, self.projects.quota_of(permit.name()));
         let subject = publish.subject;
-        let is_held = self.gates
+        let is_held = self
+            .gates
             .publish_or_hold(PublishManifest {
                 project: Some(permit.project().scope),
                 tags: tags.clone(),

@@ -86,7 +86,8 @@ impl Artifacts {
             repository: cache.as_ref().filter(|_| !is_pushed).map_or(source.repository, |it| &it.repository),
             ..source
         };
-        let PlannedCopy { plan, root, order, taken } = self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
+        let PlannedCopy { plan, root, order, taken } =
+            self.plan_copy(permit, to, &source).await.map_err(CopyError::Refused)?;
         let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
         let mut manifests = Vec::new();
         let copy = async {
@@ -106,7 +107,8 @@ impl Artifacts {
         };
         self.content.carry_out(plan, sets_tags, Box::pin(copy)).await?;
         let tags = manifests.iter().filter(|it| it.digest == root).flat_map(|it| &it.tags);
-        let after = serde_json::json!({ "copied_from": format!("{}@{root}", source.repository), "tags": Vec::from_iter(tags) });
+        let after =
+            serde_json::json!({ "copied_from": format!("{}@{root}", source.repository), "tags": Vec::from_iter(tags) });
         let told = AuditEvent::done(Operation::Create, AuditResource::Artifact, format!("{to}@{root}"));
         let told = told.within(to.project(), Some(permit.project().scope));
         self.audit.record(permit.actor(), request, AuditEvent { after: Some(after), ..told });

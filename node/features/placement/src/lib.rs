@@ -163,7 +163,9 @@ impl Placement {
         node.worker("overrides of changed sites", self, async |this| this.follow_site_changes().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);
-        node.worker("second copies", self, async |this| this.site.after_adoption(Box::pin(this.follow_single_copies())).await);
+        node.worker("second copies", self, async |this| {
+            this.site.after_adoption(Box::pin(this.follow_single_copies())).await
+        });
         node.protocols.add(&copies::second_copies::SPARE_LINE, self, async |this, _, bytes| Ok(this.spare_line(bytes)));
         node.worker("bytes outside their regions", self, async |this| this.follow_confined_bytes().await);
         node.job::<prune::confined::RelocateJob>(self);

@@ -227,12 +227,15 @@ impl PlanWarnings {
         let stored = self.stored_outside.iter().filter_map(|(site, bytes)| {
             let size = show_size(bytes.filter(|bytes| *bytes > 0)?);
             let remedy = format!("portolan job run relocate --wait --site {site}");
-            Some(format!("{site} is outside the allowed regions, and stores {size} of these images. To move them: {remedy}"))
+            Some(format!(
+                "{site} is outside the allowed regions, and stores {size} of these images. To move them: {remedy}"
+            ))
         });
         let untold = some(self.stored_outside.iter().filter(|(_, it)| it.is_none()).map(|(site, _)| site.as_str()));
         let untold = (!untold.is_empty())
             .then(|| format!("it is not known what these sites outside the allowed regions store: {untold}"));
-        let mut all: Vec<_> = general.into_iter().flatten().chain(stored).chain(untold).chain(external).chain(unmatched).collect();
+        let mut all: Vec<_> =
+            general.into_iter().flatten().chain(stored).chain(untold).chain(external).chain(unmatched).collect();
         all.extend(self.sentences);
         let more = all.len().saturating_sub(MAX_WARNINGS);
         all.truncate(MAX_WARNINGS);

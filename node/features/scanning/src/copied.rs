@@ -27,7 +27,9 @@ impl Scanning {
             return;
         }
         for digest in manifests {
-            let outcome = self.copy_verdict((source.project(), from), (target.project(), to), (&settings, &scanner), digest).await;
+            let outcome = self
+                .copy_verdict((source.project(), from), (target.project(), to), (&settings, &scanner), digest)
+                .await;
             if let Err(ScanFailure(cause)) = outcome {
                 tracing::info!(cause, %to, %digest, "a scan result did not follow the copy of its image");
             }
@@ -54,7 +56,9 @@ impl Scanning {
         let verdict = ScanVerdict { database: accepted.database, ..ScanVerdict::clone(&accepted.verdict) };
         let image = self.scan_target(target.scope, to, digest);
         self.except_from_epoch(&image, &verdict).await?;
-        Ok(self.record_scan(verdict_topic(target.scope, &image.repository, digest), Some(Value::Verdict(verdict))).await?)
+        Ok(self
+            .record_scan(verdict_topic(target.scope, &image.repository, digest), Some(Value::Verdict(verdict)))
+            .await?)
     }
 
     /// Whether the author of a verdict could have recorded it in a project itself.

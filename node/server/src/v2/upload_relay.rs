@@ -75,7 +75,11 @@ fn chosen(headers: &http::HeaderMap, names: &[&str]) -> Vec<(String, String)> {
 }
 
 /// Has the authority with the session answer the request; `None` if no authority has it. The caller may push.
-pub(super) async fn relay(call: &RequestContext, id: &UploadId, body: &mut Receiving) -> Option<Result<Response, Error>> {
+pub(super) async fn relay(
+    call: &RequestContext,
+    id: &UploadId,
+    body: &mut Receiving,
+) -> Option<Result<Response, Error>> {
     if call.through().is_some() {
         return None;
     }
@@ -107,7 +111,8 @@ fn lost(cause: &dyn std::fmt::Display) -> Error {
 
 async fn pass_on(call: &RequestContext, mut upload: UploadCall, body: &mut Receiving) -> Result<Response, Error> {
     let target = call.head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
-    let head = RelayedRequest { method: call.method().to_string(), target, headers: chosen(call.headers(), &REQUEST_HEADERS) };
+    let head =
+        RelayedRequest { method: call.method().to_string(), target, headers: chosen(call.headers(), &REQUEST_HEADERS) };
     upload.set_timeout(STEP);
     let mut sent = upload.send(&serde_json::to_vec(&head).map_err(Error::internal)?, false).await;
     // A refusal may come before the body has been read. It ends the stream, and is read below.
@@ -147,7 +152,12 @@ async fn pass_on(call: &RequestContext, mut upload: UploadCall, body: &mut Recei
 ///
 /// # Errors
 /// A failure of the link, or a request for anything but this session.
-pub async fn serve(app: Arc<AppState>, peer: NodeKey, session: Vec<u8>, mut responder: Responder<Vec<u8>>) -> io::Result<()> {
+pub async fn serve(
+    app: Arc<AppState>,
+    peer: NodeKey,
+    session: Vec<u8>,
+    mut responder: Responder<Vec<u8>>,
+) -> io::Result<()> {
     let id: UploadId = str::from_utf8(&session).map_err(io::Error::other)?.parse().map_err(io::Error::other)?;
     if !app.parts.site.is_fellow_authority(&peer) || !app.parts.registry.has_upload(&id).await {
         return responder.finish(vec![LACKS_SESSION.to_vec()]).await;
@@ -163,7 +173,9 @@ pub async fn serve(app: Arc<AppState>, peer: NodeKey, session: Vec<u8>, mut resp
     let (pieces, received) = mpsc::channel(2);
     let request = request.body(Source::Relayed(received)).map_err(io::Error::other)?;
     let path = request.uri().path();
-    if !path.starts_with("/v2/") || !matches!(route::Route::parse(path), Ok(route::Route::Upload { id: it, .. }) if it == id) {
+    if !path.starts_with("/v2/")
+        || !matches!(route::Route::parse(path), Ok(route::Route::Upload { id: it, .. }) if it == id)
+    {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     let origin = Origin {

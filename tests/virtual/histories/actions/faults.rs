@@ -78,7 +78,12 @@ pub(super) fn lose_region(world: &mut World, at: Site, (project, tag): (Project,
     let demand = |world: &mut World, regions: &str| {
         oracles::converge(world);
         let name = project.repository().split_once('/').unwrap().0;
-        let reply = world.send(Site::Hq, "PUT", &format!("projects/{name}"), &json!({ "metadata": { "push_regions": regions } }));
+        let reply = world.send(
+            Site::Hq,
+            "PUT",
+            &format!("projects/{name}"),
+            &json!({ "metadata": { "push_regions": regions } }),
+        );
         oracles::converge(world);
         reply
     };
@@ -91,7 +96,8 @@ pub(super) fn lose_region(world: &mut World, at: Site, (project, tag): (Project,
         let (lost, others): (Vec<_>, Vec<_>) = world.sites().into_iter().partition(|site| site.region() == at.region());
         lost.into_iter().for_each(|site| cut(world, site));
         let survivor = others.into_iter().find(|site| site.is_authority()).unwrap();
-        let served = oracles::retry(Duration::from_secs(60), || oracles::pushes::check_served(world, survivor, project, image));
+        let served =
+            oracles::retry(Duration::from_secs(60), || oracles::pushes::check_served(world, survivor, project, image));
         oracles::report(served.err().map(|why| format!("pushes: without the region {}, {why}", at.region())));
     }
     demand(world, "1").expect_done();

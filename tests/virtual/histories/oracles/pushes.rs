@@ -31,7 +31,9 @@ pub(super) fn check_own(world: &World, site: Site) -> Result<(), String> {
 /// What a site may have left to others is still somewhere: the first site can fetch it.
 pub(super) fn check_handed_over(world: &World) -> Result<(), String> {
     let mut pushes = world.model.pushes.iter().filter(|push| world.model.home_of(push).is_none());
-    pushes.try_for_each(|push| super::retry(Duration::from_secs(120), || check_served(world, Site::Hq, push.project, push.image)))
+    pushes.try_for_each(|push| {
+        super::retry(Duration::from_secs(120), || check_served(world, Site::Hq, push.project, push.image))
+    })
 }
 
 pub(crate) fn check_served(world: &World, site: Site, project: Project, image: u8) -> Result<(), String> {

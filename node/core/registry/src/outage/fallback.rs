@@ -151,7 +151,11 @@ impl Registry {
     }
 
     /// Whether a manifest is a build cache of which this site lacks layers.
-    pub(super) async fn is_partial_build_cache(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
+    pub(super) async fn is_partial_build_cache(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<bool, ArtifactError> {
         if self.content.pushed_parts(name, digest).await?.missing().next().is_none() {
             return Ok(false);
         }

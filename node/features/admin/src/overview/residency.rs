@@ -22,7 +22,8 @@ pub(super) fn problems(site: &str, confined: &ConfinedBytes) -> Vec<Problem> {
     };
     let unknown = confined.has_failed.then(|| {
         let summary = format!("It is not known whether {site} stores images that a policy confines to other regions.");
-        Problem::new(ProblemKind::Residency, Warning, summary, "The count has failed: see the site's log.").keyed("unknown")
+        Problem::new(ProblemKind::Residency, Warning, summary, "The count has failed: see the site's log.")
+            .keyed("unknown")
     });
     rows.map(problem).chain(unknown).collect()
 }

@@ -118,7 +118,9 @@ impl Placement {
     /// [`MeshError`]. That this site could not remove that one, or could not leave, is a finding and no error.
     pub async fn last_copies(&self, _permit: &FleetPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
         let (node, obstacle) = match (self.departing_node(site), site) {
-            (Err(MeshError::NotBelow(why)), Some(site)) => (self.site.node_of(&self.site.records().trust(), site)?, Some(why)),
+            (Err(MeshError::NotBelow(why)), Some(site)) => {
+                (self.site.node_of(&self.site.records().trust(), site)?, Some(why))
+            }
             (Err(MeshError::Invalid(why)), None) => (self.store.meta().author(), Some(why)),
             (node, _) => (node?, None),
         };

@@ -142,7 +142,12 @@ impl Placement {
     }
 
     /// The number of authorities that go before this one in copying from a site; `None` if this one may not.
-    fn turns_before(&self, source: &NodeKey, (scope, name): (ScopeId, &RepositoryName), offline: &dyn Fn(&NodeKey) -> bool) -> Option<u32> {
+    fn turns_before(
+        &self,
+        source: &NodeKey,
+        (scope, name): (ScopeId, &RepositoryName),
+        offline: &dyn Fn(&NodeKey) -> bool,
+    ) -> Option<u32> {
         let roster = self.site.records().present();
         let region = self.site.region_of(source);
         let may_take = |site: &&NodeKey| {
@@ -195,10 +200,12 @@ impl Placement {
         let mut feed = self.store.meta().feed(*cursor);
         while let Some(page) = feed.next_page().await? {
             let is_new = |it: &&StoredRecord| {
-                it.record.author() != self.store.meta().author() && self.clock.now().since(it.record.time().moment()) < NEW_FOR
+                it.record.author() != self.store.meta().author()
+                    && self.clock.now().since(it.record.time().moment()) < NEW_FOR
             };
             let pushes = page.iter().map(|(_, stored)| stored).filter(is_new);
-            let pushes = Vec::from_iter(pushes.filter_map(|it| Some((it.record.author(), it.record.scope(), first_push(it)?))));
+            let pushes =
+                Vec::from_iter(pushes.filter_map(|it| Some((it.record.author(), it.record.scope(), first_push(it)?))));
             let online = if pushes.is_empty() { Vec::new() } else { self.site.fellow_authorities().await };
             for (author, scope, (name, digest)) in pushes {
                 if self.turns_before(&author, (scope, &name), &|site| !online.contains(site)) == Some(0) {
@@ -217,14 +224,17 @@ impl Placement {
             added.mark_unchanged();
             match state.take(self.clock.monotonic()) {
                 Ok((image, found)) => {
-                    let again = report("an image can't be checked for a second copy", self.copy_if_single(&image, found).await);
+                    let again =
+                        report("an image can't be checked for a second copy", self.copy_if_single(&image, found).await);
                     let mut waiting = state.waiting.lock();
                     match again.flatten() {
                         Some(due) => waiting.insert(image, Waiting { found, due, is_running: false }),
                         None => waiting.remove(&image),
                     };
                 }
-                Err(Some(due)) => _ = self.clock.within(due.saturating_sub(self.clock.monotonic()), added.changed()).await,
+                Err(Some(due)) => {
+                    _ = self.clock.within(due.saturating_sub(self.clock.monotonic()), added.changed()).await
+                }
                 Err(None) => _ = added.changed().await,
             }
         }
@@ -271,7 +281,8 @@ impl Placement {
     /// Whether residency or a policy that prunes would take a copy from this site again.
     async fn would_drop(&self, project: &ProjectEntry, name: &RepositoryName) -> bool {
         let view = self.content.placement_view().await;
-        self.projects.check_region(name).is_err() || view.for_project(project).pruning_at(view.me(), name.path()).is_some()
+        self.projects.check_region(name).is_err()
+            || view.for_project(project).pruning_at(view.me(), name.path()).is_some()
     }
 
     /// Whether a site may upload so many bytes now. Only one with limits is asked, since it alone knows what it has used.

@@ -72,7 +72,8 @@ impl<'a> CopySurvey<'a> {
     /// Finds two holders of each part of a batch, if it has them. All authorities are asked.
     pub(super) async fn copies_of(&mut self, batch: &ImageBatch) -> PartHolders {
         let me = self.roster.me();
-        let mut holders = PartHolders::from_iter(batch.parts().map(|it| (it.digest, Vec::from_iter(it.is_here.then_some(me)))));
+        let mut holders =
+            PartHolders::from_iter(batch.parts().map(|it| (it.digest, Vec::from_iter(it.is_here.then_some(me)))));
         let mut copies = holders.iter().map(|(part, sites)| (*part, sites.len())).collect();
         for (site, parts) in self.add_copies(batch, &mut copies, 2).await {
             parts.into_iter().for_each(|part| holders.entry(part).or_default().push(site));

@@ -65,7 +65,11 @@ impl JobKind for RelocateJob {
     const RULES: JobRules = JobRules {
         attempts: 1,
         deletes: true,
-        ..JobRules::new("relocate", "Move the layers that residency forbids here to sites in their regions", Removes::Copies)
+        ..JobRules::new(
+            "relocate",
+            "Move the layers that residency forbids here to sites in their regions",
+            Removes::Copies,
+        )
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<PruneTally, ArtifactError> {
@@ -148,7 +152,8 @@ impl Placement {
         count.bytes = sizes.values().sum();
         let mut holds = self.store.meta().holds(None, PAGE)?;
         while !holds.is_empty() {
-            for (hold, _) in holds.iter().filter(|(hold, _)| self.confinement(hold.project, &hold.repository).is_some()) {
+            for (hold, _) in holds.iter().filter(|(hold, _)| self.confinement(hold.project, &hold.repository).is_some())
+            {
                 for blob in self.store.meta().blobs_on_hold(hold)? {
                     if let Some(row) = self.store.meta().held(&blob)?
                         && sizes.insert(blob, row.size).is_none()
@@ -193,7 +198,9 @@ impl Placement {
                     }
                     match self.site.ask_to_take(site, &request, &AtomicU64::new(0)).await {
                         Some(Ok(())) => whole += 1,
-                        Some(Err(why)) => job.log(format!("{} does not take {name}@{image}: {why}", self.site.name_of(&site))),
+                        Some(Err(why)) => {
+                            job.log(format!("{} does not take {name}@{image}: {why}", self.site.name_of(&site)))
+                        }
                         None => receivers.retain(|other| *other != site),
                     }
                 }

@@ -105,7 +105,8 @@ impl Placement {
             for ((manifest, _), sites) in short {
                 tally.too_few_copies += 1;
                 let (given, needed) = (sites.len(), unwanted.copies);
-                let regions = if unwanted.regions > 1 { format!(" in {} regions", unwanted.regions) } else { String::new() };
+                let regions =
+                    if unwanted.regions > 1 { format!(" in {} regions", unwanted.regions) } else { String::new() };
                 log(format!("{name}@{manifest} stays: {given} of {needed} other sites{regions} promised to keep it"));
             }
             Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
@@ -147,7 +148,12 @@ impl Placement {
     }
 
     /// For each manifest, the sites that promised to keep it.
-    async fn gather_promises(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<Vec<NodeKey>> {
+    async fn gather_promises(
+        &self,
+        view: &PlacementView,
+        unwanted: &UnwantedBlobs,
+        batch: &Batch,
+    ) -> Vec<Vec<NodeKey>> {
         let mut keepers = vec![Vec::new(); batch.len()];
         for peer in self.likely_keepers(view, unwanted, batch).await {
             let open = batch.iter().zip(&mut keepers).filter(|(_, sites)| self.lacks_promises(unwanted, sites) > 0);

@@ -139,7 +139,15 @@ impl Placement {
         let copies = min_copies(&placement, path).max(projects::push_copies(&project.settings));
         let regions = projects::push_regions(&project.settings);
         let (scope, repository) = (project.scope, name.clone());
-        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, regions, manifests, used }))
+        Ok((!manifests.is_empty()).then_some(UnwantedBlobs {
+            scope,
+            repository,
+            policy,
+            copies,
+            regions,
+            manifests,
+            used,
+        }))
     }
 
     fn is_recent(&self, pulled: Option<Timestamp>, unused_for: Duration) -> bool {

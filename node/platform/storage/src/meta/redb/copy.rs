@@ -38,7 +38,8 @@ pub(crate) enum CopiedTables {
 
 impl CopiedTables {
     pub(super) fn include(self, table: &str) -> bool {
-        self == Self::All || ["settings_", "held_", "objects_", "totals_", "pins_"].iter().any(|start| table.starts_with(start))
+        self == Self::All
+            || ["settings_", "held_", "objects_", "totals_", "pins_"].iter().any(|start| table.starts_with(start))
     }
 }
 
@@ -106,7 +107,8 @@ impl MetadataCopy {
             let mut lacking = std::collections::BTreeSet::new();
             pins.scan(&[], None, |key, _| {
                 // The key has a project's number, a repository's name with a zero after it, the blob, and the manifest.
-                let end = key.iter().skip(size_of::<u64>()).position(|byte| *byte == 0).map(|at| at + size_of::<u64>() + 1);
+                let end =
+                    key.iter().skip(size_of::<u64>()).position(|byte| *byte == 0).map(|at| at + size_of::<u64>() + 1);
                 let parts = end.and_then(|end| Some((&key[..end], tables::split_digest(&key[end..])?)));
                 let (repository, (blob, manifest)) = parts.ok_or_else(|| pins.damaged(key, "the pin can't be read"))?;
                 if !held.has(&blob.to_key())? {
