@@ -69,6 +69,7 @@ def three_regions(world: World) -> None:
     eu.type("artifact copy")
     eu.type("--min-regions").has("of 2 needed")
     eu.type("portolan status")
+    us.eventually("portolan mesh remove eu --dry-run")
     us.type("--dry-run")
 
     # From here on, each request goes to the next region.
