@@ -103,7 +103,13 @@ test('a hold and a history stay with the machine, and do not pass to its name', 
   const isListed = async () => JSON.stringify(await office.api('GET', '/mesh/problems')).includes('site_away');
   await shop.stop();
   await expect.poll(isListed, NOTICED).toBe(true);
-  await expect.poll(async () => (await office.api('GET', '/mesh/problem-history?site=shop')).sites[0].gaps.some((it: any) => it.offline), NOTICED).toBe(true);
+  await expect
+    .poll(
+      async () =>
+        (await office.api('GET', '/mesh/problem-history?site=shop')).sites[0].gaps.some((it: any) => it.offline),
+      NOTICED,
+    )
+    .toBe(true);
   await shop.start();
   await expect.poll(async () => JSON.stringify(await outages()), NOTICED).toContain('site_away');
   const visit = (path: string) => page.goto(`${office.url}/ui${path}`);

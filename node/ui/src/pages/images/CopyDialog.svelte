@@ -34,6 +34,12 @@
 
 <FormDialog title={t.title} submit={t.submit} action={copy} {onclose}>
   <p>{t.text}</p>
-  <Field label={t.repository} hint={t.repositoryHint} required pattern="\s*[^\/:@\s]+/[^:@\s]+\s*" bind:value={target} />
+  <Field
+    label={t.repository}
+    hint={t.repositoryHint}
+    required
+    pattern="\s*[^\/:@\s]+/[^:@\s]+\s*"
+    bind:value={target}
+  />
   <Field label={t.tag} hint={t.tagHint} required maxlength={128} bind:value={newTag} />
 </FormDialog>

@@ -15,13 +15,14 @@
 </script>
 
 <Card title={t.title} lead={t.lead}>
-  <Table label={t.title} columns={t.columns} {rows}>
-    {#snippet row({ place, images, examples })}
-      <td class="nowrap">{place}</td>
-      <td>{images}</td>
-      <td>{t.examples(examples, images)}</td>
-    {/snippet}
-    {#snippet empty()}<Empty text={doubtful ? t.noneKnown : t.none} />{/snippet}
-  </Table>
+  {#if rows.length}
+    <Table label={t.title} columns={t.columns} {rows}>
+      {#snippet row({ place, images, examples })}
+        <td class="nowrap">{place}</td>
+        <td>{images}</td>
+        <td>{t.examples(examples, images)}</td>
+      {/snippet}
+    </Table>
+  {:else}<Empty text={doubtful ? t.noneKnown : t.none} />{/if}
   <p class="muted small">{t.counted} <Time at={counts.counted} />{doubtful ? t.doubtful(doubtful) : ''}</p>
 </Card>

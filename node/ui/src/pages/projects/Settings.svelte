@@ -36,7 +36,12 @@
       const switches = { tag_fallback: fallsBack?.toString(), complete_pulls: completes?.toString() };
       const change = {
         public: isPublic,
-        metadata: { tag_home: home?.trim(), push_copies: copies?.toString(), push_regions: regions?.toString(), ...switches },
+        metadata: {
+          tag_home: home?.trim(),
+          push_copies: copies?.toString(),
+          push_regions: regions?.toString(),
+          ...switches,
+        },
       };
       await api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
     }
@@ -94,7 +99,15 @@
             required
             bind:value={form.fields.copies}
           />
-          <Field label={t.settings.regions} hint={t.settings.regionsHint} type="number" min={1} max={8} required bind:value={form.fields.regions} />
+          <Field
+            label={t.settings.regions}
+            hint={t.settings.regionsHint}
+            type="number"
+            min={1}
+            max={8}
+            required
+            bind:value={form.fields.regions}
+          />
           <Field
             label={t.settings.tagHome}
             hint={t.settings.tagHomeHint}
