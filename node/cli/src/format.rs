@@ -1,5 +1,6 @@
 //! Human-readable formatting of numbers, times and tables.
 
+pub use base::typed_size::rounded_size as bytes;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -48,22 +49,6 @@ fn aligned(rows: &[Vec<String>], has_headings: bool) -> String {
         out.push('\n');
     }
     out
-}
-
-/// A number of bytes: `1.2 GiB`.
-#[must_use]
-pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if count < 1024 {
-        return format!("{count} B");
-    }
-    let mut tenths = u128::from(count) * 10 / 1024;
-    let mut unit = 0;
-    while tenths >= 10_240 && unit + 1 < UNITS.len() {
-        tenths /= 1024;
-        unit += 1;
-    }
-    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
 }
 
 /// A number with its noun: `1 repository`, `2 repositories`.

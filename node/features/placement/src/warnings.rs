@@ -225,7 +225,7 @@ impl PlanWarnings {
             format!("{policy}: {warning} in {}", some(images.iter().map(String::as_str)))
         });
         let stored = self.stored_outside.iter().filter_map(|(site, bytes)| {
-            let size = show_size(bytes.filter(|bytes| *bytes > 0)?);
+            let size = base::typed_size::rounded_size(bytes.filter(|bytes| *bytes > 0)?);
             let remedy = format!("portolan job run relocate --wait --site {site}");
             Some(format!(
                 "{site} is outside the allowed regions, and stores {size} of these images. To move them: {remedy}"

@@ -36,6 +36,22 @@ pub fn show_size(bytes: u64) -> String {
     format!("{}{unit}", bytes / scale)
 }
 
+/// A number of bytes: `1.2 GiB`.
+#[must_use]
+pub fn rounded_size(count: u64) -> String {
+    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
+    if count < 1024 {
+        return format!("{count} B");
+    }
+    let mut tenths = u128::from(count) * 10 / 1024;
+    let mut unit = 0;
+    while tenths >= 10_240 && unit + 1 < UNITS.len() {
+        tenths /= 1024;
+        unit += 1;
+    }
+    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
+}
+
 #[cfg(test)]
 mod tests {
 

@@ -34,7 +34,7 @@ fn a_promotion_sets_one_tag_with_the_rights_of_a_push_and_waits_for_its_copies()
     let promoted = promote("dev/api:pr-17", "prod").expect(200).json();
     assert!(promoted["digest"] == image.digest && stores(&us, &image.layers[0]), "{promoted}");
     assert_eq!(us.admin().get("/v2/prod/api/tags/list").json()["tags"], serde_json::json!(["stable"]));
-    promote("secret/api:1", "prod").expect(403);
+    promote("secret/api:1", "prod").expect(404);
     promote("prod/api:stable", "dev").expect(403);
     until("the audit entry", || {
         eu.cli(&["audit", "export"]).stdout().contains(&format!(r#""copied_from":"dev/api@{}""#, image.digest))

@@ -16,9 +16,14 @@ fn problem(node: &TestNode) -> Option<Value> {
     run(node, "problem list")["problems"].as_array()?.iter().find(|it| it["kind"] == "residency").cloned()
 }
 
-/// Runs the command that the problem names, at the site that shows it.
-fn follow_advice(node: &TestNode) {
-    let command = problem(node).unwrap()["command"].as_str().unwrap().to_owned();
+/// Whether an authority lists that another site has this problem.
+fn is_reported(authority: &TestNode) -> bool {
+    run(authority, "problem list").to_string().contains("problem show residency --site us")
+}
+
+/// Runs the command that a site's problem names, at an authority.
+fn follow_advice(site: &TestNode, node: &TestNode) {
+    let command = problem(site).unwrap()["command"].as_str().unwrap().to_owned();
     run(node, command.strip_prefix("portolan ").unwrap());
 }
 
@@ -32,12 +37,12 @@ fn confined_bytes_are_a_problem_until_its_command_has_moved_them() {
     in_step(&eu, &us);
     let preview = cli(&eu, &format!("{POLICY} --dry-run")).expect_success().everything();
     assert!(preview.contains("us is outside the allowed regions, and stores 195"), "{preview}");
-    assert_eq!(problem(&eu), None);
+    assert_eq!(problem(&us), None);
 
     run(&eu, POLICY);
-    until("the problem at both", || problem(&eu).is_some() && problem(&us).is_some());
-    follow_advice(&eu);
-    until("the end of the problem", || problem(&eu).is_none());
+    until("the problem at both", || is_reported(&eu) && problem(&us).is_some());
+    follow_advice(&us, &eu);
+    until("the end of the problem", || problem(&us).is_none() && !is_reported(&eu));
     assert!(stores(&eu, &image.layers[0]) && !stores(&us, &image.layers[0]));
     drop(us);
     pull(&eu, APP, &image);
@@ -52,8 +57,8 @@ fn the_layers_of_a_deleted_index_count_too() {
     push::manifest(&us.admin(), APP, "1", push::index(&[&platform]).to_string().as_bytes()).expect(201);
     run(&us, &format!("artifact delete {APP}:1"));
     run(&eu, POLICY);
-    until("the problem", || problem(&eu).is_some_and(|it| it.to_string().contains("deleted images")));
-    follow_advice(&eu);
-    until("the end of the problem", || problem(&eu).is_none());
+    until("the problem", || problem(&us).is_some_and(|it| it.to_string().contains("deleted images")));
+    follow_advice(&us, &eu);
+    until("the end of the problem", || problem(&us).is_none() && !is_reported(&eu));
     assert!(!stores(&us, &layer));
 }

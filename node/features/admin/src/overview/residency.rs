@@ -2,7 +2,7 @@
 
 use api_types::overview::ProblemKind;
 use api_types::overview::ProblemSeverity::Warning;
-use base::typed_size::show_size;
+use base::typed_size::rounded_size;
 use placement::ConfinedBytes;
 
 use super::problem::Problem;
@@ -14,7 +14,8 @@ pub(super) fn problems(site: &str, confined: &ConfinedBytes) -> Vec<Problem> {
     ];
     let rows = rows.into_iter().filter(|(bytes, ..)| *bytes > 0);
     let problem = |(bytes, what, advice, command): (u64, &str, &str, &str)| {
-        let summary = format!("{site} stores {} of {what} that a policy confines to other regions.", show_size(bytes));
+        let summary =
+            format!("{site} stores {} of {what} that a policy confines to other regions.", rounded_size(bytes));
         Problem::new(ProblemKind::Residency, Warning, summary, advice)
             .keyed(what)
             .because([format!("this concerns {}", site::some(confined.repositories.iter().map(String::as_str)))])
