@@ -63,7 +63,7 @@ fn a_right_in_a_project_needs_a_path_that_names_one() {
 #[test]
 fn fleet_viewers_get_only_queries() {
     for route in table::all().iter().filter(|route| matches!(route.need, FLEET | Need::SystemOrFleet(_))) {
-        assert_eq!(route.method, "GET", "{}", route.path);
+        assert!(route.method == "GET" || route.operation == "findLastCopies", "{}", route.path);
         assert_eq!(route.reach(), Reach::Nothing, "a site with some projects must not forward {}", route.path);
     }
 }

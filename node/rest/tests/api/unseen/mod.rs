@@ -163,6 +163,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("replication", _) => text(&["complete"]),
         ("range", _) => text(&["hour"]),
         ("sites" | "cursor" | "until", _) => text(&["9-"]),
+        ("override", _) => vec![world.digest.to_string()],
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
     }
