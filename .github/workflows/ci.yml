@@ -8,10 +8,13 @@ permissions:
 jobs:
   tests:
     runs-on: ubuntu-24.04
+    # tests/setup takes its programs from Debian. Namespaces and container runtimes need the privileges.
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      # Tests with namespaces and container runtimes need root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: git config --global --add safe.directory "$PWD" && .ci/run

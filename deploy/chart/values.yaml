@@ -115,6 +115,8 @@ containerd:
   pauseImage: ""
   # Registries whose cache is private. A pod's pull secret for such a registry holds a robot of Portolan.
   privateRegistries: []
+  # With SELinux: {type: spc_t}. Other containers may not write containerd's files.
+  seLinuxOptions: {}
   nodeSelector: {}
   tolerations: [{operator: Exists}]
   resources:
@@ -162,6 +164,7 @@ resources:
 # Of the containers `keep` and `apply`.
 sidecarResources:
   requests: {cpu: 5m, memory: 32Mi}
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -40,7 +40,7 @@ spec:
       containers:
         - name: check
           {{- include "portolan.container" . | nindent 10 }}
-          args: [config, validate]
+          args: [config, validate, --skip-files]
           env:
             {{- if or (include "portolan.pods" .) (.Values.database).existingSecret }}
             - {name: POD_NAME, value: {{ $name }}-0}

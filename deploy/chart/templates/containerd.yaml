@@ -43,7 +43,13 @@ spec:
       nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") ($values.nodeSelector | default dict) | toJson }}
       tolerations: {{ toJson $values.tolerations }}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-      securityContext: {runAsUser: 0, runAsGroup: 0, seccompProfile: {type: RuntimeDefault}}
+      securityContext:
+        runAsUser: 0
+        runAsGroup: 0
+        seccompProfile: {type: RuntimeDefault}
+        {{- with $values.seLinuxOptions }}
+        seLinuxOptions: {{ toJson . }}
+        {{- end }}
       containers:
         - name: mirror
           {{- include "portolan.container" . | nindent 10 }}

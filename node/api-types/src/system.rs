@@ -156,6 +156,8 @@ pub const NODE_URL_HEADER: &str = "portolan-node-url";
 /// The start of the digest of a pull probe: 128 bits that no content has.
 pub const PROBE_PREFIX: &str = "sha256:706f72746f6c616e2d70726f62650000";
 
+/// The project in the names of the probes that need a log-in. It need not exist.
+pub const PROBE_PROJECT: &str = "portolan-probe";
 /// The query that asks for the status of a probe: 204 if it has arrived, or else 202.
 pub const PROBE_STATUS: &str = "portolan-probe";
 

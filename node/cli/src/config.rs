@@ -49,8 +49,12 @@ pub(super) enum Configuration {
     },
     /// List the keys that are set for sites. A later row wins.
     List,
-    /// Check the configuration and list all errors.
-    Validate,
+    /// Check the configuration and the files that it names, and list all errors.
+    Validate {
+        /// Do not open those files, because they are on another machine.
+        #[arg(long)]
+        skip_files: bool,
+    },
     /// Print the JSON schema of the configuration, for editors.
     Schema,
 }
@@ -74,7 +78,7 @@ impl Configuration {
             }
             Self::List => list(session)?,
             Self::Show { .. } if session.names_node() => show_remote(session)?,
-            Self::Validate if session.names_node() => {
+            Self::Validate { .. } if session.names_node() => {
                 let check = crate::doctor::ask(session)?.checks.into_iter().find(|check| check.name == "config");
                 let check = check.ok_or_else(|| Failure::new(Code::Refused, "the node did not check its files"))?;
                 let is_valid = check.state == NodeCheckState::Ok;
@@ -83,8 +87,13 @@ impl Configuration {
                 return Ok(if is_valid { Exit::Ok } else { Code::Config.exit() });
             }
             Self::Show { origin } => show(session, *origin)?,
-            Self::Validate => {
-                session.configuration(Vec::new())?;
+            Self::Validate { skip_files } => {
+                let config = session.configuration(Vec::new())?.config;
+                let mut errors =
+                    if *skip_files { Vec::new() } else { crate::config_files::errors(&config, false) }.into_iter();
+                if let Some(first) = errors.next() {
+                    return Err(Failure { details: errors.collect(), ..Failure::new(Code::Config, first) });
+                }
                 session.terminal.answer("valid\n", &json!({ "valid": true }))?;
             }
             Self::Schema => {

@@ -1,9 +1,11 @@
 //! `portolan mesh`: the subcommands and their dispatch.
 
 mod admission;
+mod constrained_ca;
 mod csv;
 mod editing;
 mod joining;
+mod label_doubts;
 mod last_copies;
 pub(crate) mod links;
 mod overview;
@@ -70,7 +72,12 @@ pub(super) enum Mesh {
         image: String,
     },
     /// Print the certificate of the mesh's own CA. Clients need it to verify the HTTPS certificates that it issues to sites.
-    Ca,
+    Ca {
+        /// Print a copy that is valid only for these domains, addresses and networks, separated by commas. It is safe
+        /// to install for a whole machine.
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        only: Vec<base::config::HostPattern>,
+    },
     /// Measure the round-trip time to a site, and show the transport.
     Ping {
         /// A site's name, or a selector such as tier=store.
@@ -147,7 +154,7 @@ impl Mesh {
             Self::Sites(sites) => sites.run(session),
             Self::Status => overview::status(session),
             Self::Image { image } => overview::image(session, image),
-            Self::Ca => overview::ca(session),
+            Self::Ca { only } => overview::ca(session, only),
             Self::Ping { site } => about(session, site, overview::ping),
             Self::Remove { site, last_copies } => {
                 about(session, site, |session, site| removal::remove(session, site, last_copies))

@@ -393,6 +393,16 @@ impl RequestContext {
         named.map_or_else(|| self.base(), str::to_owned)
     }
 
+    /// Whether the client would fetch a token without the mesh's CA, which it has only for the registry. Docker with the
+    /// containerd store and BuildKit do that, so they are asked for their password. Behind a proxy they see its certificate.
+    pub(super) fn fetches_tokens_without_ca(&self) -> bool {
+        let agent = self.header(http::header::USER_AGENT).unwrap_or_default();
+        (agent.contains("containerd-client/") || agent.starts_with("buildkit/"))
+            && self.origin.tls
+            && self.app.parts.settings.config.http.names.is_some()
+            && !["forwarded", "x-forwarded-for"].iter().any(|name| self.headers().contains_key(*name))
+    }
+
     /// The base URL, if it is known: a forwarded request does not carry it.
     pub fn known_base(&self) -> Option<String> {
         (self.through().is_none() || self.app.parts.settings.public_url.is_some()).then(|| self.base())

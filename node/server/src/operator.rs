@@ -21,7 +21,11 @@ pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    std::fs::set_permissions(&run, std::fs::Permissions::from_mode(PRIVATE))?;
+    // Only its owner may change the mode, and the volume may come from a pod with another user.
+    if std::fs::set_permissions(&run, std::fs::Permissions::from_mode(PRIVATE)).is_err() {
+        std::fs::remove_dir_all(&run)?;
+        std::fs::DirBuilder::new().mode(PRIVATE).create(&run)?;
+    }
     let made = run.join("s");
     match std::fs::remove_file(&made) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

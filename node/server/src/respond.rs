@@ -7,6 +7,7 @@ use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, WWW_
 use http::{HeaderName, HeaderValue, Method, Request};
 
 use crate::body::{Body, Receiving, Source};
+use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::trace::RequestTrace;
@@ -173,6 +174,8 @@ fn render(call: &RequestContext, error: &Error) -> Response {
     }
     // A browser answers a Basic challenge with a dialog of its own, and then remembers the password.
     let challenge = error.challenge().filter(|challenge| !(challenge.is_basic() && call.is_from_page()));
+    let by_password = call.fetches_tokens_without_ca().then(Challenge::administration);
+    let challenge = challenge.map(|challenge| by_password.as_ref().unwrap_or(challenge));
     if let Some(challenge) = challenge.and_then(|challenge| challenge.header(&call.login_base())) {
         headers.insert(WWW_AUTHENTICATE, challenge);
     }

@@ -106,12 +106,9 @@ async fn issue(
     Ok(secret_json(StatusCode::OK, &token(&issued)))
 }
 
+/// It has no `issued_at`: clients would add the lifetime to that, and compare the sum with a clock of their own.
 fn token(issued: &IssuedToken) -> serde_json::Value {
-    let expires_in = issued.expires_in.as_secs();
-    let mut answer = json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in });
-    // The macro would copy the text.
-    answer["issued_at"] = api_types::utc::format(issued.issued_at).into();
-    answer
+    json!({ "token": issued.token, "access_token": issued.token, "expires_in": issued.expires_in.as_secs() })
 }
 
 /// Builds an OAuth2 error response (RFC 6749 5.2).
@@ -173,7 +170,7 @@ mod tests {
             issued_at: protocol::Timestamp(1_700_000_000_123),
         };
         let value = token(&issued);
-        assert_eq!(value["issued_at"], "2023-11-14T22:13:20Z");
+        assert_eq!(value.get("issued_at"), None);
         assert_eq!((&value["token"], &value["expires_in"]), (&json!("t"), &json!(300)));
     }
 

@@ -10,9 +10,11 @@ from kit.world import World
 PUBLIC_ADDRESS = "11.0.0.10"
 
 
-def docker(machine: Machine) -> None:
-    command = "dockerd --bridge=none --iptables=false --ip6tables=false --ip-forward=false"
-    command += " --feature=containerd-snapshotter=true"
+CONTAINERD_STORE, CLASSIC_STORE = "--feature=containerd-snapshotter=true", "--storage-driver=vfs"
+
+
+def docker(machine: Machine, flags: str = CONTAINERD_STORE) -> None:
+    command = f"dockerd --bridge=none --iptables=false --ip6tables=false --ip-forward=false {flags}"
     machine.service("docker", command, "curl -sf --unix-socket /run/docker.sock http://localhost/_ping")
 
 

@@ -15,7 +15,7 @@ def mesh_ca(world: World) -> None:
     image = images.push(first, "library/app:1")
     token = first.type("mesh invite").pick(TOKEN)
     nodes.serve(shop, world.page.file("names ="), f"PORTOLAN__MESH__JOIN={token}")
-    first.type("mesh ca")
+    first.type("mesh ca > ca.crt")
     ca = world.page.quoted(f"/etc/docker/certs.d/{HOST}/ca.crt")
     client.write(ca, first.read("ca.crt"))
     client.eventually(f"curl -sf --cacert {ca} https://10.0.2.5/readyz")
@@ -25,6 +25,13 @@ def mesh_ca(world: World) -> None:
     daemons.podman(client)
     for engine in ("docker", "podman"):
         client.run(f"{engine} pull -q {HOST}/library/app:1 && {engine} images --digests").has(image.digest)
+
+    # The hooks serve other programs, and take seconds.
+    first.run("rm -f /etc/ca-certificates/update.d/* && mkdir -p /usr/local/share/ca-certificates")
+    first.type_block("--only")
+    first.run(f"curl -fsS https://{HOST}/readyz && skopeo inspect --raw docker://{HOST}/library/app:1")
+    first.run("portolan mesh ca --only example.com,10.0.2.0/24 >other.crt")
+    first.run(f"curl -sS --capath /none --cacert other.crt https://{HOST}/readyz", code=60).has("subtree")
 
     first.run("portolan mesh label shop-2 https=").lacks("example.org")
     first.type("mesh label")

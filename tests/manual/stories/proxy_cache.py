@@ -42,8 +42,14 @@ def runtimes(world: World) -> None:
     box.read("/etc/rancher/k3s/registries.yaml").has("docker.io", f"http://{nodes.LOCAL}")
 
     daemons.docker(box)
+    box.type("with the containerd image store")
+    box.run("docker pull nginx:1.27 && docker rmi nginx:1.27").has(image.digest)
+    box.run("portolan mirror setup docker --check").has("docker.io")
+    box.run("portolan mirror remove docker && ! docker pull nginx:1.27")
+
+    daemons.docker(box, daemons.CLASSIC_STORE)
     nodes.serve(box, world.page.file("[mirror]"))
-    box.type("setup docker")
+    box.type("reload docker")
     box.eventually("curl -s --unix-socket /run/docker.sock http://localhost/info | grep 127.0.0.1:5005")
     box.run("docker pull nginx:1.27").has(image.digest)
     box.run("portolan mirror setup docker --check").has("docker.io")
@@ -52,6 +58,47 @@ def runtimes(world: World) -> None:
     box.run("docker rmi nginx:1.27 && portolan artifact delete hub/library/nginx:1.27 --yes")
     box.type("import oci-layout")
     box.run("docker pull nginx:1.27 && docker image inspect nginx:1.27").has(image.diff_id)
+
+
+@story(PAGE)
+def earlier_settings(world: World) -> None:
+    """After each row the runtime still starts. Unless the setup was refused, a user who is not root pulls."""
+    box = nodes.serve(world.machine("box"), world.page.file("[mirror]"))
+    hub, image = cache(world, box)
+    box.type("portolan prefetch")
+    hub.run("systemctl stop registry")
+    nobody = "setpriv --reuid 65534 --regid 65534 --clear-groups env HOME=/run XDG_RUNTIME_DIR=/run"
+    flag, listed = "--registry-mirror=http://127.0.0.1:9", '{"registry-mirrors": ["http://127.0.0.1:9"]}'
+    for store, flags, settings, refusal in (
+        (daemons.CONTAINERD_STORE, flag, "{}", None),
+        (daemons.CONTAINERD_STORE, "", listed, None),
+        (daemons.CLASSIC_STORE, "", listed, None),
+        (daemons.CLASSIC_STORE, flag, "{}", "--registry-mirror"),
+    ):
+        box.write("/etc/docker/daemon.json", settings)
+        daemons.docker(box, f"{store} {flags}")
+        box.run("(umask 027; portolan mirror setup docker)", code=5 if refusal else 0).has(refusal or "/etc/docker")
+        daemons.docker(box, f"{store} {flags}")
+        if not refusal:
+            pull = "curl -sS -X POST --unix-socket /run/docker.sock 'localhost/images/create?fromImage=nginx&tag=1.27'"
+            box.run(f"chmod 666 /run/docker.sock && {nobody} {pull} && docker rmi nginx:1.27").has(image.digest)
+        box.run("portolan mirror remove docker")
+        assert box.read("/etc/docker/daemon.json") == settings
+    box.run("systemctl stop docker")
+
+    registry = '[plugins."io.containerd.grpc.v1.cri".registry'
+    for settings, refusal in (
+        (f'{registry}.mirrors."docker.io"]\nendpoint = ["http://127.0.0.1:9"]\n', "registry.mirrors"),
+        (f'{registry}]\nconfig_path = "/opt/hosts"\n', "/opt/hosts"),
+        (world.page.file("config_path"), None),
+    ):
+        daemons.containerd(box, settings)
+        box.run("(umask 027; portolan mirror setup containerd)", code=5 if refusal else 0).has(refusal or "next pull")
+    daemons.containerd(box, world.page.file("config_path"))
+    daemons.pull_for_pod(box, NGINX).has(image.id)
+
+    box.run("(umask 027; portolan mirror setup podman)")
+    box.run(f"{nobody} skopeo inspect --no-creds --no-tags docker://{NGINX}").has(image.digest)
 
 
 @story(PAGE)

@@ -127,10 +127,20 @@ pub fn all(facts: &Facts) -> Vec<Check> {
 fn config(facts: &Facts) -> Check {
     match facts.config_errors.as_slice() {
         [] => Check::ok("config", "valid"),
-        [one] => Check::fail("config", one, "the node can't start with this configuration", "portolan config validate"),
+        [one] => Check::fail(
+            "config",
+            one,
+            "the node can't start, or fails when it needs that setting",
+            "portolan config validate",
+        ),
         [one, more @ ..] => {
             let cause = format!("{one}, and {} more", more.len());
-            Check::fail("config", cause, "the node can't start with this configuration", "portolan config validate")
+            Check::fail(
+                "config",
+                cause,
+                "the node can't start, or fails when it needs that setting",
+                "portolan config validate",
+            )
         }
     }
 }

@@ -166,7 +166,10 @@ fn configuration(session: &Session<'_>) -> (Config, Vec<String>) {
     let data = session.data_directory().ok().filter(|data| data.join(base::config::read::SETUP).exists());
     let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
     match read(session.wanted(Vec::from_iter(data))) {
-        Ok(loaded) => (loaded.config, Vec::new()),
+        Ok(loaded) => {
+            let errors = crate::config_files::errors(&loaded.config, false);
+            (loaded.config, errors)
+        }
         Err(errors) => {
             // The other checks continue with the defaults, overridden by the flags.
             let flags = session.wanted(Vec::new()).flags;

@@ -48,6 +48,7 @@ pub(crate) fn ask(session: &Session<'_>) -> Result<NodeChecks, Failure> {
 pub fn inside_node(config: &Config, file_system: &dyn FileSystem, now: Timestamp) -> NodeChecks {
     let mut facts = facts::of_node(config.clone(), Connection::local(&config.storage.data), file_system, now);
     facts.config_errors = facts::masked_errors(config.request());
+    facts.config_errors.extend(crate::config_files::errors(config, true));
     report(checks::all(&facts))
 }
 

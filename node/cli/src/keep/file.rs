@@ -14,9 +14,9 @@ const MAX_NODES: usize = 1_000_000;
 
 const RENDER: &str = "pass the output of `docker compose config`";
 
-/// The error continues a sentence that begins with the file's name.
-pub(super) fn read(text: &str) -> Result<Inventory, String> {
-    let found = list(text).or_else(|line| manifests(text, line))?;
+/// The error continues a sentence that begins with the file's name. `hosts` are the values of `--host`.
+pub(super) fn read(text: &str, hosts: &[String]) -> Result<Inventory, String> {
+    let found = list(text).or_else(|line| manifests(text, line, hosts))?;
     // An empty file is what a failed command leaves in a pipe.
     if found.images.is_empty() { Err("names no image".into()) } else { Ok(found) }
 }
@@ -49,7 +49,7 @@ fn list(text: &str) -> Result<Inventory, usize> {
     Ok(found)
 }
 
-fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
+fn manifests(text: &str, line: usize, hosts: &[String]) -> Result<Inventory, String> {
     let neither = |why| format!("is no list of images (see line {line}) and no Kubernetes or Compose file ({why})");
     let mut options = Options::default();
     options.non_finite_float_policy = NonFiniteFloatPolicy::PassThrough;
@@ -72,14 +72,22 @@ fn manifests(text: &str, line: usize) -> Result<Inventory, String> {
                 return Err(format!("includes other files ({RENDER})"));
             }
             services.values().try_for_each(|service| add_service(service, &mut found))?;
+            let models = document["models"].as_object().into_iter().flatten();
+            models
+                .filter_map(|(_, model)| model["model"].as_str())
+                .try_for_each(|image| add_named(image, &mut found))?;
         } else {
             return Err(neither(format!("see document {number}")));
         }
         if !found.images.iter().all(|one| is_name(&one.image)) {
             return Err(format!("has an invalid name of an image in document {number}"));
         }
+        mentions::add_words_of_hosts(document, hosts, &mut found.left_out);
         all.images.extend(found.images);
         all.left_out.extend(found.left_out);
+    }
+    for one in &all.images {
+        all.left_out.remove(&one.image);
     }
     Ok(all)
 }
@@ -100,15 +108,25 @@ fn add_service(service: &Value, found: &mut Inventory) -> Result<(), String> {
     for key in ["command", "environment"] {
         mentions::add(&service[key], key, found);
     }
+    for volume in service["volumes"].as_array().into_iter().flatten().filter(|volume| volume["type"] == "image") {
+        add_named(volume["source"].as_str().unwrap_or_default(), found)?;
+    }
     match service["image"].as_str().filter(|image| !image.trim().is_empty()) {
         _ if matches!(service["pull_policy"].as_str(), Some("never" | "build")) => {}
-        Some(image) if image.contains('$') => return Err(format!("has a variable in the name of an image ({RENDER})")),
-        Some(image) => found.add(image, &[]),
+        Some(image) => add_named(image, found)?,
         None if service["build"].is_null() && service["provider"].is_null() => {
             return Err(format!("has a service without an image ({RENDER})"));
         }
         None => {}
     }
+    Ok(())
+}
+
+fn add_named(image: &str, found: &mut Inventory) -> Result<(), String> {
+    if image.contains('$') {
+        return Err(format!("has a variable in the name of an image ({RENDER})"));
+    }
+    found.add(image, &[]);
     Ok(())
 }
 
@@ -134,9 +152,22 @@ mod tests {
             (&format!("apiVersion: v1\nkind: List\nitems: [{POD}]"), "a:1 b"),
             ("apiVersion: x/v1\nkind: X\nspec: {image: a, template: {spec: {containers: [{image: b}]}}}", "a b"),
         ] {
-            let found = Vec::from_iter(read(text).unwrap().images.into_iter().map(|one| one.image));
+            let found = Vec::from_iter(read(text, &[]).unwrap().images.into_iter().map(|one| one.image));
             assert_eq!(found.join(" "), images, "{text}");
         }
+    }
+
+    #[test]
+    fn any_word_with_a_known_host_is_an_image_or_a_doubt() {
+        let text = "services:\n  a:\n    image: r.test/a:1\n    volumes: [{type: image, source: 'r.test/b:1'}]\n    \
+                    x-new: 'pull=R.test/c, r.test/d:${V} https://r.test/e o.test/f'\n    labels: {from: 'r.test/a:1'}\n\
+                    models: {m: {model: 'r.test/m:1'}}";
+        let found = read(text, &["r.test=hub".into()]).unwrap();
+        assert_eq!(
+            Vec::from_iter(found.images.into_iter().map(|one| one.image)),
+            ["r.test/a:1", "r.test/b:1", "r.test/m:1"]
+        );
+        assert_eq!(Vec::from_iter(found.left_out), ["R.test/c", "r.test/d:${V}"]);
     }
 
     #[test]
@@ -153,7 +184,7 @@ mod tests {
             ("services: {a: {image: a}, b: {extends: secret}}", "without an image"),
             ("include: [secret]\nservices: {a: {image: a}}", "includes"),
         ] {
-            let refusal = read(text).err().unwrap();
+            let refusal = read(text, &[]).err().unwrap();
             assert!(refusal.contains(why) && !refusal.contains("secret"), "{refusal}");
         }
     }

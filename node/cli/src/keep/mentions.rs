@@ -5,8 +5,8 @@
 use api_types::in_use::MAX_IMAGES;
 use serde_json::Value;
 
-use super::Inventory;
 use super::file::is_name;
+use super::{Inventory, LeftOut};
 
 /// The kinds that hold passwords or examples, and the fields that describe the past.
 const SKIPPED_KINDS: [&str; 2] = ["Secret", "CustomResourceDefinition"];
@@ -35,9 +35,35 @@ pub(super) fn add(value: &Value, key: &str, found: &mut Inventory) {
     }
 }
 
+/// Notes every word that begins with one of the hosts as a doubt, whatever its key. So a new field of a format is no gap.
+pub(super) fn add_words_of_hosts(value: &Value, hosts: &[String], doubts: &mut LeftOut) {
+    let is_host =
+        |first: &str| hosts.iter().filter_map(|it| it.split('=').next()).any(|it| it.eq_ignore_ascii_case(first));
+    for word in value.as_str().into_iter().flat_map(|text| text.split(separates)) {
+        let word = word.trim_start_matches(['{', '[']).trim_end_matches([']', '\\']);
+        let has_host = word.split_once('/').is_some_and(|(first, path)| is_host(first) && !path.is_empty());
+        if has_host && word.len() <= LONGEST && doubts.len() < MAX_IMAGES {
+            doubts.insert(word.to_owned());
+        }
+    }
+    value.as_array().into_iter().flatten().for_each(|item| add_words_of_hosts(item, hosts, doubts));
+    let is_never_pulled =
+        value["imagePullPolicy"] == "Never" || matches!(value["pull_policy"].as_str(), Some("never" | "build"));
+    for (key, field) in
+        value.as_object().filter(|_| !SKIPPED_KINDS.iter().any(|it| value["kind"] == *it)).into_iter().flatten()
+    {
+        if !(SKIPPED_FIELDS.contains(&key.as_str()) || key == "image" && is_never_pulled) {
+            add_words_of_hosts(field, hosts, doubts);
+        }
+    }
+}
+
+fn separates(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '=' | ',' | ';' | '"' | '\'')
+}
+
 /// The text may be a command line or a whole file, with keys of its own.
 fn add_words<'a>(text: &'a str, mut key: &'a str, found: &mut Inventory) {
-    let separates = |c: char| c.is_whitespace() || matches!(c, '=' | ',' | ';' | '"' | '\'');
     let mut is_kept = false;
     for piece in text.split_inclusive(separates) {
         let word = piece.trim_end_matches(separates).trim_start_matches(['{', '[']).trim_end_matches(['}', ']', '\\']);

@@ -118,9 +118,9 @@ struct Inventory {
 type LeftOut = BTreeSet<String>;
 
 /// The images of a file, and its other words that may be images.
-pub(super) fn images_in(path: &Path) -> Result<(BTreeSet<String>, LeftOut), Failure> {
+pub(super) fn images_in(path: &Path, hosts: &[String]) -> Result<(BTreeSet<String>, LeftOut), Failure> {
     let refusal = |why: String| Failure::new(Code::Usage, format!("{} {why}", path.display()));
-    let found = file::read(&file_or_stdin(path, MAX_FILE)?).map_err(refusal)?;
+    let found = file::read(&file_or_stdin(path, MAX_FILE)?, hosts).map_err(refusal)?;
     if found.images.len().max(found.left_out.len()) >= MAX_IMAGES {
         return Err(refusal("names too many images".into()));
     }
@@ -143,12 +143,18 @@ impl Inventory {
     /// Adds an image with the runtime's `REPOSITORY@DIGEST` names for it. A digest of another repository may be unknown
     /// in this one, and is left out.
     fn add(&mut self, image: &str, by_digest: &[String]) {
+        self.add_running(image, by_digest, None);
+    }
+
+    /// The same for a container, which runs `own` if none of those names fits.
+    fn add_running(&mut self, image: &str, by_digest: &[String], own: Option<protocol::Digest>) {
         let name = ImageName::split(image);
         let digest = by_digest
             .iter()
             .map(|other| ImageName::split(other.trim_start_matches("docker-pullable://")))
             .filter(|other| other.registry == name.registry && other.repository == name.repository)
-            .find_map(|other| other.reference.parse().ok());
+            .find_map(|other| other.reference.parse().ok())
+            .or(own);
         if !image.trim().is_empty() && self.images.len() <= MAX_IMAGES {
             self.images.insert(ReportedImage { image: image.into(), digest });
         }
@@ -160,8 +166,8 @@ impl Inventory {
         }
     }
 
-    fn add_file(&mut self, path: &Path, exclude: &[String]) -> Result<(), Failure> {
-        let found = file::read(&file_or_stdin(path, MAX_FILE)?).map_err(|why| {
+    fn add_file(&mut self, path: &Path, hosts: &[String], exclude: &[String]) -> Result<(), Failure> {
+        let found = file::read(&file_or_stdin(path, MAX_FILE)?, hosts).map_err(|why| {
             let cause = format!("{} {why}, so the set stays as it is", path.display());
             Failure::new(Code::Usage, cause).next("another file, or --delete to delete the set")
         })?;
@@ -221,7 +227,7 @@ impl Keep {
         found.platforms.extend(self.platform.iter().cloned());
         self.image.iter().for_each(|image| found.add(image, &[]));
         if let Some(path) = &self.from {
-            found.add_file(path, &self.except_image)?;
+            found.add_file(path, &self.host, &self.except_image)?;
         }
         if self.kubernetes {
             cluster::list(&mut found)?;

@@ -198,7 +198,7 @@ impl Invite {
     }
 
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        self.request()?;
+        super::label_doubts::warn(session, [&self.request()?.labels]);
         crate::setup::open_mesh_port(session, &self.open.token.addresses)?;
         match (&self.from, self.count) {
             (Some(file), _) => self.run_batch(session, file),
@@ -240,6 +240,7 @@ impl Invite {
 
 fn read_table(session: &mut Session<'_>, file: &Path) -> Result<csv::Table, Failure> {
     let table = csv::sites(file)?;
+    super::label_doubts::warn(session, table.sites.iter().map(|site| &site.labels));
     if !table.ignored.is_empty() {
         let ignored = table.ignored.join(", ");
         session.terminal.warn(&format!("ignored columns: {ignored}. A label may have only letters, digits and -_.:/"));

@@ -77,6 +77,7 @@ fn renewal(site: String) -> RootActionReq {
 
 impl Label {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        super::label_doubts::warn(session, [&labels(&self.labels)?]);
         each_site::about(session, &self.site, |session, site| {
             let labels = labels(&self.labels)?;
             if let Some(key) = &self.key.root_key {

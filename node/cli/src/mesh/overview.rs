@@ -39,13 +39,15 @@ pub(super) fn image(session: &mut Session<'_>, image: &str) -> Result<Exit, Fail
     session.print(&holders(&held), &held)
 }
 
-pub(super) fn ca(session: &mut Session<'_>) -> Result<Exit, Failure> {
+pub(super) fn ca(session: &mut Session<'_>, only: &[base::config::HostPattern]) -> Result<Exit, Failure> {
     let mesh = overview(&session.connection()?)?;
     let Some(ca) = &mesh.ca else {
         let cause = "this site has not received the CA certificate from an authority yet";
         return Err(Failure::new(Code::NotFound, cause).next("portolan mesh status"));
     };
-    session.terminal.hand_out(ca, &json!({ "ca": ca }))?;
+    let ca = if only.is_empty() { Ok(ca.clone()) } else { super::constrained_ca::copy(ca, only) };
+    let ca = ca.map_err(|error| Failure::new(Code::Unexpected, format!("the CA can't be copied: {error}")))?;
+    session.terminal.hand_out(&ca, &json!({ "ca": ca }))?;
     Ok(Exit::Ok)
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// The suffix of the backup of an original file.
@@ -11,6 +11,10 @@ const BEFORE: &str = "before-portolan";
 const OURS: &str = "portolan";
 /// The suffix of that copy during a change, so that an interrupted change is not taken for an edit.
 const NEXT: &str = "portolan-next";
+
+/// The modes of new files and folders, whatever the umask. A user who can't read one pulls nothing at all.
+const FILE_MODE: u32 = 0o644;
+const FOLDER_MODE: u32 = 0o755;
 
 /// A file to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +73,7 @@ pub(super) fn put(file: &Written) -> io::Result<()> {
         return Ok(());
     }
     if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory)?;
+        create_folders(directory)?;
     }
     let had = fs::metadata(path).or_else(|_| fs::metadata(beside(path, BEFORE))).ok().map(|about| about.permissions());
     if path.exists() && !is_ours(path) {
@@ -83,6 +87,13 @@ pub(super) fn put(file: &Written) -> io::Result<()> {
     settle(path)
 }
 
+fn create_folders(path: &Path) -> io::Result<()> {
+    let missing =
+        Vec::from_iter(path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists()));
+    fs::create_dir_all(path)?;
+    missing.into_iter().try_for_each(|folder| fs::set_permissions(folder, Permissions::from_mode(FOLDER_MODE)))
+}
+
 /// Completes a change whose file is in place.
 fn settle(path: &Path) -> io::Result<()> {
     if equals(path, NEXT) { fs::rename(beside(path, NEXT), beside(path, OURS)) } else { Ok(()) }
@@ -90,15 +101,8 @@ fn settle(path: &Path) -> io::Result<()> {
 
 /// Writes the file with permissions no wider than the old file's (`had`): it may contain passwords.
 fn write(path: &Path, text: &str, had: Option<&Permissions>) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    if had.is_some() {
-        options.mode(0o600);
-    }
-    let mut file = options.open(path)?;
-    if let Some(had) = had {
-        file.set_permissions(had.clone())?;
-    }
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.set_permissions(had.cloned().unwrap_or_else(|| Permissions::from_mode(FILE_MODE)))?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }

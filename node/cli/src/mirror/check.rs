@@ -12,6 +12,7 @@ use http::{Method, StatusCode};
 use protocol::Digest;
 use serde_json::json;
 
+use super::logged_in_check::{EmptyImage, image_of, lacks_login};
 use super::{Node, Runtime};
 use crate::Session;
 use crate::connection::{Connection, SHORT, destination};
@@ -46,42 +47,70 @@ pub(super) fn run(
     registries: &[&str],
 ) -> Result<Exit, Failure> {
     let own = Vec::from_iter(runtime.pull_command().split(' ').map(String::from));
+    let client = runtime.client().filter(|_| command.is_empty());
     let command = if command.is_empty() { &own } else { command };
     let connections = nodes.iter().map(connect).collect::<Result<Vec<_>, _>>()?;
     let (mut rows, mut results, mut exit) = (Vec::new(), Vec::new(), Exit::Ok);
+    let mut note = |registry: &str, request: &str, outcome: Result<String, String>| {
+        let (node, error) = (outcome.as_ref().ok(), outcome.as_ref().err());
+        results.push(json!({ "registry": registry, "request": request, "node": node, "error": error }));
+        let text = match outcome {
+            Ok(at) => format!("reached {at}"),
+            Err(error) if lacks_login(&error) => format!("not checked: run docker login {registry} first"),
+            Err(error) => {
+                exit = Exit::Degraded;
+                format!("did not reach the node: {error}")
+            }
+        };
+        rows.push(vec![registry.to_owned(), request.to_owned(), text]);
+    };
     for registry in registries {
-        session.terminal.progress(&format!("pulling a probe of {registry}"));
-        let outcome = probe(session, command, registry, &connections)?;
-        results.push(json!({ "registry": registry, "node": outcome.as_ref().ok(), "error": outcome.as_ref().err() }));
-        exit = if outcome.is_ok() { exit } else { Exit::Degraded };
-        let text =
-            outcome.map_or_else(|error| format!("did not reach the node: {error}"), |at| format!("reached {at}"));
-        rows.push(vec![(*registry).to_owned(), text]);
+        session.terminal.progress(&format!("sending probes for {registry}"));
+        let digest = new_probe(session);
+        note(
+            registry,
+            "pull",
+            probe(session, command, (&format!("{registry}/{REPOSITORY}@{digest}"), &digest), &connections)?,
+        );
+        let Some(program) = client.filter(|_| nodes.iter().any(|node| node.host() == *registry)) else { continue };
+        for (request, verb) in [("private pull", "pull"), ("push", "push")] {
+            let digest = new_probe(session);
+            let name = image_of(registry, &digest);
+            let _image = (verb == "push").then(|| EmptyImage::new(program, &name)).transpose()?;
+            note(
+                registry,
+                request,
+                probe(session, &[program.to_owned(), verb.to_owned()], (&name, &digest), &connections)?,
+            );
+        }
     }
-    session.terminal.answer(&table(&["REGISTRY", "PULL"], &rows), &results)?;
+    session.terminal.answer(&table(&["REGISTRY", "REQUEST", "RESULT"], &rows), &results)?;
     if exit != Exit::Ok {
         session.terminal.instruct(&format!("run this command without --check; {}", runtime.then()));
     }
     Ok(exit)
 }
 
-fn connect(node: &Node) -> Result<Connection, Failure> {
+pub(super) fn connect(node: &Node) -> Result<Connection, Failure> {
     let trust = node.ca.as_ref().map_or(TrustedRoots::System, |ca| TrustedRoots::Only(ca.text.clone().into_bytes()));
     let client = HttpClient::new(trust).through(OutboundProxy::from_environment());
     Connection::with(Box::new(client), destination(&node.url)?, None)
+}
+
+fn new_probe(session: &Session<'_>) -> Digest {
+    let mut random = [0; 32];
+    session.host.entropy.fill(&mut random);
+    let digest = Digest::sha256(&random);
+    format!("{PROBE_PREFIX}{}", &digest.to_string()[PROBE_PREFIX.len()..]).parse().unwrap_or(digest)
 }
 
 /// Returns the node that the pull reached, or else the runtime's last line.
 fn probe(
     session: &Session<'_>,
     command: &[String],
-    registry: &str,
+    (image, digest): (&str, &Digest),
     nodes: &[Connection],
 ) -> Result<Result<String, String>, Failure> {
-    let mut random = [0; 32];
-    session.host.entropy.fill(&mut random);
-    let digest = format!("sha256:{}", Digest::sha256(&random).hex());
-    let digest = format!("{PROBE_PREFIX}{}", &digest[PROBE_PREFIX.len()..]);
     let has_seen = |node: &Connection| {
         let path = format!("/v2/{REPOSITORY}/manifests/{digest}?{PROBE_STATUS}");
         match node.ask(Method::GET, &path, Bytes::new(), SHORT)?.status {
@@ -102,7 +131,7 @@ fn probe(
     };
     let mut log = tempfile::tempfile().map_err(unusable)?;
     let mut pull = Command::new(&command[0]);
-    pull.args(&command[1..]).arg(format!("{registry}/{REPOSITORY}@{digest}")).stdin(Stdio::null());
+    pull.args(&command[1..]).arg(image).stdin(Stdio::null());
     let mut pull = pull.stdout(Stdio::null()).stderr(log.try_clone().map_err(unusable)?).spawn().map_err(unusable)?;
     let deadline = session.host.clock.monotonic() + timeout;
     let reached = loop {
@@ -115,7 +144,7 @@ fn probe(
     drop(pull.kill().and_then(|()| pull.wait()));
     let mut printed = Vec::new();
     drop(log.rewind().and_then(|()| log.take(1 << 16).read_to_end(&mut printed)));
-    let printed = String::from_utf8_lossy(&printed).replace(&digest, "…");
+    let printed = String::from_utf8_lossy(&printed).replace(&digest.hex().to_string(), "…");
     Ok(reached.ok_or_else(|| {
         printed.trim().lines().last().unwrap_or("the pull ended or timed out without an error").to_owned()
     }))

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::backups::{Written, standing_without_ours};
 use super::registries::{Mirrored, Source};
-use super::{CONTAINERD_HOSTS, MAX_SETTINGS, Node, OURS, without_fallback, wrong};
+use super::{MAX_SETTINGS, Node, OURS, without_fallback, wrong};
 use crate::connection::unreadable;
 use crate::failure::Failure;
 
@@ -18,26 +18,25 @@ const PULL: &str = r#"["pull", "resolve"]"#;
 const PUSH: &str = r#"["pull", "resolve", "push"]"#;
 
 /// The file of a registry. For a host with a port, containerd prefers the folder `HOST_PORT_` if it exists.
-pub(super) fn path(root: &Path, registry: &str) -> PathBuf {
-    let hosts = root.join(CONTAINERD_HOSTS);
+pub(super) fn path(hosts: &Path, registry: &str) -> PathBuf {
     let preferred = registry.rsplit_once(':').map(|(host, port)| hosts.join(format!("{host}_{port}_")));
     preferred.filter(|folder| folder.exists()).unwrap_or_else(|| hosts.join(registry)).join("hosts.toml")
 }
 
 /// The files of the mirrored registries, and then those of the nodes' own names.
-pub(super) fn files(root: &Path, nodes: &[Node], all: &[Mirrored]) -> Vec<Result<Written, Failure>> {
+pub(super) fn files(hosts: &Path, nodes: &[Node], all: &[Mirrored]) -> Vec<Result<Written, Failure>> {
     let own = nodes.iter().map(|node| {
         // After a 404 containerd asks `server` too. Without the CA it would report a bad certificate, not the missing image.
-        let path = path(root, node.host());
+        let path = path(hosts, node.host());
         let before = original(&path, &node.url, node.ca.as_ref())?;
         checked(path, with_first_host(&before, &node.url, &settings(node, PUSH, false, "  ")))
     });
-    all.iter().map(|one| mirror(root, nodes, one)).chain(own).collect()
+    all.iter().map(|one| mirror(hosts, nodes, one)).chain(own).collect()
 }
 
 /// The file of a mirrored registry. containerd tries its hosts in order, also after a refusal, and `server` last.
-pub(super) fn mirror(root: &Path, nodes: &[Node], one: &Mirrored) -> Result<Written, Failure> {
-    let (path, logs_in) = (path(root, &one.registry), one.source == Source::PrivateCache);
+pub(super) fn mirror(hosts: &Path, nodes: &[Node], one: &Mirrored) -> Result<Written, Failure> {
+    let (path, logs_in) = (path(hosts, &one.registry), one.source == Source::PrivateCache);
     let of_host = |node: &Node| settings(node, PULL, logs_in, "  ");
     if let Some((last, others)) = nodes.split_last().filter(|_| !one.falls_back) {
         // Without the table `host`, versions such as 1.6 ignore the whole file.
@@ -109,9 +108,9 @@ fn relative_paths(value: &DeValue<'_>, span: Range<usize>, is_path: bool, found:
 }
 
 /// A note for each registry whose earlier mirrors are not carried over.
-pub(super) fn left_out(root: &Path, all: &[Mirrored]) -> Vec<String> {
+pub(super) fn left_out(hosts: &Path, all: &[Mirrored]) -> Vec<String> {
     let note = |one: &Mirrored| {
-        let (registry, own) = (&one.registry, path(root, &one.registry));
+        let (registry, own) = (&one.registry, path(hosts, &one.registry));
         let has_own = standing_without_ours(&own).ok()?.is_some();
         let file = if has_own { own } else { default_for(&own)? };
         if !one.falls_back {

@@ -150,11 +150,11 @@ impl Setup {
             };
             lines.push(format!("{}: mirrored {state}", one.registry));
         }
-        lines.extend(containerd::left_out(&self.at.root, &all));
-        let files = containerd::files(&self.at.root, &nodes, &all);
+        lines.extend(containerd::left_out(&self.at.containerd_hosts(), &all));
+        let files = containerd::files(&self.at.containerd_hosts(), &nodes, &all);
         let mut failures: Vec<_> = files.into_iter().filter_map(|file| file.and_then(write).err()).collect();
         let hosts = all.iter().map(|one| one.registry.as_str()).chain(nodes.iter().map(Node::host));
-        let wanted: Vec<_> = hosts.map(|host| containerd::path(&self.at.root, host)).collect();
+        let wanted: Vec<_> = hosts.map(|host| containerd::path(&self.at.containerd_hosts(), host)).collect();
         failures.extend(self.remove_except(&wanted, &nodes).err());
         super::all_succeeded(failures).map(|()| lines)
     }
@@ -162,9 +162,9 @@ impl Setup {
     /// Gives the registries of the essential images their fallback. It needs no node and no earlier round.
     fn open_essential(&self, nodes: &[Node]) -> Result<(), Failure> {
         for Essential { home, .. } in &self.essential {
-            let path = containerd::path(&self.at.root, &home.registry);
+            let path = containerd::path(&self.at.containerd_hosts(), &home.registry);
             if is_ours(&path) && fs::read_to_string(&path).is_ok_and(|text| !containerd::falls_back(&text)) {
-                write(containerd::mirror(&self.at.root, nodes, home)?)?;
+                write(containerd::mirror(&self.at.containerd_hosts(), nodes, home)?)?;
             }
         }
         Ok(())

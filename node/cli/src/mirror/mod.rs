@@ -6,9 +6,13 @@ mod backups;
 mod ca;
 mod check;
 mod containerd;
+mod containerd_config;
+mod docker;
+mod docker_daemon;
 mod fallback;
 mod follow;
 mod k3s;
+mod logged_in_check;
 mod podman;
 mod print;
 mod registries;
@@ -23,7 +27,7 @@ use base::config::text;
 use base::pem;
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::url::UrlParts;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Session;
 use super::connection::{Connection, greet, unreadable, url_of};
@@ -31,6 +35,7 @@ use super::discovery::Place;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use backups::{Written, put, standing_without_ours, take_back};
+use docker_daemon::Daemon;
 use follow::{Essential, Survey};
 use registries::{Mirrored, merged, offered_by};
 
@@ -50,9 +55,6 @@ const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
 const RKE2: &str = "etc/rancher/rke2/registries.yaml";
-
-/// The only registry for which Docker asks a mirror.
-const DOCKER_HUB: &str = "docker.io";
 
 /// The signature settings of podman for the nodes' names.
 const SIGNATURES: &str = "etc/containers/registries.d/50-portolan.yaml";
@@ -74,7 +76,7 @@ const PODMAN_CA: &str = "portolan-podman.crt";
 pub(super) enum Runtime {
     /// containerd, and tools that use its registry configuration.
     Containerd,
-    /// The Docker daemon: the node's own images, and with the listener `mirror.listen` also Docker Hub.
+    /// The Docker daemon. With its classic image store, only Docker Hub is mirrored, by the listener `mirror.listen`.
     Docker,
     /// podman, buildah and skopeo.
     Podman,
@@ -124,14 +126,14 @@ pub(super) struct Setup {
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
-    /// Write nothing, and check that the pulls of the running runtime reach the node, whatever --root. Exits with 7 if one does not.
+    /// Write nothing, and check that the pulls and pushes of the running runtime reach the node, whatever --root. Exits with 7 if one does not.
     #[arg(long, conflicts_with = "follow")]
     check: bool,
     /// For --check: a command that pulls the image in its last argument. Default: the runtime's own, or crictl.
     #[arg(last = true, value_name = "COMMAND", requires = "check")]
     pull_command: Vec<String>,
     /// Whether the runtime asks the public registry when the node is down or refuses an image. Default: yes, unless the
-    /// project enforces a gate. For containerd, podman and CRI-O.
+    /// project enforces a gate. For containerd, podman, CRI-O, and Docker with the containerd store.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     fallback: Option<bool>,
     /// Also mirror this registry from a private cache, with the pod's pull secret and by default without a fallback. For
@@ -188,7 +190,14 @@ impl Mirror {
                 if gone.is_empty() {
                     return session.done("there is no mirror configuration to remove", &json!({ "removed": gone }));
                 }
-                session.done_in_lines(&listed(&gone, at.runtime.then()), &json!({ "removed": gone }))
+                let then = match at.runtime {
+                    Runtime::Docker if gone.iter().any(|file| file.extension().is_some_and(|end| end == "json")) => {
+                        docker::RESTART
+                    }
+                    Runtime::Docker => docker::AT_NEXT_PULL,
+                    runtime => runtime.then(),
+                };
+                session.done_in_lines(&listed(&gone, then), &json!({ "removed": gone }))
             }
         }
     }
@@ -236,16 +245,15 @@ impl Setup {
 
     /// `ca` is the mesh's CA, which the runtime gets a copy of.
     fn set_up(&self, session: &mut Session<'_>, mut ca: Option<String>) -> Result<Exit, Failure> {
-        let (is_docker, is_direct) = (self.at.runtime == Runtime::Docker, self.follow || self.node.len() > 1);
-        let mut offers = if is_docker || is_direct { Vec::new() } else { offered_by(&asked(session)?)? };
         let own = if self.node.is_empty() && !self.follow { ca::own_address(session)? } else { None };
         let (own, own_ca) = own.unzip();
         ca = ca.or(own_ca);
-        let has_both = self.node.len() == 1 && self.ca_fingerprint.is_some();
-        if is_docker && (self.node.is_empty() || has_both) && self.fallback.is_none() {
+        if self.at.runtime == Runtime::Docker {
             return self.set_up_docker(session, own, ca);
         }
-        let urls = match own.filter(|_| !is_docker) {
+        let is_direct = self.follow || self.node.len() > 1;
+        let mut offers = if is_direct { Vec::new() } else { offered_by(&asked(session)?)? };
+        let urls = match own {
             _ if !self.node.is_empty() => self.node.clone(),
             Some(url) => vec![url],
             None => vec![self.url(session)?],
@@ -259,25 +267,22 @@ impl Setup {
             }
             return self.keep_following(&nodes, session);
         }
-        if is_direct && !is_docker {
+        if is_direct {
             offers = Survey::of(&nodes, session)?.offers;
         }
         let mirrored = merged(&[self.private.clone(), offers].concat(), &nodes, self.fallback);
         if self.check {
             let others = mirrored.iter().map(|one| one.registry.as_str());
             let all = Vec::from_iter(others.chain(nodes.iter().map(Node::host)));
-            let registries = if is_docker { &[DOCKER_HUB] } else { &all[..] };
-            return check::run(session, (self.at.runtime, &self.pull_command), &nodes, registries);
+            return check::run(session, (self.at.runtime, &self.pull_command), &nodes, &all);
         }
-        if mirrored.is_empty() && !is_docker && !self.own_images {
+        if mirrored.is_empty() && !self.own_images {
             return Err(nothing_to_mirror("; or --own-images"));
         }
-        if is_docker && self.fallback == Some(false) {
-            let cause = "the Docker daemon always falls back to Docker Hub";
-            return Err(
-                Failure::new(Code::Usage, cause).next("block Docker Hub in the firewall, or pull by the node's name")
-            );
-        }
+        let then = match self.at.runtime {
+            Runtime::Containerd => containerd_config::next_step(&self.at.root)?,
+            runtime => runtime.then(),
+        };
         if matches!(self.at.runtime, Runtime::K3s | Runtime::Rke2) && mirrored.iter().any(|one| !one.falls_back) {
             let name = if self.at.runtime == Runtime::K3s { "k3s" } else { "RKE2" };
             session.terminal.warn(&format!(
@@ -287,47 +292,7 @@ impl Setup {
         let mut notes = Vec::new();
         let files = self.at.files(&nodes, &mirrored, &mut notes)?;
         notes.iter().for_each(|note| session.terminal.warn(&crate::plain::line(note)));
-        write(session, copy.into_iter().chain(files), self.at.runtime.then())
-    }
-
-    /// Has Docker trust the node for its own images, and ask its listener for mirrors if it has one.
-    fn set_up_docker(
-        &self,
-        session: &mut Session<'_>,
-        own: Option<String>,
-        ca: Option<String>,
-    ) -> Result<Exit, Failure> {
-        let mut nodes = nodes_at(&Vec::from_iter(own.or_else(|| session.server())), false, session)?;
-        // Docker takes a name without a dot or a port for one at Docker Hub.
-        nodes.iter_mut().filter(|node| !node.is_plain() && !node.host().contains(['.', ':'])).for_each(|node| {
-            node.url = format!("https://{}:443", node.host());
-        });
-        ca.and_then(|text| self.at.trust(&mut nodes, text));
-        let mirror = self.node.first().cloned().map_or_else(|| self.url(session), Ok);
-        if self.check {
-            let mirror = mirror.and_then(|url| nodes_at(&[url], false, session));
-            let (own, mirror) = (nodes.len(), if nodes.is_empty() { mirror? } else { mirror.unwrap_or_default() });
-            nodes.extend(mirror);
-            let names = nodes.iter().enumerate().map(|(at, node)| if at < own { node.host() } else { DOCKER_HUB });
-            return check::run(session, (Runtime::Docker, &self.pull_command), &nodes, &Vec::from_iter(names));
-        }
-        let secure = nodes.iter().filter(|node| !node.is_plain());
-        let mut files = Vec::from_iter(secure.filter_map(|node| self.at.ca_copy(DOCKER_HOSTS, DOCKER_CA, node)));
-        if !files.is_empty() {
-            session.terminal.warn(
-                "with the containerd image store, Docker ignores this CA when it fetches a token. If a push or a private \
-                 pull fails with x509, add the CA to the machine's trusted certificates",
-            );
-        }
-        let then = match mirror {
-            Ok(mirror) => {
-                files.push(self.at.docker(&nodes_at(&[mirror], false, session)?)?);
-                Runtime::Docker.then().into()
-            }
-            Err(failure) if files.is_empty() => return Err(failure),
-            Err(_) => format!("Docker can now pull {}/PROJECT/IMAGE", nodes.first().map_or("", Node::host)),
-        };
-        write(session, files.into_iter(), &then)
+        write(session, copy.into_iter().chain(files), then)
     }
 
     /// Rejects flags that do not go together.
@@ -345,14 +310,9 @@ impl Setup {
 
     /// Returns the default of `--node`.
     fn url(&self, session: &mut Session<'_>) -> Result<String, Failure> {
-        match (session.place()?, self.at.runtime == Runtime::Docker) {
-            (Place::There(server), false) => url_of(&server, session.global),
-            (Place::There(server), true) => {
-                let cause = format!("the Docker daemon needs the address of mirror.listen at {server}");
-                Err(Failure::new(Code::Usage, cause)
-                    .next("--ca-fingerprint for the node's own images, or --node http://HOST:5005 for Docker Hub"))
-            }
-            (Place::Here(data), false) => {
+        match session.place()? {
+            Place::There(server) => url_of(&server, session.global),
+            Place::Here(data) => {
                 let url = told(&data, ADDRESS)?;
                 // A runtime skips a mirror with a wrong certificate silently. It may trust more than we do, so this only warns.
                 if let Some(Err(failure)) = url.starts_with("https://").then(|| greet(&url, session.global)) {
@@ -364,13 +324,6 @@ impl Setup {
                 }
                 Ok(url)
             }
-            (Place::Here(data), true) => told(&data, MIRROR_ADDRESS).map_err(|failure| {
-                if failure.code != Code::NotFound {
-                    return failure;
-                }
-                Failure::new(Code::Usage, "the Docker daemon needs a listener of its own, and this node has none")
-                    .next("set mirror.listen = \"127.0.0.1:5005\" and restart the node, or pass --node URL")
-            }),
         }
     }
 }
@@ -446,18 +399,6 @@ fn wrong(path: &Path, cause: &str) -> Failure {
     Failure::new(Code::Conflict, format!("{} can't be changed: {cause}", path.display()))
 }
 
-/// The settings of the Docker daemon with one more mirror, asked first.
-fn daemon(text: &str, node: &str) -> Result<String, String> {
-    const MIRRORS: &str = "registry-mirrors";
-    let mut settings: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let object = settings.as_object_mut().ok_or("the file is not a JSON object")?;
-    let mirrors = object.entry(MIRRORS).or_insert_with(|| json!([]));
-    let mirrors = mirrors.as_array_mut().ok_or("registry-mirrors is not a list")?;
-    mirrors.retain(|mirror| mirror != node);
-    mirrors.insert(0, json!(node));
-    serde_json::to_string_pretty(&settings).map(|text| format!("{text}\n")).map_err(|error| error.to_string())
-}
-
 /// Reads an address that this machine's running node has written.
 fn told(data: &Path, file: &str) -> Result<String, Failure> {
     let path = data.join(file);
@@ -479,8 +420,8 @@ impl Where {
     fn files(&self, nodes: &[Node], mirrored: &[Mirrored], notes: &mut Vec<String>) -> Result<Vec<Written>, Failure> {
         Ok(match self.runtime {
             Runtime::Containerd => {
-                notes.extend(containerd::left_out(&self.root, mirrored));
-                containerd::files(&self.root, nodes, mirrored).into_iter().collect::<Result<_, _>>()?
+                notes.extend(containerd::left_out(&self.containerd_hosts(), mirrored));
+                containerd::files(&self.containerd_hosts(), nodes, mirrored).into_iter().collect::<Result<_, _>>()?
             }
             Runtime::Podman | Runtime::Crio => {
                 let authorities = nodes.iter().filter_map(|node| {
@@ -493,10 +434,7 @@ impl Where {
                 authorities.chain(signatures).chain([podman::registries(&self.root, nodes, mirrored, notes)?]).collect()
             }
             Runtime::K3s | Runtime::Rke2 => vec![self.k3s(nodes, mirrored, notes)?],
-            Runtime::Docker => {
-                let authorities = nodes.iter().filter_map(|node| self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node));
-                authorities.chain([self.docker(nodes)?]).collect()
-            }
+            Runtime::Docker => docker::classic_files(&Daemon::of(&self.root), nodes)?,
         })
     }
 
@@ -506,15 +444,8 @@ impl Where {
         Some(Written { path: self.root.join(hosts).join(node.host()).join(name), text: ca.text.clone() })
     }
 
-    /// Returns the daemon's configuration file, with its existing settings preserved.
-    fn docker(&self, nodes: &[Node]) -> Result<Written, Failure> {
-        let path = self.root.join(DAEMON);
-        let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
-        // Docker accepts an empty file.
-        let text = text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| "{}".into());
-        let text = nodes.iter().try_rfold(text, |text, node| daemon(&text, &node.url));
-        let text = text.map_err(|cause| wrong(&path, &cause))?;
-        Ok(Written { path, text })
+    fn containerd_hosts(&self) -> PathBuf {
+        self.root.join(CONTAINERD_HOSTS)
     }
 
     /// k3s has one file for all registries.
@@ -536,24 +467,27 @@ impl Where {
     /// Files that `setup` may have written.
     fn written(&self) -> io::Result<Vec<PathBuf>> {
         Ok(match self.runtime {
-            Runtime::Docker => [vec![self.root.join(DAEMON)], self.of_each_host(DOCKER_HOSTS, DOCKER_CA)?].concat(),
+            Runtime::Docker => {
+                let Daemon { settings, hosts, .. } = Daemon::of(&self.root);
+                [vec![settings], of_each_host(&hosts, "hosts.toml")?, of_each_host(&hosts, DOCKER_CA)?].concat()
+            }
             Runtime::K3s => vec![self.root.join(K3S)],
             Runtime::Rke2 => vec![self.root.join(RKE2)],
             Runtime::Podman | Runtime::Crio => [
                 vec![self.root.join(REGISTRIES), self.root.join(SIGNATURES)],
-                self.of_each_host(PODMAN_HOSTS, PODMAN_CA)?,
-                self.of_each_host(DOCKER_HOSTS, PODMAN_CA)?,
+                of_each_host(&self.root.join(PODMAN_HOSTS), PODMAN_CA)?,
+                of_each_host(&self.root.join(DOCKER_HOSTS), PODMAN_CA)?,
             ]
             .concat(),
-            Runtime::Containerd => self.of_each_host(CONTAINERD_HOSTS, "hosts.toml")?,
+            Runtime::Containerd => of_each_host(&self.root.join(CONTAINERD_HOSTS), "hosts.toml")?,
         })
     }
+}
 
-    fn of_each_host(&self, hosts: &str, name: &str) -> io::Result<Vec<PathBuf>> {
-        match fs::read_dir(self.root.join(hosts)) {
-            Ok(entries) => entries.map(|entry| Ok(entry?.path().join(name))).collect(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+fn of_each_host(hosts: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(hosts) {
+        Ok(entries) => entries.map(|entry| Ok(entry?.path().join(name))).collect(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
     }
 }

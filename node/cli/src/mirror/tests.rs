@@ -2,6 +2,9 @@
 
 use base::os::scratch::Scratch;
 
+use serde_json::Value;
+
+use super::docker::with_mirror as daemon;
 use super::*;
 
 fn cache(registry: &str, project: &str) -> Mirrored {
@@ -218,7 +221,7 @@ fn the_settings_of_docker_may_be_empty_or_have_a_byte_order_mark() {
         fs::create_dir_all(dir.path("etc/docker")).unwrap();
         fs::write(dir.path(DAEMON), before).unwrap();
         let docker = at(Runtime::Docker, &dir);
-        let file = docker.docker(&node()).unwrap();
+        let file = docker.files(&node(), &[], &mut Vec::new()).unwrap().remove(0);
         assert_eq!(serde_json::from_str::<Value>(&file.text).unwrap(), json!({ "registry-mirrors": [node()[0].url] }));
         put(&file).unwrap();
         docker.remove().unwrap();

@@ -55,7 +55,8 @@ fn obstacles<'a>(images: &'a [Progress], unjudged: &Unjudged) -> BTreeMap<&'a st
 impl Rollout {
     fn names(&self) -> Result<(BTreeSet<String>, Unjudged), Failure> {
         let (mut names, mut unjudged) = (BTreeSet::from_iter(self.image.iter().cloned()), Unjudged::new());
-        let (clear, doubtful) = self.from.as_deref().map(crate::keep::images_in).transpose()?.unwrap_or_default();
+        let (clear, doubtful) =
+            self.from.as_deref().map(|file| crate::keep::images_in(file, &self.host)).transpose()?.unwrap_or_default();
         let is_wanted = |name: &&String| !self.except_image.iter().any(|it| auth::policy::rights::matches(it, name));
         for image in clear.union(&doubtful).filter(is_wanted) {
             let doubt = || Err("it may be an image: ignore it with --except-image".into());

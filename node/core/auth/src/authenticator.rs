@@ -233,6 +233,7 @@ impl Authenticator {
             pass: None,
             delegation: None,
             is_from_elsewhere: false,
+            is_about_to_push: false,
         }
     }
 

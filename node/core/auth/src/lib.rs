@@ -173,6 +173,8 @@ pub struct Principal {
     delegation: Option<delegation::Delegation>,
     /// Whether another authority has issued its token.
     is_from_elsewhere: bool,
+    /// Its request is the check before a push, which a password does not show as a token does.
+    is_about_to_push: bool,
 }
 
 impl Principal {
@@ -189,6 +191,7 @@ impl Principal {
             pass: None,
             delegation: None,
             is_from_elsewhere: false,
+            is_about_to_push: false,
         }
     }
 
@@ -248,10 +251,15 @@ impl Principal {
         self.is_from_elsewhere
     }
 
-    /// Whether the credential is a token issued for a push to this repository.
+    /// Records that its request is the check before a push, and that it may push.
+    pub const fn declare_push(&mut self) {
+        self.is_about_to_push = true;
+    }
+
+    /// Whether its request belongs to a push to this repository, as its token or [`Principal::declare_push`] says.
     #[must_use]
-    pub fn has_push_token(&self, repository: &RepositoryName) -> bool {
-        self.scopes.is_some() && self.scope_allows(RepositoryAction::Push, repository)
+    pub fn is_pushing(&self, repository: &RepositoryName) -> bool {
+        self.is_about_to_push || self.scopes.is_some() && self.scope_allows(RepositoryAction::Push, repository)
     }
 
     /// Whether the credential's scopes allow this action on this repository.

@@ -48,6 +48,8 @@ pub(super) struct DeliveryAttempt {
     /// A message for users. It includes only the status of the response.
     pub(super) message: String,
     refuses_body: bool,
+    /// The receiver says that it is gone for good.
+    is_gone: bool,
     asked_pause: Duration,
 }
 
@@ -65,6 +67,7 @@ impl DeliveryAttempt {
             is_delivered: status.is_success(),
             message: format!("the receiver answered {}{hint}", status.as_u16()),
             refuses_body: matches!(status.as_u16(), 400 | 413 | 415 | 422),
+            is_gone: status == StatusCode::GONE,
             asked_pause: pause.unwrap_or_default().min(LONGEST_ASKED),
         }
     }
@@ -98,6 +101,9 @@ impl QueuedEvent {
         self.next_attempt = None;
         if attempt.is_delivered {
             self.delivered = Some(true);
+        } else if attempt.is_gone {
+            message.push_str("; given up, because the receiver is gone");
+            self.delivered = Some(false);
         } else if self.refusals >= MAX_REFUSALS {
             message.push_str(&format!("; given up after {MAX_REFUSALS} such answers"));
             self.delivered = Some(false);
@@ -280,6 +286,7 @@ mod tests {
         assert_eq!(end(&[(404, None); 50], MAX_AGE / 2), None);
         assert_eq!(end(&[(503, None)], MAX_AGE), Some(false));
         assert_eq!(end(&[(204, None)], MAX_AGE), Some(true));
+        assert_eq!(end(&[(410, None)], Duration::ZERO), Some(false));
         assert_eq!(end(&[(400, None); 4], Duration::ZERO), None);
         assert_eq!(end(&[(400, None); 5], Duration::ZERO), Some(false));
     }

@@ -54,7 +54,8 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
     };
-    let is_eligible = mirror.is_none() && prepared::is_eligible(call);
+    let is_before_push = push_check::is_check_by_password(call);
+    let is_eligible = mirror.is_none() && !is_before_push && prepared::is_eligible(call);
     let prepared = if is_eligible { prepared::find(call) } else { None };
     let parsed = prepared.as_ref().map_or_else(|| Route::parse(call.path()), |it| Ok(it.route.clone()));
     let label = parsed.as_ref().map_or("unknown", Route::label);
@@ -77,6 +78,12 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     };
     if let Err(error) = call.identify(help).await {
         return (label, Err(error));
+    }
+    if let Some(answer) = route.repository().and_then(|name| probes::answer_logged_in(call, name, help)) {
+        return (label, Err(answer));
+    }
+    if is_before_push && route.repository().is_some_and(|name| call.may::<auth::policy::PushRight>(name).is_some()) {
+        call.principal.declare_push();
     }
     // After the login, which may take seconds.
     call.generation = is_eligible.then(|| call.registry().pull_generation());

@@ -6,7 +6,7 @@
 use auth::RepositoryAction;
 use auth::policy::{Permit, PullRight, PushRight};
 use http::HeaderMap;
-use http::header::{ACCEPT, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, USER_AGENT};
 use protocol::{Digest, Reference, RepositoryName};
 use registry::{ManifestError, PullRefusal};
 use storage::meta::StoredManifest;
@@ -47,6 +47,14 @@ pub(super) fn is_resolving(headers: &HeaderMap, is_tag: bool) -> bool {
     count > 2 && (has_wildcard || is_tag) && is_lazy(headers)
 }
 
+/// Whether a request is containerd's check before an upload, with a password. Only its `Accept` then tells it from a pull.
+pub(super) fn is_check_by_password(call: &RequestContext) -> bool {
+    call.is_head()
+        && call.header(AUTHORIZATION).is_some_and(|value| value.starts_with("Basic "))
+        && accepted_types(call.headers()) == (2, true)
+        && is_lazy(call.headers())
+}
+
 /// Whether a request comes from a runtime that uses this node as a mirror. It may be unable to answer a challenge.
 fn is_for_mirror(call: &RequestContext) -> bool {
     // containerd also names the registry when it pushes through a `hosts.toml`.
@@ -68,6 +76,7 @@ pub(super) fn intent(call: &RequestContext, permit: &Permit<PullRight>, referenc
         if permit.has_overrides() && may_log_in(call, name) { Intent::Undeclared } else { Intent::Pull }
     } else if permit.is_for_push()
         && is_lazy(call.headers())
+        && !call.principal.is_interactive()
         && call.principal.scope_allows(RepositoryAction::Delete, name)
     {
         // `oras manifest delete` would take 404 for success.

@@ -107,7 +107,10 @@ async fn every_protocol_refuses_oversized_stalled_and_unauthorised_requests() {
     for (head, callers, max_request) in protocols {
         // These are the only exceptions to `Members`, each way.
         assert_eq!(callers == Callers::AlsoLapsed, head == "renew/1");
-        assert_eq!(callers == Callers::Authorities, ["positions/1", "pushed-parts/1", "spare-line/1", "upload/1", "written/1"].contains(&head));
+        assert_eq!(
+            callers == Callers::Authorities,
+            ["positions/1", "pushed-parts/1", "spare-line/1", "upload/1", "written/1"].contains(&head)
+        );
         if callers != Callers::AlsoLapsed {
             assert_eq!(refusal(head, authority, PeerTerms::RenewOnly, 0).await.kind(), ErrorKind::PermissionDenied);
         }

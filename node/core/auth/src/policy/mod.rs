@@ -74,7 +74,7 @@ pub struct Permit<R> {
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
-        let (actor, holder, is_for_push) = (principal.actor(), principal.kind(), principal.has_push_token(repository));
+        let (actor, holder, is_for_push) = (principal.actor(), principal.kind(), principal.is_pushing(repository));
         let (repository, is_of_pull_key) =
             (repository.clone(), !principal.key_allows(RepositoryAction::Push, || project));
         Self {
@@ -108,7 +108,7 @@ impl<R: RepositoryRight> Permit<R> {
         self.has_overrides
     }
 
-    /// Whether it was obtained with a token for a push.
+    /// Whether it was obtained for a push.
     pub const fn is_for_push(&self) -> bool {
         self.is_for_push
     }

@@ -27,6 +27,20 @@ pub const BUILT_IN_LABELS: [&str; 10] = [
     "upgrade-window",
 ];
 
+/// The ways in which people and spreadsheets write the two values of a flag. The first of each is stored.
+const FLAG_SPELLINGS: [&[&str]; 2] = [&["true", "yes", "y", "on", "1"], &["false", "no", "n", "off", "0"]];
+
+/// Whether a label is built in, and takes `true` or `false`.
+#[must_use]
+pub fn is_flag_label(name: &str) -> bool {
+    ["metered", crate::balancing::DRAIN_LABEL].iter().any(|flag| flag.eq_ignore_ascii_case(name))
+}
+
+/// The stored spelling of a flag's value; `None` if it is neither true nor false.
+pub(super) fn flag_value(text: &str) -> Option<&'static str> {
+    FLAG_SPELLINGS.iter().find(|words| words.iter().any(|word| word.eq_ignore_ascii_case(text))).map(|words| words[0])
+}
+
 /// A change of a site's name or labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteEdit {
@@ -36,11 +50,13 @@ pub struct SiteEdit {
     pub labels: Labels,
 }
 
-/// Spells the names of built-in labels in lower case, since `Region=north` would have no effect. Removals stay as typed.
+/// Spells the names of built-in labels in lower case, since `Region=north` would have no effect, and flags as
+/// `true` or `false`, since selectors compare text. Removals stay as typed.
 pub(super) fn normalised(labels: Labels) -> Labels {
     let label = |(name, value): (String, String)| {
         let built_in = BUILT_IN_LABELS.into_iter().find(|known| known.eq_ignore_ascii_case(&name) && !value.is_empty());
-        (built_in.map_or(name, str::to_owned), value)
+        let flag = flag_value(&value).filter(|_| is_flag_label(&name));
+        (built_in.map_or(name, str::to_owned), flag.map_or(value, str::to_owned))
     };
     labels.into_iter().map(label).collect()
 }

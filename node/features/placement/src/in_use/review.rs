@@ -177,6 +177,7 @@ impl Placement {
                 left: None,
             });
             if running.is_empty() || running.contains(&digest) {
+                used.has_unknown |= image.parts.is_empty();
                 used.manifests.insert(digest);
                 for part in image.parts.into_iter().filter(|it| !it.is_manifest || !it.is_accessory) {
                     let digests = if part.is_manifest { &mut used.manifests } else { &mut used.blobs };

@@ -16,6 +16,7 @@ pub mod http_pool;
 pub mod intercepted;
 mod machine;
 mod memory;
+mod name_service;
 mod network;
 pub mod outbound;
 pub mod relaxed_verifier;

@@ -73,7 +73,11 @@ impl Network for RealNetwork {
     fn resolve<'a>(&'a self, name: &'a str) -> Resolving<'a> {
         Box::pin(async move {
             let mut lookup = Lookup { name, found: Vec::new() };
-            lookup.found.extend(tokio::net::lookup_host((name, 0)).await?.map(|found| found.ip()));
+            lookup.found = match tokio::net::lookup_host((name, 0)).await {
+                Ok(found) => found.map(|found| found.ip()).collect(),
+                Err(error) if cfg!(target_env = "musl") => super::name_service::lookup(name).await.ok_or(error)?,
+                Err(error) => return Err(error),
+            };
             Ok(lookup.found.clone())
         })
     }
