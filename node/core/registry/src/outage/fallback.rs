@@ -15,6 +15,7 @@ use content::{ANY_PLATFORM, ArtifactError, ImageFetch, ImageParts, ManifestError
 use gates::RefusalKind;
 use projects::{COMPLETE_PULLS, TAG_FALLBACK};
 use protocol::selection::attachment_subject;
+use protocol::release::BUILD_CACHE;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::error::InternalError;
 use transfer::FetchError;
@@ -156,12 +157,14 @@ impl Registry {
         name: &RepositoryName,
         digest: Digest,
     ) -> Result<bool, ArtifactError> {
-        if self.content.pushed_parts(name, digest).await?.missing().next().is_none() {
+        let Some(stored) = self.store.meta().manifest(name, &Reference::Digest(digest))? else { return Ok(false) };
+        // This is asked at the first pull of every tag, so other manifests are not even parsed.
+        if !str::from_utf8(&stored.bytes).is_ok_and(|text| text.contains(BUILD_CACHE)) {
             return Ok(false);
         }
-        let Some(stored) = self.store.meta().manifest(name, &Reference::Digest(digest))? else { return Ok(false) };
         let parsed = protocol::Manifest::parse(&stored.bytes, Some(&stored.media_type));
-        Ok(parsed.is_ok_and(|it| it.blobs().any(|blob| blob.media_type.as_str() == protocol::release::BUILD_CACHE)))
+        let is_cache = parsed.is_ok_and(|it| it.blobs().any(|blob| blob.media_type.as_str() == BUILD_CACHE));
+        Ok(is_cache && self.content.pushed_parts(name, digest).await?.missing().next().is_some())
     }
 
     /// The fallback, if the gates have refused the newest version for evidence that can't arrive.
