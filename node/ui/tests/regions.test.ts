@@ -18,14 +18,14 @@ test('an image that only one site has is named, and is promoted under one tag', 
   await nodes.join(office, 'shop', { labels: { region: 'south' } });
   await office.api('POST', '/projects', { project_name: 'prod' });
   await pushImage(office, 'library/till:pr-17', { steps: [['ADD till', 2 ** 18]] });
-  const sole = async () => (await office.api('GET', '/mesh/node')).copies?.only_at_sites?.length;
+  const sole = async () => (await office.api('GET', '/mesh/node/status')).copies?.only_at_sites?.length;
   await expect.poll(sole, { timeout: 60_000 }).toBe(1);
 
-  await open(page, office, 'STORAGE');
+  await open(page, office, '/storage');
   await expect(page.getByRole('table', { name: 'Only in one place' })).toContainText('library/till:pr-17');
   await look(page, 'only');
 
-  await page.goto(`${office.url}/uiARTIFACT`);
+  await page.goto(`${office.url}/ui/images/library/till@pr-17`);
   await page.getByRole('button', { name: 'Promote' }).click();
   const dialog = page.getByRole('dialog');
   await dialog.getByLabel('Repository').fill('prod/till');

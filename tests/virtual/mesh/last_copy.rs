@@ -60,7 +60,9 @@ fn late_records_a_referrer_without_subject_and_a_push_to_a_later_cache_are_last_
 
 #[virtual_fleet::test]
 fn a_running_site_hands_its_last_copies_over_and_an_offline_one_goes_only_by_force() {
-    let hub = TestNode::with(setup(None));
+    let mut lean = setup(None);
+    lean.set("PORTOLAN__STORAGE__SECOND_COPY", "false");
+    let hub = TestNode::with(lean);
     let shared = push_own(&hub, "library/shared:1");
     assert!(hub.admin().get("/api/v2.0/mesh/node/status").json()["copies"].is_null(), "a lone node counts nothing");
     let [mut leaving, mut removed, mut dead] =
