@@ -439,6 +439,12 @@ impl RequestContext {
                 let help = if self.has_credentials { help().insufficient() } else { help() };
                 return Error::unauthorized(help.because(why.clone()), why);
             }
+            // A client with a password gets the advice that one with a token gets below. Only its upload can show a text.
+            if self.principal.is_interactive() && crate::v2::is_check_by_password(self) {
+                return Error::absent("NOT_FOUND", "not found");
+            } else if self.principal.is_interactive() && !self.method().is_safe() && self.fetches_tokens_without_ca() {
+                return Error::new(http::StatusCode::FORBIDDEN, "DENIED", help().denial);
+            }
             let is_token_of_account = denied == AccessDenial::Challenge && !self.principal.is_anonymous();
             if is_token_of_account
                 && self.principal.scope_names(name)

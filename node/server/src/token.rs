@@ -67,7 +67,7 @@ async fn post(call: &RequestContext, body: &mut Receiving) -> Result<Response, E
 }
 
 /// Audits the login with a secret that was accepted.
-fn log_login(call: &RequestContext, principal: &Principal, secret: &ClientSecret) {
+pub(crate) fn log_login(call: &RequestContext, principal: &Principal, secret: &ClientSecret) {
     match secret.subject() {
         Some(subject) => call.audit().log_workload_login(&principal.actor(), &subject, &call.id),
         None => call.audit().log_login(&principal.actor(), &call.id),

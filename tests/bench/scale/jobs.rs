@@ -98,7 +98,7 @@ pub(super) const CONNECTED: &[Work] = &[
         expect(&shop.result(&shop.current_job("replicate")?)?, "images", at.tenths(1))
     }),
     once("rebuild", |at| expect(&at.other()?.job("rebuild", &json!({}))?, "images", at.tenths(1))),
-    once("relocate", |at| at.node.job("relocate", &json!({})).map(drop)),
+    once("relocate", |at| at.node.job("relocate", &json!({})).map(|_| None)),
     once("import", import).after(first_import),
     once("hand-over", |at| {
         expect(&at.node.job("hand-over", &json!({ "site": "shop" }))?, "handed_over", at.manifests / 500)

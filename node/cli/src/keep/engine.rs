@@ -15,6 +15,9 @@ use crate::programs::{output, partial_output};
 /// The containers in one call.
 const BATCH: usize = 200;
 
+/// The words of Docker and Podman for an object that no longer exists.
+const GONE: [&str; 4] = ["no such container", "no such image", "no such object", "image not known"];
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Container {
@@ -42,7 +45,7 @@ pub(super) fn list(program: &str, found: &mut Inventory) -> Result<(), Failure> 
     for batch in running.split_whitespace().collect::<Vec<_>>().chunks(BATCH) {
         let containers: Vec<Container> = inspect(program, "container", batch)?;
         let ids = Vec::from_iter(containers.iter().map(|it| it.image.as_str()).filter(|id| !id.is_empty()));
-        let images = if ids.is_empty() { Vec::new() } else { inspect(program, "image", &ids)? };
+        let images = if ids.is_empty() { Vec::new() } else { inspect(program, "image", &ids).unwrap_or_default() };
         containers.iter().for_each(|container| add(container, &images, found));
     }
     Ok(())
@@ -51,9 +54,8 @@ pub(super) fn list(program: &str, found: &mut Inventory) -> Result<(), Failure> 
 /// The descriptions of those objects that still exist. A container may have ended, and an image may have been built anew.
 fn inspect<T: DeserializeOwned>(program: &str, kind: &str, objects: &[&str]) -> Result<Vec<T>, Failure> {
     let (text, failure) = partial_output(program, &[kind, "inspect"], objects)?;
-    if let Some(failure) = failure
-        .filter(|failure| !failure.cause.to_lowercase().contains("no such") && !failure.cause.contains("not known"))
-    {
+    let is_gone = |failure: &Failure| GONE.iter().any(|words| failure.cause.to_lowercase().contains(words));
+    if let Some(failure) = failure.filter(|failure| !is_gone(failure)) {
         return Err(failure);
     }
     serde_json::from_str(&text)
@@ -77,8 +79,10 @@ fn add(container: &Container, images: &[Image], found: &mut Inventory) {
     let by_digest = image.and_then(|image| image.repo_digests.as_deref()).unwrap_or_default();
     let is_named_by_id = id.starts_with(name.trim_start_matches("sha256:"));
     let name = by_digest.first().filter(|_| is_named_by_id).map_or(name, String::as_str);
-    // With a classic store no registry has the ID, so the node counts the version as unknown.
-    let own = image.and_then(|image| image.digest.clone()).unwrap_or_else(|| format!("sha256:{id}"));
+    // The image may have been pulled under another name. With a classic store no registry has its ID, so the node
+    // counts that version as unknown.
+    let pulled = by_digest.first().and_then(|name| Some(name.rsplit_once('@')?.1.to_owned()));
+    let own = image.and_then(|image| image.digest.clone()).or(pulled).unwrap_or_else(|| format!("sha256:{id}"));
     found.add_running(name, by_digest, own.parse::<Digest>().ok());
 }
 
@@ -94,7 +98,7 @@ mod tests {
         let image = |digests: Value, digest: Value| json!([{ "Id": id, "RepoDigests": digests, "Digest": digest, "Os": "linux", "Architecture": "arm64" }]);
         for (images, expected) in [
             (image(json!([format!("r.test/app@{pulled}")]), Value::Null), pulled),
-            (image(json!([format!("r.test/other@{pulled}")]), Value::Null), id),
+            (image(json!([format!("r.test/other@{pulled}")]), Value::Null), pulled),
             (image(json!([]), json!(pulled)), pulled),
             (image(Value::Null, Value::Null), id),
             (json!([]), id),

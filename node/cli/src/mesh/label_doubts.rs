@@ -35,6 +35,9 @@ fn doubts(given: &[&Labels], present: &[&Labels]) -> BTreeSet<String> {
         if let Some(meant) = meant_label(name) {
             doubts.insert(format!("the label {name} has no effect of its own: did you mean {meant}?"));
         }
+        if site::is_flag_label(name) && site::flag_value(value).is_none() {
+            doubts.insert(format!("the label {name} takes true or false, and {value} counts as true"));
+        }
         let same = spellings.get(&(name, value.to_lowercase())).filter(|_| !site::is_flag_label(name));
         if let Some(same) = same.filter(|same| same.len() > 1) {
             doubts.insert(format!(
@@ -71,6 +74,7 @@ mod tests {
             ("tier", "store", ""),
             ("Region", "eu", ""),
             ("metered", "TRUE", ""),
+            ("metered", "nein", "counts as true"),
             ("date", "2027", ""),
             ("timezone", "", ""),
         ] {

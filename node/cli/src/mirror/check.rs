@@ -76,7 +76,11 @@ pub(super) fn run(
         for (request, verb) in [("private pull", "pull"), ("push", "push")] {
             let digest = new_probe(session);
             let name = image_of(registry, &digest);
-            let _image = (verb == "push").then(|| EmptyImage::new(program, &name)).transpose()?;
+            let image = (verb == "push").then(|| EmptyImage::new(program, &name)).transpose();
+            if let Err(failure) = &image {
+                note(registry, request, Err(failure.cause.clone()));
+                continue;
+            }
             note(
                 registry,
                 request,

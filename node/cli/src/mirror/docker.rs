@@ -23,7 +23,6 @@ use crate::plain::line;
 const DOCKER_HUB: &str = "docker.io";
 
 pub(super) const AT_NEXT_PULL: &str = "Docker reads this at the next pull";
-pub(super) const RESTART: &str = "then: systemctl restart docker. After a reload it would keep the mirror";
 
 const CLASSIC_STORE: &str = "unless Docker is at least 28 and has the containerd image store, it asks the node only for \
                              Docker Hub, and goes there itself for what the node refuses";
@@ -67,7 +66,7 @@ impl Setup {
             Ok(mirrors) => {
                 files.extend(classic_files(&daemon, &mirrors)?);
                 session.terminal.warn(CLASSIC_STORE);
-                Runtime::Docker.then().to_owned()
+                daemon.reload_advice()
             }
             Err(failure) if files.is_empty() => return Err(failure),
             Err(_) => can_pull(&own),
@@ -103,21 +102,32 @@ impl Setup {
                 Vec::from_iter(mirrored.iter().map(|one| one.registry.as_str()).chain(nodes.iter().map(Node::host)));
             return check::run(session, (Runtime::Docker, &self.pull_command), nodes, &names);
         }
+        daemon.check_reach(nodes)?;
         let mut files = ca_copies(daemon, nodes);
         if mirrored.is_empty() && files.is_empty() && !self.own_images {
             return Err(nothing_to_mirror(""));
         }
         for one in &mirrored {
-            files.push(containerd::mirror(&daemon.hosts, nodes, one)?);
+            let mut file = containerd::mirror(&daemon.hosts, nodes, one)?;
+            // Docker also pushes by this file. And it would put its own mirrors before a single host.
+            if !one.falls_back {
+                file.text += &format!("\n[host.{:?}]\n  capabilities = [\"push\"]\n", one.server);
+            }
+            files.push(file);
         }
         containerd::left_out(&daemon.hosts, &mirrored).iter().for_each(|note| session.terminal.warn(&line(note)));
         let mut then = if mirrored.is_empty() { can_pull(nodes) } else { AT_NEXT_PULL.to_owned() };
-        if let Some(hub) = mirrored.iter().find(|one| one.registry == DOCKER_HUB) {
+        if mirrored.iter().any(|one| one.registry == DOCKER_HUB) {
             if is_ours(&daemon.settings) {
                 take_all_back(vec![daemon.settings.clone()])?;
-                then = RESTART.to_owned();
+                then = daemon.restart_advice();
             }
-            note_earlier_mirrors(session, &Daemon::of(&self.at.root).mirrors, hub.falls_back || nodes.len() > 1);
+            let earlier = Daemon::of(&self.at.root).mirrors.join(", ");
+            if !earlier.is_empty() {
+                session
+                    .terminal
+                    .warn(&line(&format!("Docker's own mirrors of Docker Hub are no longer asked: {earlier}")));
+            }
         }
         write(session, files.into_iter(), &then)
     }
@@ -133,18 +143,6 @@ impl Setup {
             node.ca = text.map(|text| Written { path: Path::new("..").join(node.host()).join(DOCKER_CA), text });
         }
         nodes
-    }
-}
-
-/// Docker puts its own mirrors before a `hosts.toml` that has a single host, and ignores them beside any other.
-fn note_earlier_mirrors(session: &mut Session<'_>, mirrors: &[String], has_several_hosts: bool) {
-    let effect = if has_several_hosts {
-        "are no longer asked"
-    } else {
-        "are asked first, and lead around the node: remove them"
-    };
-    if !mirrors.is_empty() {
-        session.terminal.warn(&line(&format!("Docker's own mirrors of Docker Hub ({}) {effect}", mirrors.join(", "))));
     }
 }
 
@@ -183,6 +181,7 @@ fn ca_copies(daemon: &Daemon, nodes: &[Node]) -> Vec<Written> {
 
 /// The CAs of the mirrors, and `daemon.json` with its existing settings preserved.
 pub(super) fn classic_files(daemon: &Daemon, mirrors: &[Node]) -> Result<Vec<Written>, Failure> {
+    daemon.check_reach(mirrors)?;
     let path = daemon.settings.clone();
     let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
     // Docker accepts an empty file.

@@ -11,8 +11,8 @@ use base::config::text;
 use serde_json::Value;
 
 use super::backups::Written;
-use super::{DAEMON, DOCKER_HOSTS, MAX_SETTINGS, wrong};
-use crate::failure::Failure;
+use super::{DAEMON, DOCKER_HOSTS, MAX_SETTINGS, Node, wrong};
+use crate::failure::{Code, Failure};
 use crate::programs::output;
 
 /// The first major version whose containerd store reads `hosts.toml`.
@@ -30,9 +30,17 @@ const SERVICE_FILES: [&str; 5] = [
 const SNAP: &str = "var/snap/docker/current";
 const MIRROR_FLAG: &str = "--registry-mirror";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Installation {
+    System,
+    Rootless,
+    Snap,
+}
+
 /// A Docker daemon's settings.
 #[derive(Debug)]
 pub(super) struct Daemon {
+    installation: Installation,
     /// Its `daemon.json`.
     pub(super) settings: PathBuf,
     /// Its `certs.d`.
@@ -64,7 +72,15 @@ impl Daemon {
     ) -> Self {
         let says = |field: &str, words: &str| info[field].to_string().contains(words);
         let is_snap = says("DockerRootDir", "/var/snap/docker/") || info.is_null() && root.join(SNAP).is_dir();
-        let rootless = user.filter(|_| says("SecurityOptions", "name=rootless"));
+        let rootless = user.filter(|user| {
+            let is_stopped = info.is_null() && !rustix::process::geteuid().is_root() && root == Path::new("/");
+            says("SecurityOptions", "name=rootless") || is_stopped && user.join("systemd/user/docker.service").exists()
+        });
+        let installation = match rootless {
+            Some(_) => Installation::Rootless,
+            None if is_snap => Installation::Snap,
+            None => Installation::System,
+        };
         let (settings, hosts) = match rootless {
             Some(user) => (user.join("docker/daemon.json"), user.join("docker/certs.d")),
             None if is_snap => (root.join(SNAP).join("config/daemon.json"), root.join(SNAP).join(DOCKER_HOSTS)),
@@ -89,7 +105,35 @@ impl Daemon {
         };
         let listed = file["registry-mirrors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let mirrors = listed.map(str::to_owned).chain(values_of(&flags, MIRROR_FLAG)).collect();
-        Self { settings, hosts, reads_hosts, mirrors, flags, running_flags }
+        Self { installation, settings, hosts, reads_hosts, mirrors, flags, running_flags }
+    }
+
+    /// The step after a mirror was added to `daemon.json`.
+    pub(super) fn reload_advice(&self) -> String {
+        format!("then: {}", self.service_command("reload"))
+    }
+
+    /// The step after a mirror was taken out of it.
+    pub(super) fn restart_advice(&self) -> String {
+        format!("then: {}. Until that, it keeps the mirror", self.service_command("restart"))
+    }
+
+    fn service_command(&self, verb: &str) -> String {
+        match self.installation {
+            Installation::System => format!("systemctl {verb} docker"),
+            Installation::Rootless => format!("systemctl --user {verb} docker"),
+            Installation::Snap => "snap restart docker".to_owned(),
+        }
+    }
+
+    /// Refuses the loopback for a rootless daemon, which has a network of its own.
+    pub(super) fn check_reach(&self, nodes: &[Node]) -> Result<(), Failure> {
+        let is_local = |node: &&Node| ["127.", "localhost", "[::1]"].iter().any(|start| node.host().starts_with(start));
+        match nodes.iter().find(is_local).filter(|_| self.installation == Installation::Rootless) {
+            Some(node) => Err(Failure::new(Code::Conflict, format!("rootless Docker can't reach {}", node.host()))
+                .next("--server HOST, with a name or an address that other machines could use")),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a `daemon.json` with which the daemon would not start.
@@ -108,11 +152,12 @@ impl Daemon {
 
     /// Has `dockerd` check a file with the flags of the running daemon. Versions before 23 can't.
     fn objection_to(&self, settings: &str) -> Option<String> {
-        let flags = Vec::from_iter(self.running_flags.iter().flatten().map(String::as_str));
+        let running = self.running_flags.iter().flatten().map(String::as_str);
+        let flags = Vec::from_iter(std::iter::once("--validate").chain(running));
         let mut file = tempfile::NamedTempFile::new().ok().filter(|_| self.running_flags.is_some())?;
         file.write_all(settings.as_bytes()).ok()?;
         // The last of two equal flags counts.
-        let refusal = output("dockerd", &flags, &["--validate", "--config-file", file.path().to_str()?]).err()?;
+        let refusal = output("dockerd", &flags, &["--config-file", file.path().to_str()?]).err()?;
         Some(refusal.cause).filter(|cause| cause.contains("configuration") && !cause.contains("unknown flag"))
     }
 }
@@ -154,12 +199,20 @@ fn running_flags() -> Option<Vec<String>> {
     let identity = |path: &Path| fs::metadata(path).ok().map(|about| (about.dev(), about.ino()));
     let is_ours = |process: &PathBuf| {
         fs::read(process.join("comm")).is_ok_and(|name| name == b"dockerd\n")
-            && fs::metadata(process.join("comm")).is_ok_and(|about| about.uid() == rustix::process::geteuid().as_raw())
+            && fs::read_to_string(process.join("status")).is_ok_and(|status| is_of_this_user(&status))
             && identity(&process.join("root/etc")) == identity(Path::new("/etc"))
     };
     let process = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).find(is_ours)?;
     let line = fs::read_to_string(process.join("cmdline")).ok()?;
     Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
+}
+
+/// The owner of a process's files is no proof: any process can have them shown as root's. Its name may hold any text,
+/// and the kernel escapes the line ends in it.
+fn is_of_this_user(status: &str) -> bool {
+    let own = rustix::process::geteuid().as_raw().to_string();
+    let users = status.lines().find_map(|line| line.strip_prefix("Uid:"));
+    users.is_some_and(|users| users.split_whitespace().all(|user| user == own))
 }
 
 #[cfg(test)]

@@ -3,20 +3,18 @@
 //! The node counts these probes only if they come with credentials or a token, so they fail where a runtime reaches the
 //! registry but not its token service.
 
-use std::io::Write as _;
-
 use api_types::system::PROBE_PROJECT;
 use protocol::Digest;
 
 use super::Runtime;
-use crate::failure::{Code, Failure};
+use crate::failure::Failure;
 use crate::programs::output;
 
 /// The words of Docker when a node asks for a password and it has none.
 const NOT_LOGGED_IN: &str = "no basic auth credentials";
 
-/// An archive without files.
-const EMPTY_TAR: [u8; 1024] = [0; 1024];
+/// The number of zeros that make an archive without files.
+const EMPTY_TAR: usize = 1024;
 
 impl Runtime {
     /// The program that can also push.
@@ -46,10 +44,9 @@ pub(super) struct EmptyImage<'a> {
 
 impl<'a> EmptyImage<'a> {
     pub(super) fn new(program: &'a str, name: &'a str) -> Result<Self, Failure> {
-        let file = tempfile::NamedTempFile::new().and_then(|mut file| file.write_all(&EMPTY_TAR).map(|()| file));
-        let file =
-            file.map_err(|error| Failure::new(Code::Output, format!("an image for the check can't be made: {error}")))?;
-        output(program, &["import", &file.path().to_string_lossy(), name], &[])?;
+        // The snap of Docker sees no temporary file of ours.
+        let import = format!("head -c {EMPTY_TAR} /dev/zero | \"$0\" import - \"$1\"");
+        output("sh", &["-c", &import, program, name], &[])?;
         Ok(Self { program, name })
     }
 }

@@ -192,12 +192,12 @@ impl Mirror {
                 }
                 let then = match at.runtime {
                     Runtime::Docker if gone.iter().any(|file| file.extension().is_some_and(|end| end == "json")) => {
-                        docker::RESTART
+                        Daemon::of(&at.root).restart_advice()
                     }
-                    Runtime::Docker => docker::AT_NEXT_PULL,
-                    runtime => runtime.then(),
+                    Runtime::Docker => docker::AT_NEXT_PULL.to_owned(),
+                    runtime => runtime.then().to_owned(),
                 };
-                session.done_in_lines(&listed(&gone, then), &json!({ "removed": gone }))
+                session.done_in_lines(&listed(&gone, &then), &json!({ "removed": gone }))
             }
         }
     }

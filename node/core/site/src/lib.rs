@@ -50,7 +50,7 @@ pub use calendar::Calendar;
 pub use filter::SiteFilter;
 pub use host_name::HostName;
 pub use membership::conflicts::ConflictSummary;
-pub use membership::editing::{BUILT_IN_LABELS, SiteEdit, is_flag_label};
+pub use membership::editing::{BUILT_IN_LABELS, SiteEdit, flag_value, is_flag_label};
 pub use membership::enrolment::NewEnrolmentKey;
 pub use membership::history::HistoryStatus;
 pub use membership::line::SiteLimits;

@@ -51,8 +51,7 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
         }
     }
     if let Err(BlobError::Refused(why)) = &found {
-        push_check::challenge_refused(call, name, why)?;
-        super::record_refusal(call, &permit, &Reference::Digest(*digest), why);
+        push_check::refuse(call, &permit, &Reference::Digest(*digest), why)?;
     }
     let found = found.map_err(|error| refusal(call, error))?;
     if matches_if_none_match(call, digest) {

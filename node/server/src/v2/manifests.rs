@@ -50,8 +50,7 @@ pub(super) async fn get(
         call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
     let served = served.ok_or_else(|| Error::too_many(1, "too many large manifests wait for the gates: try again"))?;
     if let Err(ManifestError::Refused(why)) = &served {
-        push_check::challenge_refused(call, name, why)?;
-        super::record_refusal(call, &permit, reference, why);
+        push_check::refuse(call, &permit, reference, why)?;
     }
     if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
         && call.registry().is_tag_held(&permit, tag)

@@ -40,6 +40,7 @@ use crate::{Response, list_queries};
 pub use manifests::too_few_copies;
 pub(crate) use prepared::PreparedAnswers;
 pub(crate) use probes::PullProbes;
+pub(crate) use push_check::is_check_by_password;
 use route::{Route, RouteError};
 
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
@@ -81,6 +82,14 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     }
     if let Some(answer) = route.repository().and_then(|name| probes::answer_logged_in(call, name, help)) {
         return (label, Err(answer));
+    }
+    // Such a client asks for no token, so its manifests stand for its log-ins.
+    if matches!(route, Route::Manifest { .. })
+        && call.principal.is_interactive()
+        && call.fetches_tokens_without_ca()
+        && let Ok(auth::ClientCredentials::Basic { password, .. }) = call.credentials()
+    {
+        crate::token::log_login(call, &call.principal, &password);
     }
     if is_before_push && route.repository().is_some_and(|name| call.may::<auth::policy::PushRight>(name).is_some()) {
         call.principal.declare_push();

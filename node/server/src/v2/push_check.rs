@@ -48,7 +48,7 @@ pub(super) fn is_resolving(headers: &HeaderMap, is_tag: bool) -> bool {
 }
 
 /// Whether a request is containerd's check before an upload, with a password. Only its `Accept` then tells it from a pull.
-pub(super) fn is_check_by_password(call: &RequestContext) -> bool {
+pub(crate) fn is_check_by_password(call: &RequestContext) -> bool {
     call.is_head()
         && call.header(AUTHORIZATION).is_some_and(|value| value.starts_with("Basic "))
         && accepted_types(call.headers()) == (2, true)
@@ -94,9 +94,20 @@ pub(super) fn challenge(name: &RepositoryName, action: RepositoryAction) -> Erro
     Error::unauthorized(Challenge::repository(name, action), "a token is needed")
 }
 
-/// Has a lazy client log in before it is refused, since gates exempt signers and builders.
-pub(super) fn challenge_refused(call: &RequestContext, name: &RepositoryName, why: &PullRefusal) -> Result<(), Error> {
-    if may_log_in(call, name) {
+/// Records a refusal, or has a lazy client log in first, since gates exempt signers and builders.
+pub(super) fn refuse(
+    call: &RequestContext,
+    permit: &Permit<PullRight>,
+    reference: &Reference,
+    why: &PullRefusal,
+) -> Result<(), Error> {
+    let name = permit.repository();
+    let is_challenged = may_log_in(call, name);
+    // A client that is asked for a password, and has none, does not come back.
+    if !is_challenged || call.fetches_tokens_without_ca() {
+        super::record_refusal(call, permit, reference, why);
+    }
+    if is_challenged {
         return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));
     }
     Ok(())
@@ -125,7 +136,11 @@ pub(super) async fn skippable(
 /// Whether the answer to a `HEAD` without a token depends on the image's copies at other sites.
 pub(super) fn checks_copies(call: &RequestContext, permit: &Permit<PullRight>) -> bool {
     let has_no_token = !call.has_credentials || call.principal.is_interactive();
-    call.is_head() && has_no_token && call.registry().may_lack_copies(permit) && !is_for_mirror(call)
+    call.is_head()
+        && has_no_token
+        && call.registry().may_lack_copies(permit)
+        && !is_for_mirror(call)
+        && !is_resolving(call.headers(), false)
 }
 
 /// Hides a push that was never acknowledged from any client that could take it as done.

@@ -36,8 +36,15 @@ async fn check(
         return Ok(());
     }
     call.projects().check_region(name)?;
-    let tenant = call.projects().tenant_of(call.principal.kind(), call.principal.actor().via.address);
-    let checked = call.registry().check_for_visitor(name, sample, can_log_in, tenant).await;
+    let tenant = || call.projects().tenant_of(call.principal.kind(), call.principal.actor().via.address);
+    // A client that is asked for a password has no anonymous token to come back with, so it waits for the whole answer.
+    if can_log_in && call.fetches_tokens_without_ca() {
+        drop(Box::pin(call.registry().check_for_visitor(name, sample.clone(), false, tenant())).await);
+        if may_pull(call, name) {
+            return Ok(());
+        }
+    }
+    let checked = call.registry().check_for_visitor(name, sample, can_log_in, tenant()).await;
     checked.map_err(|error| Error::mirror(error, absent_code))
 }
 

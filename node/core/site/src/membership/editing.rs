@@ -37,7 +37,8 @@ pub fn is_flag_label(name: &str) -> bool {
 }
 
 /// The stored spelling of a flag's value; `None` if it is neither true nor false.
-pub(super) fn flag_value(text: &str) -> Option<&'static str> {
+#[must_use]
+pub fn flag_value(text: &str) -> Option<&'static str> {
     FLAG_SPELLINGS.iter().find(|words| words.iter().any(|word| word.eq_ignore_ascii_case(text))).map(|words| words[0])
 }
 
@@ -51,11 +52,11 @@ pub struct SiteEdit {
 }
 
 /// Spells the names of built-in labels in lower case, since `Region=north` would have no effect, and flags as
-/// `true` or `false`, since selectors compare text. Removals stay as typed.
+/// `true` or `false`, since selectors compare text. Any other word, such as `metered=lte`, means true. Removals stay as typed.
 pub(super) fn normalised(labels: Labels) -> Labels {
     let label = |(name, value): (String, String)| {
         let built_in = BUILT_IN_LABELS.into_iter().find(|known| known.eq_ignore_ascii_case(&name) && !value.is_empty());
-        let flag = flag_value(&value).filter(|_| is_flag_label(&name));
+        let flag = (is_flag_label(&name) && !value.is_empty()).then(|| flag_value(&value).unwrap_or("true"));
         (built_in.map_or(name, str::to_owned), flag.map_or(value, str::to_owned))
     };
     labels.into_iter().map(label).collect()

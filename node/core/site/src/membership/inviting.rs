@@ -234,11 +234,6 @@ pub(super) fn check(
     if labels.get(ALLOWANCE_LABEL).is_some_and(|text| parse_allowance(text).is_none()) {
         return Err(MeshError::Invalid(format!("the label {ALLOWANCE_LABEL} takes a size above zero, such as 500MB")));
     }
-    let is_unclear =
-        |(name, value): &(&String, &String)| crate::is_flag_label(name) && super::editing::flag_value(value).is_none();
-    if let Some((name, value)) = labels.iter().find(is_unclear) {
-        return Err(MeshError::Invalid(format!("the label {name} takes true or false, not {value:.80}")));
-    }
     if let (_, Some(error)) = crate::SiteLimits::parse(labels) {
         return Err(MeshError::Invalid(error.into()));
     }
