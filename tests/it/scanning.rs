@@ -161,11 +161,14 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
 #[test]
 fn a_verdict_follows_a_promotion_unless_the_target_trusts_other_sites() {
     tools::need(&["trivy"]);
-    let node = TestNode::with(with_trivy(Setup::default()));
+    let node = TestNode::with(with_trivy(setup(None)));
     with_database(&node);
     switch_on(&node, "library", "auto_scan");
     scanning::push(&node, "vulnerable", "library/app:1");
     let verdict = until_found(&node, "library/app:1", json!({ "critical": 1, "medium": 1 }));
+    let mut without_scanner = setup(Some(invite(&node, "elsewhere", &[])));
+    without_scanner.set("PORTOLAN__SCAN__TRIVY", "off");
+    let _elsewhere = TestNode::with(without_scanner);
     for project in ["prod", "strict"] {
         said(&node, &["project", "create", project]);
     }

@@ -139,18 +139,21 @@ fn a_revoked_site_is_out() {
         site.has_tags("library/work", &["1"]);
         site.serves("library/work", "1");
     }
+    // A site that knows of its revocation takes no push.
+    plant.host.link().cut();
     assert!(harbour.node.cli(&["mesh", "revoke", "plant", "--yes"]).succeeded());
+    push::image(&stolen, "library/app", "evil", "of a stolen box");
     for site_there in [harbour, shop] {
         wait::until("the verdict", SOON, || {
             let shown = site(&site_there.node, "plant")?;
             (shown["standing"] == "ended" && shown["path"].is_null()).then_some(())
         });
     }
+    plant.host.link().heal();
     wait::until("word of who is kept out", SOON, || {
         let told = [harbour, shop].iter().any(|site| site.node.log().contains("not a site of this mesh"));
         told.then_some(())
     });
-    push::image(&stolen, "library/app", "evil", "of a stolen box");
     push::image(&harbour.node.admin(), "library/app", "1", "app");
     shop.has_tags("library/app", &["1"]);
     agree(&[harbour, shop]);

@@ -90,6 +90,6 @@ def three_regions(world: World) -> None:
     images.pull(client, "prod/docker:v1", first, HOST)
 
     us.run("systemctl stop portolan")
-    is_down(balancer, "ap")
+    balancer.eventually(f"grep 'connected.* has no server available' {balancer.folder}/haproxy.log")
     balancer.eventually(f"grep 'running/us is DOWN' {balancer.folder}/haproxy.log")
     images.pull(client, "prod/docker:v2", second, HOST)

@@ -27,6 +27,9 @@ pub(super) const AT_NEXT_PULL: &str = "Docker reads this at the next pull";
 const CLASSIC_STORE: &str = "unless Docker is at least 28 and has the containerd image store, it asks the node only for \
                              Docker Hub, and goes there itself for what the node refuses";
 
+/// Nodes, and the registries for which they stand in.
+type Offered = (Vec<Node>, Vec<Mirrored>);
+
 impl Setup {
     /// `own` is the address of this machine's node, and `ca` the mesh's CA.
     pub(super) fn set_up_docker(
@@ -75,11 +78,7 @@ impl Setup {
     }
 
     /// The nodes with their caches; `None` if `--node` names only listeners for mirrors, which tell of none.
-    fn main_listeners(
-        &self,
-        session: &mut Session<'_>,
-        own: Option<String>,
-    ) -> Result<Option<(Vec<Node>, Vec<Mirrored>)>, Failure> {
+    fn main_listeners(&self, session: &mut Session<'_>, own: Option<String>) -> Result<Option<Offered>, Failure> {
         if self.node.is_empty() {
             let url = own.map_or_else(|| self.url(session), Ok)?;
             return Ok(Some((nodes_at(&[url], false, session)?, offered_by(&asked(session)?)?)));

@@ -198,12 +198,12 @@ fn values_of(words: &[(String, String)], flag: &str) -> Vec<String> {
 fn running_flags() -> Option<Vec<String>> {
     let identity = |path: &Path| fs::metadata(path).ok().map(|about| (about.dev(), about.ino()));
     let is_ours = |process: &PathBuf| {
-        fs::read(process.join("comm")).is_ok_and(|name| name == b"dockerd\n")
-            && fs::read_to_string(process.join("status")).is_ok_and(|status| is_of_this_user(&status))
+        text::read(&process.join("comm"), MAX_SETTINGS).is_ok_and(|name| name == "dockerd\n")
+            && text::read(&process.join("status"), MAX_SETTINGS).is_ok_and(|status| is_of_this_user(&status))
             && identity(&process.join("root/etc")) == identity(Path::new("/etc"))
     };
     let process = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).find(is_ours)?;
-    let line = fs::read_to_string(process.join("cmdline")).ok()?;
+    let line = std::io::read_to_string(fs::File::open(process.join("cmdline")).ok()?).ok()?;
     Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
 }
 

@@ -190,12 +190,12 @@ impl Mirror {
                 if gone.is_empty() {
                     return session.done("there is no mirror configuration to remove", &json!({ "removed": gone }));
                 }
-                let then = match at.runtime {
-                    Runtime::Docker if gone.iter().any(|file| file.extension().is_some_and(|end| end == "json")) => {
-                        Daemon::of(&at.root).restart_advice()
-                    }
-                    Runtime::Docker => docker::AT_NEXT_PULL.to_owned(),
-                    runtime => runtime.then().to_owned(),
+                let then = if at.runtime != Runtime::Docker {
+                    at.runtime.then().to_owned()
+                } else if gone.iter().any(|file| file.extension().is_some_and(|end| end == "json")) {
+                    Daemon::of(&at.root).restart_advice()
+                } else {
+                    docker::AT_NEXT_PULL.to_owned()
                 };
                 session.done_in_lines(&listed(&gone, &then), &json!({ "removed": gone }))
             }
@@ -279,10 +279,8 @@ impl Setup {
         if mirrored.is_empty() && !self.own_images {
             return Err(nothing_to_mirror("; or --own-images"));
         }
-        let then = match self.at.runtime {
-            Runtime::Containerd => containerd_config::next_step(&self.at.root)?,
-            runtime => runtime.then(),
-        };
+        let is_containerd = self.at.runtime == Runtime::Containerd;
+        let then = if is_containerd { containerd_config::next_step(&self.at.root)? } else { self.at.runtime.then() };
         if matches!(self.at.runtime, Runtime::K3s | Runtime::Rke2) && mirrored.iter().any(|one| !one.falls_back) {
             let name = if self.at.runtime == Runtime::K3s { "k3s" } else { "RKE2" };
             session.terminal.warn(&format!(

@@ -55,7 +55,7 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
     };
-    let is_before_push = push_check::is_check_by_password(call);
+    let is_before_push = is_check_by_password(call);
     let is_eligible = mirror.is_none() && !is_before_push && prepared::is_eligible(call);
     let prepared = if is_eligible { prepared::find(call) } else { None };
     let parsed = prepared.as_ref().map_or_else(|| Route::parse(call.path()), |it| Ok(it.route.clone()));

@@ -44,6 +44,7 @@ fn confined_bytes_are_a_problem_until_its_command_has_moved_them() {
     follow_advice(&us, &eu);
     until("the end of the problem", || problem(&us).is_none() && !is_reported(&eu));
     assert!(stores(&eu, &image.layers[0]) && !stores(&us, &image.layers[0]));
+    assert_eq!(tests::traces::find_content(&us, &image.layers[0]), None, "also in the trash");
     drop(us);
     pull(&eu, APP, &image);
 }

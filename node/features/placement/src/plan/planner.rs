@@ -212,6 +212,12 @@ impl Planner<'_> {
         self.warnings.check_pushes(service, self.view, place, &placement.residency(path), &images).await?;
         if let Some(regions) = placement.residency(path).regions() {
             self.count_outside(project, name, &regions).await?;
+            let demanded = projects::push_regions(&project.settings);
+            if demanded > regions.len().max(1) {
+                self.warnings.add(format!(
+                    "pushes to {name} will fail: push_regions is {demanded}, and fewer regions are allowed"
+                ));
+            }
         }
         let mut all = self.assign(placement, path, &images);
         all.retain(|(_, wanted)| !wanted.is_empty());
