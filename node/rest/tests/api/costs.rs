@@ -23,7 +23,7 @@ use crate::pattern;
 const UNITS: [&str; 5] = ["allocations", "bytes allocated", "locks", "store reads", "bytes copied from files"];
 
 /// The size of the future of a request, which is copied several times before it runs.
-const FUTURE_BYTES: usize = 4960;
+const FUTURE_BYTES: usize = 4976;
 
 /// The caller.
 #[derive(Clone, Copy)]

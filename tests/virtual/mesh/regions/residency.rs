@@ -21,7 +21,7 @@ fn is_reported(authority: &TestNode) -> bool {
     run(authority, "problem list").to_string().contains("problem show residency --site us")
 }
 
-/// Runs the command that a site's problem names, at an authority.
+/// Runs the command that a site's problem names, at a node.
 fn follow_advice(site: &TestNode, node: &TestNode) {
     let command = problem(site).unwrap()["command"].as_str().unwrap().to_owned();
     run(node, command.strip_prefix("portolan ").unwrap());
@@ -59,7 +59,7 @@ fn the_layers_of_a_deleted_index_count_too() {
     run(&us, &format!("artifact delete {APP}:1"));
     run(&eu, POLICY);
     until("the problem", || problem(&us).is_some_and(|it| it.to_string().contains("deleted images")));
-    follow_advice(&us, &eu);
+    follow_advice(&us, &us);
     until("the end of the problem", || problem(&us).is_none() && !is_reported(&eu));
     assert!(!stores(&us, &layer));
 }

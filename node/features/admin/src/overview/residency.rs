@@ -8,23 +8,25 @@ use placement::ConfinedBytes;
 use super::problem::Problem;
 
 pub(super) fn problems(site: &str, confined: &ConfinedBytes) -> Vec<Problem> {
-    let rows = [
-        (confined.bytes, "images", "Move them to sites in those regions.", "portolan job run relocate --wait --site"),
-        (confined.deleted_bytes, "deleted images", "Empty the site's recycle bin.", "portolan gc --now --site"),
-    ];
-    let rows = rows.into_iter().filter(|(bytes, ..)| *bytes > 0);
-    let problem = |(bytes, what, advice, command): (u64, &str, &str, &str)| {
+    let problem = |bytes: u64, what: &str, advice: &str| {
         let summary =
             format!("{site} stores {} of {what} that a policy confines to other regions.", rounded_size(bytes));
         Problem::new(ProblemKind::Residency, Warning, summary, advice)
             .keyed(what)
             .because([format!("this concerns {}", site::some(confined.repositories.iter().map(String::as_str)))])
-            .command_for(command, site)
     };
+    let listed = (confined.bytes > 0).then(|| {
+        problem(confined.bytes, "images", "Move them to sites in those regions.")
+            .command_for("portolan job run relocate --wait --site", site)
+    });
+    let deleted = (confined.deleted_bytes > 0).then(|| {
+        let advice = "Empty the recycle bin at that site itself, because an order with --site spares it.";
+        problem(confined.deleted_bytes, "deleted images", advice).command("portolan gc --now")
+    });
     let unknown = confined.has_failed.then(|| {
         let summary = format!("It is not known whether {site} stores images that a policy confines to other regions.");
         Problem::new(ProblemKind::Residency, Warning, summary, "The count has failed: see the site's log.")
             .keyed("unknown")
     });
-    rows.map(problem).chain(unknown).collect()
+    [listed, deleted, unknown].into_iter().flatten().collect()
 }

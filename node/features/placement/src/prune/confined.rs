@@ -81,7 +81,7 @@ impl JobKind for RelocateJob {
             }
         }
         // The trash would keep them here for another day.
-        base::workers::report("moved layers can't be deleted from the trash", placement.store.purge_pruned().await);
+        report("moved layers can't be deleted from the trash", placement.store.purge_pruned().await);
         let left = placement.count_confined().await?;
         if left.bytes > 0 {
             job.log(format!("{} bytes are still here: see above, and run the job again", left.bytes));
