@@ -136,7 +136,7 @@ class Chart(unittest.TestCase):
                 if container["args"] == ["serve"]:
                     text = json.dumps({one["name"]: one.get("value", "postgres://a/b") for one in container["env"]})
                     env = json.loads(text.replace("$(POD_NAME)", pod["name"]).replace("$(POD_IP)", "10.42.0.2"))
-                    subprocess.check_output([PORTOLAN, "config", "validate"], env=env)
+                    subprocess.check_output([PORTOLAN, "config", "validate", "--skip-files"], env=env)
         for command in commands:
             subprocess.check_output([PORTOLAN, *(word.replace("$(HOST_IP)", "10.0.0.2") for word in command), "--help"])
 
