@@ -6,7 +6,7 @@ test('a running site hands its last copies over, and an offline one is removed o
   page,
   nodes,
 }) => {
-  const office = await nodes.first();
+  const office = await nodes.first('storage.second_copy = false');
   const shop = await nodes.join(office, 'shop');
   const van = await nodes.join(office, 'van');
   for (const site of [shop, van]) {

@@ -93,6 +93,7 @@ test('all pages agree on a shop that is offline, withdrawn, left out or revoked'
 });
 
 test('a hold and a history stay with the machine, and do not pass to its name', async ({ page, nodes }) => {
+  test.setTimeout(480_000);
   const office = await nodes.first();
   const shop = await nodes.join(office, 'shop');
   await nodes.join(office, 'van');
@@ -103,15 +104,15 @@ test('a hold and a history stay with the machine, and do not pass to its name', 
   const isListed = async () => JSON.stringify(await office.api('GET', '/mesh/problems')).includes('site_away');
   await shop.stop();
   await expect.poll(isListed, NOTICED).toBe(true);
-  await expect
-    .poll(
-      async () =>
-        (await office.api('GET', '/mesh/problem-history?site=shop')).sites[0].gaps.some((it: any) => it.offline),
-      NOTICED,
-    )
-    .toBe(true);
+  // The history leaves out a problem that ends within moments.
+  const secondsAway = async () => {
+    const { sites } = await office.api('GET', '/mesh/problem-history?site=shop');
+    const gap = sites[0]?.gaps.find((it: any) => it.offline);
+    return gap ? (Date.now() - new Date(gap.from).getTime()) / 1000 : 0;
+  };
+  await expect.poll(secondsAway, { timeout: 120_000 }).toBeGreaterThan(60);
   await shop.start();
-  await expect.poll(async () => JSON.stringify(await outages()), NOTICED).toContain('site_away');
+  await expect.poll(async () => JSON.stringify(await outages()), { timeout: 180_000 }).toContain('site_away');
   const visit = (path: string) => page.goto(`${office.url}/ui${path}`);
   const ended = page.getByRole('table', { name: 'Ended problems' });
 
