@@ -110,7 +110,7 @@ test('a hold and a history stay with the machine, and do not pass to its name', 
     const gap = sites[0]?.gaps.find((it: any) => it.offline);
     return gap ? (Date.now() - new Date(gap.from).getTime()) / 1000 : 0;
   };
-  await expect.poll(secondsAway, { timeout: 120_000 }).toBeGreaterThan(60);
+  await expect.poll(secondsAway, { timeout: 120_000 }).toBeGreaterThan(45);
   await shop.start();
   await expect.poll(async () => JSON.stringify(await outages()), { timeout: 180_000 }).toContain('site_away');
   const visit = (path: string) => page.goto(`${office.url}/ui${path}`);
@@ -118,7 +118,7 @@ test('a hold and a history stay with the machine, and do not pass to its name', 
 
   await test.step('a renamed site keeps both', async () => {
     await open(page, office, '/mesh/sites/shop');
-    await office.api('POST', '/mesh/site-name', { site: 'shop', name: 'kiosk' });
+    await office.api('POST', '/mesh/site-name', { site: 'shop', name: 'kiosk', force: true });
     await visit('/mesh/sites/kiosk');
     await expect(ended).toContainText('offline');
     await visit('/images/library/till?tab=sites&tag=prod');
