@@ -65,6 +65,8 @@ pub struct Setup {
     pub public_port: Option<u16>,
     /// Pass no `--listen`, so that `init` or `join` can choose the listener.
     pub default_listener: bool,
+    /// Let a real authority make second copies, as by default. In virtual time it always does.
+    pub makes_second_copies: bool,
 }
 
 impl Setup {
@@ -318,6 +320,11 @@ impl TestNode {
             environment.push(("PORTOLAN__STORAGE__KEEP_FREE".to_owned(), "1MiB".to_owned()));
             // Tests search every file of a node, and may keep the files in memory.
             environment.push(("PORTOLAN__STORAGE__BALLAST".to_owned(), "1MiB".to_owned()));
+        }
+        // A second copy begins seconds after a push, so on a busy machine it would race with each test of what a site lacks.
+        let is_real_site = crate::simulator::installed().is_none() && self.setup.config.contains("[mesh]");
+        if is_real_site && self.setup.program.is_none() && !self.setup.makes_second_copies {
+            environment.push(("PORTOLAN__STORAGE__SECOND_COPY".to_owned(), "false".to_owned()));
         }
         if let Some(port) = self.setup.telemetry {
             environment.push(("PORTOLAN__HTTP__TELEMETRY_LISTEN".to_owned(), format!("127.0.0.1:{port}")));

@@ -25,7 +25,6 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
     let hub = TestNode::with(setup(None));
     let mut sparing = setup(Some(invite(&hub, "shop", &["--authority"])));
     sparing.config.push_str("manifests = \"used\"\n");
-    sparing.set("PORTOLAN__STORAGE__SECOND_COPY", "false");
     let shop = TestNode::with(sparing);
     let (there, here) = (hub.admin(), shop.admin());
     // Each request gets its own image, which no earlier request has fetched.

@@ -27,6 +27,7 @@ fn start(host: &Host, invitation: Option<String>) -> TestNode {
         environment: invitation.map(|token| ("PORTOLAN__MESH__JOIN".to_owned(), token)).into_iter().collect(),
         space: Some(host.space().clone()),
         public_port: Some(PORT),
+        makes_second_copies: true,
         ..Setup::default()
     })
 }

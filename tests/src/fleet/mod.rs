@@ -271,6 +271,7 @@ impl Fleet {
             space: Some(host.space().clone()),
             trust: Some(self.ca()),
             public_port: Some(PORT),
+            makes_second_copies: true,
             ..Setup::default()
         };
         if disk.is_some() {
