@@ -322,7 +322,7 @@ impl TestNode {
             environment.push(("PORTOLAN__STORAGE__BALLAST".to_owned(), "1MiB".to_owned()));
         }
         // A second copy begins seconds after a push, so on a busy machine it would race with each test of what a site lacks.
-        let is_real_site = crate::simulator::installed().is_none() && self.setup.config.contains("[mesh]");
+        let is_real_site = simulator::installed().is_none() && self.setup.config.contains("[mesh]");
         if is_real_site && self.setup.program.is_none() && !self.setup.makes_second_copies {
             environment.push(("PORTOLAN__STORAGE__SECOND_COPY".to_owned(), "false".to_owned()));
         }
