@@ -151,10 +151,17 @@ impl Link {
         if is_leaf && !self.is_metered { &mut self.leaf_news } else { &mut self.news }.insert(site);
     }
 
-    /// Queues this site's new status. A hub gets it at once.
-    pub(super) fn queue_own(&mut self, me: NodeKey) {
+    /// Queues the news that a site has caught up. Half of the budget stays for losses.
+    pub(super) fn announce_catching_up(&mut self, site: NodeKey) {
+        if !self.is_metered && self.told + self.news.len() < self.limit / 2 {
+            self.news.insert(site);
+        }
+    }
+
+    /// Queues this site's new status. A hub gets it at once, and so does every unmetered neighbour if it ends a lag.
+    pub(super) fn queue_own(&mut self, me: NodeKey, has_caught_up: bool) {
         self.pending.insert(me);
-        self.is_new |= self.role == Some(Role::Hub);
+        self.is_new |= self.role == Some(Role::Hub) || has_caught_up && !self.is_metered;
     }
 
     pub(super) fn takes_statuses(&self) -> bool {

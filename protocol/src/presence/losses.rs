@@ -111,6 +111,8 @@ impl Presence {
         }
         if is_from_hub {
             self.spread_ills(entry.site, ills, by);
+        } else if self.has_caught_up(&entry.site, ills) {
+            self.spread_catching_up(entry.site, by, |_| true);
         }
     }
 

@@ -9,6 +9,7 @@
 //! - A site whose links ended and which is unreachable is reported at once ([`Presence::lost`]), and again when it is
 //!   back, within the summary budget. A site that is reported lost refutes it by signing a new status.
 //! - A hub reports a change of a leaf's problems at once too, and its neighbours pass that on.
+//! - A site that returns from an outage first states its lag. The end of that lag is reported at once (`catching_up`).
 //! - Within the same budget, the running sites are announced at once to a new neighbour, and a new site to all
 //!   neighbours.
 //! - A site receives less than [`PresencePlan::budget`] bytes a second, whatever the size of its region: the status
@@ -18,6 +19,7 @@
 //!
 //! All state lives in [`Presence`]. After a restart it is empty, and a new process life begins.
 
+mod catching_up;
 #[cfg(test)]
 mod costs;
 mod early;
@@ -284,9 +286,11 @@ impl Presence {
             let validity = self.validity();
             self.losses.retain(|_, since| now < *since + validity);
         }
+        let ills = self.ills_of(&self.me);
         if self.sign_when_due(now, here.is_metered) {
+            let has_caught_up = self.has_caught_up(&self.me, ills);
             for link in self.links.values_mut().filter(|link| link.takes_status_of_sender()) {
-                link.queue_own(self.me);
+                link.queue_own(self.me, has_caught_up);
             }
         }
         self.want_when_due(now);

@@ -128,6 +128,9 @@ impl Presence {
         about.is_beyond = !is_of_region;
         if about.is_own_leaf {
             self.spread_ills(site, ills, peer);
+        } else if self.has_caught_up(&site, ills) {
+            // The neighbours in its own region get the status itself.
+            self.spread_catching_up(site, peer, |link| !(is_of_region && link.takes_statuses()));
         }
         if is_routine && !is_found {
             return Ok(None);

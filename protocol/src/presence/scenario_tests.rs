@@ -488,3 +488,19 @@ fn headcount_concludes_nothing_beside_a_silent_site() {
     group.run(secs(120));
     assert!(!group.sites[5].is_lost(&group.keys[1]) && group.faults.is_empty());
 }
+
+#[test]
+fn the_end_of_a_lag_is_known_in_the_other_region_within_two_minutes() {
+    // One site has a link to the other region, and one has none.
+    for lagging in [0, 3] {
+        let mut group = two_regions();
+        let key = group.keys[lagging];
+        let believers = |group: &Group| group.sites.iter().filter(|site| site.ills_of(&key).has(Ills::LAG)).count();
+        group.publish(lagging, PresenceFields { lag: 7200, ..fields(lagging as u64) });
+        group.run(secs(3 * 3600));
+        assert_eq!(believers(&group), 20);
+        group.publish(lagging, fields(lagging as u64));
+        group.run(secs(120));
+        assert_eq!(believers(&group), 0, "site {lagging}");
+    }
+}

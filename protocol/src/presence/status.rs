@@ -129,7 +129,7 @@ impl Ills {
 
     /// Whether the two differ in a problem that needs an operator.
     pub(super) const fn differs_noticeably(self, from: Self) -> bool {
-        (self.0 ^ from.0) & (Self::ERROR.0 | Self::DISK.0) != 0
+        (self.0 ^ from.0) & (Self::ERROR.0 | Self::DISK.0 | Self::LAG.0) != 0
     }
 
     /// Returns the flags with one of them set or cleared.

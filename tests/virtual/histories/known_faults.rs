@@ -1,10 +1,7 @@
 //! The faults of the product that a later issue owns. A history goes on after them. The mend removes its row.
 
 /// The issue, and the words that such a violation has, all of them.
-const KNOWN_FAULTS: &[(u32, &[&str])] = &[
-    // Seed 8: for minutes after all machines were suspended, sites are listed as lagging.
-    (109, &["false alarms", "site_lagging"]),
-];
+const KNOWN_FAULTS: &[(u32, &[&str])] = &[];
 
 /// The issue that owns a violation.
 pub(crate) fn owner_of(violation: &str) -> Option<u32> {
