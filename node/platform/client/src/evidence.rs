@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::health::Allowance;
-use crate::{Inner, UpstreamClient, UpstreamError};
+use crate::{Inner, Stage, UpstreamClient, UpstreamError};
 
 /// The outcome of the latest request, test or probe.
 #[derive(Clone)]
@@ -101,9 +101,17 @@ impl UpstreamClient {
 }
 
 impl Inner {
-    /// Keeps an outcome as the latest evidence.
+    /// Keeps an outcome as the latest evidence, unless it is older than the present one.
     pub(super) fn observe(&self, error: Option<UpstreamError>) {
-        *self.evidence.lock() = Some(Evidence { at: self.io.clock.monotonic(), error });
+        let now = self.io.clock.monotonic();
+        let mut evidence = self.evidence.lock();
+        if let Some(UpstreamError::Late { stage: Stage::Connect, limit, .. }) = &error
+            && evidence.as_ref().is_some_and(|last| last.error.is_none() && last.at + *limit > now)
+        {
+            // The upstream has answered since this attempt began, so the timeout tells of an outage that is over.
+            return;
+        }
+        *evidence = Some(Evidence { at: now, error });
     }
 
     pub(super) fn observed_error(&self) -> Option<UpstreamError> {
