@@ -5,11 +5,13 @@ pub(crate) mod fleet;
 pub(crate) mod orders;
 pub(crate) mod purge;
 
+use std::collections::BTreeSet;
+
 use api_types::system::{AuditLog, AuditLogEventType, AuditLogExt};
 use api_types::time as shown;
 use audit::AuditQuery;
 use auth::policy::{Permission, Resource, Verb};
-use protocol::Timestamp;
+use protocol::{RepositoryName, Tag, Timestamp};
 use server::Response;
 use storage::audit::{
     AuditEntry, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType,
@@ -54,7 +56,7 @@ pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
 /// Entries of the project of the path.
 async fn in_project<T: serde::Serialize>(req: &ApiRequest<'_>, show: Show<T>) -> Result<Response, Error> {
     let list = req.list()?;
-    let found = req.call.services().audit.project_entries(req.project()?, asked(&list)?).await.map_err(failed)?;
+    let found = req.call.services().audit.project_entries(req.project()?, asked(req, &list)?).await.map_err(failed)?;
     respond(req, &list, &found, show)
 }
 
@@ -65,8 +67,8 @@ async fn everywhere<T: serde::Serialize>(req: &ApiRequest<'_>, show: Show<T>) ->
     req.logged_in()?;
     let services = req.call.services();
     let found = match req.permit_system(LIST) {
-        Ok(permit) => services.audit.acts(&permit, asked(&list)?).await,
-        Err(_) => services.audit.visible_entries(&req.visibility(), asked(&list)?).await,
+        Ok(permit) => services.audit.acts(&permit, asked(req, &list)?).await,
+        Err(_) => services.audit.visible_entries(&req.visibility(), asked(req, &list)?).await,
     };
     respond(req, &list, &found.map_err(failed)?, show)
 }
@@ -154,8 +156,9 @@ fn failed(error: AuditError) -> Error {
 }
 
 /// Parses the query for a list of entries. Unknown keys are ignored.
-fn asked(list: &ListQuery) -> Result<AuditQuery, Error> {
+fn asked(req: &ApiRequest<'_>, list: &ListQuery) -> Result<AuditQuery, Error> {
     let wanted = &list.filter;
+    let resource = text(wanted, "resource")?;
     let (since, until) = times(wanted)?;
     let filter = AuditFilter {
         operations: wanted
@@ -164,7 +167,8 @@ fn asked(list: &ListQuery) -> Result<AuditQuery, Error> {
         kinds: wanted
             .get("resource_type")
             .map(|pattern| AuditResource::all().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
-        resource: text(wanted, "resource")?,
+        former_images: former_images(req, resource.as_ref())?,
+        resource,
         username: text(wanted, "username")?,
         since,
         until,
@@ -181,6 +185,18 @@ fn asked(list: &ListQuery) -> Result<AuditQuery, Error> {
     let order = if oldest_first { AuditOrder::OldestFirst } else { AuditOrder::NewestFirst };
     let limit = usize::try_from(list.page.size).unwrap_or_default();
     Ok(AuditQuery { filter, order, offset: list.page.before(), limit })
+}
+
+/// The images that a tag has ever named, if a search is for the whole name of one.
+///
+/// This needs no permit: it only selects among the entries of that repository, which name their digests anyway.
+fn former_images(req: &ApiRequest<'_>, resource: Option<&TextMatch>) -> Result<BTreeSet<String>, Error> {
+    let Some(TextMatch::Exactly(name) | TextMatch::Contains(name)) = resource else { return Ok(BTreeSet::new()) };
+    let Some((repository, tag)) = name.split_once(':') else { return Ok(BTreeSet::new()) };
+    let Ok(repository) = repository.parse::<RepositoryName>() else { return Ok(BTreeSet::new()) };
+    let Ok(tag) = tag.parse::<Tag>() else { return Ok(BTreeSet::new()) };
+    let digests = req.call.services().registry.targets_ever(&repository, &tag).map_err(Error::internal)?;
+    Ok(digests.iter().map(|digest| format!("{repository}@{digest}")).collect())
 }
 
 fn text(wanted: &Filter, key: &str) -> Result<Option<TextMatch>, Error> {

@@ -152,6 +152,15 @@ fn a_deletion_is_found_by_each_name_of_its_image() {
     let table = cli(&hub, "audit list --operation delete --resource team/by-hand:1.4").stdout();
     assert!(table.contains(&format!("team/by-hand:{} (1.4, prod)", digests[0])), "{table}");
 
+    // The tag had moved on before the delete, so the entry itself does not have it.
+    let earlier = push::image(&depot.admin(), "team/moved", "prod", "earlier").digest;
+    push::image(&depot.admin(), "team/moved", "prod", "later");
+    run(&depot, &format!("artifact delete team/moved@{earlier} --yes"));
+    for site in [&depot, &hub] {
+        let search = || entries(site, "--operation delete --resource team/moved:prod").pop();
+        assert_eq!(wait::until("the delete", SOON, search)["digest"], earlier);
+    }
+
     // The log outlasts its project, for those who may read all of it.
     enrol(&hub.admin(), "ann");
     run(&depot, "project delete team --with-content --yes");

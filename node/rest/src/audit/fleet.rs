@@ -50,7 +50,7 @@ async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (params, admin) = (req.call.query()?, &req.call.services().admin);
     let text = |name| params.one(name).map(|text| text.filter(|text| !text.is_empty()));
     let reader = || reader(req, text("project")?);
-    let filter = asked(&req.list()?)?.filter;
+    let filter = asked(req, &req.list()?)?.filter;
     let filter = if flag(req, "changes", false)? { filter.only_changes() } else { filter };
     let sites = crate::fleet::selector(text("sites")?)?;
     // The answer would tell which sites have a label.

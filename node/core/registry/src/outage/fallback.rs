@@ -476,6 +476,14 @@ impl Registry {
         Ok(versions)
     }
 
+    /// The digests that a pushed tag has had, also before it was deleted.
+    pub fn targets_ever(&self, name: &RepositoryName, tag: &Tag) -> Result<BTreeSet<Digest>, InternalError> {
+        let history = self.store.meta().tag_history(name, tag, MAX_VERSIONS)?;
+        let former = self.store.meta().former_targets(name, tag)?;
+        let recorded = history.iter().filter_map(|version| version.digest);
+        Ok(recorded.chain(former.iter().map(|(digest, _)| *digest)).collect())
+    }
+
     /// Forgets the stale tags, and the caches' earlier versions, that are no longer needed: in one repository, or in all.
     pub(super) async fn review_fallbacks(&self, only: Option<&RepositoryName>) {
         self.outage.settled.clear();

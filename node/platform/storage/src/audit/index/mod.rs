@@ -11,6 +11,7 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -73,10 +74,6 @@ impl TextMatch {
             Self::Contains(part) => text.to_lowercase().contains(&part.to_lowercase()),
         }
     }
-
-    fn fits_resource(&self, event: &super::AuditEvent) -> bool {
-        event.names().iter().any(|name| self.fits(name))
-    }
 }
 
 /// A filter on entries. All conditions must hold; an empty filter matches everything.
@@ -88,6 +85,8 @@ pub struct AuditFilter {
     pub kinds: Option<Vec<AuditResource>>,
     /// Matches the resource name, or any name of the entry's image.
     pub resource: Option<TextMatch>,
+    /// The images that a tag in `resource` has named, as `REPOSITORY@DIGEST`. Their deletes match too.
+    pub former_images: BTreeSet<String>,
     /// Matches the actor's name.
     pub username: Option<TextMatch>,
     /// The earliest time, inclusive.
@@ -106,12 +105,18 @@ impl AuditFilter {
     pub fn matches(&self, AuditEntry { act, told, .. }: &AuditEntry) -> bool {
         self.operations.as_ref().is_none_or(|all| all.contains(&told.operation))
             && self.kinds.as_ref().is_none_or(|all| all.contains(&told.kind))
-            && self.resource.as_ref().is_none_or(|text| text.fits_resource(told))
+            && self.fits_resource(told)
             && self.username.as_ref().is_none_or(|text| text.fits(crate::meta::account_name(&act.actor)))
             && self.since.is_none_or(|since| act.at >= since)
             && self.until.is_none_or(|until| act.at <= until)
             && self.succeeded.is_none_or(|wanted| wanted == (told.outcome == super::AuditOutcome::Done))
             && self.projects.as_ref().is_none_or(|all| told.scope.is_some_and(|scope| all.contains(&scope)))
+    }
+
+    fn fits_resource(&self, event: &super::AuditEvent) -> bool {
+        let Some(wanted) = &self.resource else { return true };
+        let is_image_delete = event.operation == Operation::Delete && event.kind == AuditResource::Artifact;
+        event.names().iter().any(|name| wanted.fits(name) || is_image_delete && self.former_images.contains(name))
     }
 }
 

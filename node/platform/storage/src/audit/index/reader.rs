@@ -137,7 +137,7 @@ impl Reader {
             return Ok(());
         }
         let Some(entry) = self.entry(seq, &place, looking)? else { return Ok(()) };
-        if filter.resource.as_ref().is_some_and(|text| !text.fits_resource(&entry.told)) {
+        if !filter.fits_resource(&entry.told) {
             return Ok(());
         }
         looking.seen += 1;

@@ -103,7 +103,8 @@ impl MetadataCopy {
     pub(crate) fn incomplete_manifests(&self) -> Result<u64, MetaError> {
         let count = || -> Result<u64, Failure> {
             let view = View(self.database.begin_read()?);
-            let (pins, held) = (view.pins()?, view.held()?);
+            let pins = view.pins()?;
+            let held = view.held()?;
             let mut lacking = std::collections::BTreeSet::new();
             pins.scan(&[], None, |key, _| {
                 // The key has a project's number, a repository's name with a zero after it, the blob, and the manifest.
