@@ -220,23 +220,37 @@ impl Lifecycle {
         self.store.make_room();
         let restore =
             RestoreDeletions { repository, project, deletions, due: self.store.due(), act: restoring.act.clone() };
-        match self.store.meta().restore(restore).await? {
+        let restored = match self.store.meta().restore(restore).await? {
             RestoreOutcome::Done { restored, taken_tags, labels_left } => {
-                restoring.restored.manifests.extend(restored.manifests);
-                restoring.restored.tags.extend(restored.tags);
-                restoring.restored.labels.extend(restored.labels);
                 restoring.taken_tags.extend(taken_tags);
                 restoring.labels_left += labels_left;
+                restored
             }
             RestoreOutcome::NoProject => return Err(RecordsError::Unknown),
             RestoreOutcome::NotHome(site) => return Err(ManifestError::NotHome(site).into()),
-        }
+        };
         self.registry.refresh_labels();
         // Children come first, because the size of an index includes theirs.
         for publish in std::mem::take(&mut restoring.found).into_iter().rev() {
             self.store.receive(PublishManifest { project: Some(project), sparse: true, ..publish }).await?;
         }
+        self.owe_copies(&restoring.place.repository, &restored).await;
+        restoring.restored.manifests.extend(restored.manifests);
+        restoring.restored.tags.extend(restored.tags);
+        restoring.restored.labels.extend(restored.labels);
         Ok(())
+    }
+
+    /// Other sites may have freed an image while it was deleted, so it needs its copies again.
+    async fn owe_copies(&self, repository: &RepositoryName, restored: &Deletion) {
+        let images = restored.manifests.iter().filter(|manifest| manifest.role != PartRole::Platform);
+        let tagged = restored.tags.iter().map(|(_, digest)| *digest);
+        for digest in BTreeSet::from_iter(images.map(|manifest| manifest.digest).chain(tagged)) {
+            let own_tags = restored.tags.iter().filter(|(_, target)| *target == digest);
+            let tags = Vec::from_iter(own_tags.map(|(tag, _)| tag.clone()));
+            let owed = self.registry.owe_copies(repository, digest, &tags).await;
+            base::workers::report("the copies that a restored image needs can't be recorded", owed);
+        }
     }
 
     /// Pushes a manifest on hold whose push is void or has left the history, after its children. It gets no tags.
@@ -262,7 +276,10 @@ impl Lifecycle {
         let publish = PublishManifest::of(repository, digest, &parsed, body, self.store.due(), act.clone());
         self.content.publish(PublishManifest { project: Some(*project), sparse: true, ..publish }).await?;
         let role = if levels == LEVELS { PartRole::Image } else { PartRole::Platform };
-        restoring.restored.manifests.push(TakenManifest { digest, role, artifact_type: None });
+        let pushed =
+            Deletion { manifests: vec![TakenManifest { digest, role, artifact_type: None }], ..Deletion::default() };
+        self.owe_copies(repository, &pushed).await;
+        restoring.restored.manifests.extend(pushed.manifests);
         Ok(())
     }
 

@@ -57,3 +57,15 @@ fn a_site_that_knows_of_its_removal_takes_no_push() {
     let refusal = begin().expect(403).text();
     assert!(refusal.contains("was removed from its mesh"), "{refusal}");
 }
+
+#[virtual_fleet::test]
+fn a_restored_image_gets_its_second_region_again() {
+    let eu = first_region(setup(None));
+    let image = push_layers(&eu, "library/app:1", &["early"], LAYER);
+    run(&eu, &format!("artifact delete {APP}@{} --yes", image.digest));
+    // It is no authority, so it makes no second copies by itself.
+    let factory = join(&eu, "factory", "--label region=us");
+    run(&eu, "project edit library --set push_regions=2");
+    run(&eu, &format!("recycle-bin restore {APP}@{}", image.digest));
+    until("the copy", || stores(&factory, &image.layers[0]));
+}
