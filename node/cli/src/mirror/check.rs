@@ -52,7 +52,8 @@ pub(super) fn run(
     let connections = nodes.iter().map(connect).collect::<Result<Vec<_>, _>>()?;
     let (mut rows, mut results, mut exit) = (Vec::new(), Vec::new(), Exit::Ok);
     let mut note = |registry: &str, request: &str, outcome: Result<String, String>| {
-        let (node, error) = (outcome.as_ref().ok(), outcome.as_ref().err());
+        let node = outcome.as_ref().ok();
+        let error = outcome.as_ref().err();
         results.push(json!({ "registry": registry, "request": request, "node": node, "error": error }));
         let text = match outcome {
             Ok(at) => format!("reached {at}"),

@@ -36,7 +36,8 @@ pub(super) fn files(hosts: &Path, nodes: &[Node], all: &[Mirrored]) -> Vec<Resul
 
 /// The file of a mirrored registry. containerd tries its hosts in order, also after a refusal, and `server` last.
 pub(super) fn mirror(hosts: &Path, nodes: &[Node], one: &Mirrored) -> Result<Written, Failure> {
-    let (path, logs_in) = (path(hosts, &one.registry), one.source == Source::PrivateCache);
+    let path = path(hosts, &one.registry);
+    let logs_in = one.source == Source::PrivateCache;
     let of_host = |node: &Node| settings(node, PULL, logs_in, "  ");
     if let Some((last, others)) = nodes.split_last().filter(|_| !one.falls_back) {
         // Without the table `host`, versions such as 1.6 ignore the whole file.
@@ -110,7 +111,8 @@ fn relative_paths(value: &DeValue<'_>, span: Range<usize>, is_path: bool, found:
 /// A note for each registry whose earlier mirrors are not carried over.
 pub(super) fn left_out(hosts: &Path, all: &[Mirrored]) -> Vec<String> {
     let note = |one: &Mirrored| {
-        let (registry, own) = (&one.registry, path(hosts, &one.registry));
+        let registry = &one.registry;
+        let own = path(hosts, registry);
         let has_own = standing_without_ours(&own).ok()?.is_some();
         let file = if has_own { own } else { default_for(&own)? };
         if !one.falls_back {

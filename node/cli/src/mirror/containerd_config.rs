@@ -1,27 +1,97 @@
-//! Whether containerd's main file lets Kubernetes use the `hosts.toml` files. It is read, and never changed.
+//! Whether containerd's main file and its imports let Kubernetes use the `hosts.toml` files. They are read, and never changed.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
+use super::service_flags::{flags_in, running_flags, values_of};
 use super::{CONTAINERD_HOSTS, MAX_SETTINGS, Runtime};
 use crate::failure::{Code, Failure};
 
 const MAIN_FILE: &str = "etc/containerd/config.toml";
+
+/// The files that give the service its flags.
+const SERVICE_FILES: [&str; 4] = [
+    "lib/systemd/system/containerd.service",
+    "usr/lib/systemd/system/containerd.service",
+    "usr/local/lib/systemd/system/containerd.service",
+    "etc/systemd/system/containerd.service",
+];
+
+/// The most files that are read. Imports may name each other.
+const MAX_FILES: usize = 256;
 
 /// The names of the plug-in that pulls for Kubernetes, in the three versions of the file.
 const PLUGINS: [&str; 3] = ["io.containerd.cri.v1.images", "io.containerd.grpc.v1.cri", "cri"];
 
 /// Returns the instruction to follow after the files are written. Refuses a machine on which they can have no effect.
 pub(super) fn next_step(root: &Path) -> Result<&'static str, Failure> {
-    let path = root.join(MAIN_FILE);
-    let text = base::config::text::read(&path, MAX_SETTINGS).unwrap_or_default();
-    judge(&text)
-        .map_err(|(cause, advice)| Failure::new(Code::Conflict, format!("{} {cause}", path.display())).next(advice))
+    let files = with_imports(root, main_file(root));
+    let mut step = Runtime::Containerd.then();
+    let mut has_config_path = false;
+    // The last file that sets `config_path` decides it.
+    for (path, settings) in files.iter().rev() {
+        let refused =
+            |(cause, advice)| Failure::new(Code::Conflict, format!("{} {cause}", path.display())).next(advice);
+        let registries =
+            Vec::from_iter(PLUGINS.iter().filter_map(|name| settings.get("plugins")?.get(name)?.get("registry")));
+        check_older_settings(&registries).map_err(refused)?;
+        let folders =
+            registries.iter().find_map(|registry| registry.get("config_path")?.as_str().filter(|it| !it.is_empty()));
+        if let Some(folders) = folders.filter(|_| !has_config_path) {
+            step = step_for(folders).map_err(refused)?;
+            has_config_path = true;
+        }
+    }
+    Ok(step)
 }
 
-fn judge(text: &str) -> Result<&'static str, (String, &'static str)> {
-    let settings: toml::Table = text.parse().unwrap_or_default();
-    let registries =
-        Vec::from_iter(PLUGINS.iter().filter_map(|name| settings.get("plugins")?.get(name)?.get("registry")));
+/// The file that the running process or the service names, or else the usual one.
+fn main_file(root: &Path) -> PathBuf {
+    let mut flags = flags_in(&SERVICE_FILES.map(|file| root.join(file)));
+    if root == Path::new("/") {
+        // Docker may run a containerd of its own, which serves no Kubernetes.
+        let running = running_flags("containerd").find(|flags| !flags.iter().any(|flag| flag.contains("/docker/")));
+        flags.extend(running.into_iter().flatten().map(|flag| (flag, String::new())));
+    }
+    let named = [values_of(&flags, "-c"), values_of(&flags, "--config")].concat().pop();
+    // `-c` may also be the flag of a shell in the unit.
+    let named = named.filter(|path| Path::new(path).extension().is_some_and(|end| end == "toml"));
+    root.join(named.as_deref().map_or(MAIN_FILE, |path| path.trim_start_matches('/')))
+}
+
+/// The settings of a file and of all that it imports, in containerd's order.
+fn with_imports(root: &Path, main: PathBuf) -> Vec<(PathBuf, toml::Table)> {
+    let mut paths = vec![main];
+    let mut files = Vec::new();
+    while let Some(path) = paths.get(files.len()).filter(|_| files.len() < MAX_FILES).cloned() {
+        let text = base::config::text::read(&path, MAX_SETTINGS).unwrap_or_default();
+        let settings: toml::Table = text.parse().unwrap_or_default();
+        let imports = settings.get("imports").and_then(toml::Value::as_array).into_iter().flatten();
+        for import in imports.filter_map(toml::Value::as_str) {
+            let pattern =
+                import.strip_prefix('/').map_or_else(|| path.with_file_name(import), |below| root.join(below));
+            let found = Vec::from_iter(matching_files(&pattern).into_iter().filter(|file| !paths.contains(file)));
+            paths.extend(found);
+        }
+        files.push((path, settings));
+    }
+    files
+}
+
+/// The files of a path whose last part may have `*`, by name.
+fn matching_files(pattern: &Path) -> Vec<PathBuf> {
+    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let entries = pattern.parent().and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten();
+    let mut files = Vec::from_iter(entries.map(|entry| entry.path()));
+    files.retain(|file| auth::policy::rights::matches(&name(pattern), &name(file)));
+    files.sort();
+    files
+}
+
+/// A conflict, and the advice for it.
+type Conflict = (String, &'static str);
+
+fn check_older_settings(registries: &[&toml::Value]) -> Result<(), Conflict> {
     let tables = |key: &'static str| registries.iter().filter_map(move |registry| registry.get(key)?.as_table());
     let has_tls = tables("configs").flat_map(toml::Table::values).any(|host| host.get("tls").is_some());
     let older = if tables("mirrors").any(|mirrors| !mirrors.is_empty()) {
@@ -37,38 +107,72 @@ fn judge(text: &str) -> Result<&'static str, (String, &'static str)> {
             "move those settings into hosts.toml files below /etc/containerd/certs.d, and set config_path to that",
         ));
     }
-    let folders =
-        registries.iter().find_map(|registry| registry.get("config_path")?.as_str().filter(|it| !it.is_empty()));
+    Ok(())
+}
+
+/// The instruction for a value of `config_path`.
+fn step_for(folders: &str) -> Result<&'static str, Conflict> {
     let is_ours = |folder: &str| Path::new(folder) == Path::new("/").join(CONTAINERD_HOSTS);
-    match folders {
-        Some(folder) if is_ours(folder) => Ok("containerd reads this at the next pull"),
-        Some(folders) if !folders.split(':').any(is_ours) => Err((
-            format!("has config_path = {folders:?}"),
-            "set it to /etc/containerd/certs.d, and move the files there",
-        )),
-        Some(_) | None => Ok(Runtime::Containerd.then()),
+    if is_ours(folders) {
+        Ok("containerd reads this at the next pull")
+    } else if folders.split(':').any(is_ours) {
+        Ok(Runtime::Containerd.then())
+    } else {
+        Err((format!("has config_path = {folders:?}"), "set it to /etc/containerd/certs.d, and move the files there"))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use base::os::scratch::Scratch;
+
     use super::*;
 
+    /// The instruction or the refusal for a machine with these files.
+    fn outcome(files: &[(&str, &str)]) -> String {
+        let machine = Scratch::new();
+        for (file, text) in files {
+            fs::create_dir_all(machine.path(file).parent().unwrap()).unwrap();
+            fs::write(machine.path(file), text).unwrap();
+        }
+        next_step(machine.root()).map_or_else(|failure| format!("refused: {}", failure.cause), str::to_owned)
+    }
+
     #[test]
-    fn settings_that_exclude_our_files_are_named() {
+    fn settings_that_exclude_our_files_are_named_wherever_containerd_finds_them() {
+        let unit = "etc/systemd/system/containerd.service.d/10-own.conf";
         for (settings, expected) in [
-            ("config_path = '/etc/containerd/certs.d/'", "Ok(\"containerd reads this at the next pull\")"),
+            ("config_path = '/etc/containerd/certs.d/'", "containerd reads this at the next pull"),
             ("config_path = '/etc/containerd/certs.d:/etc/docker/certs.d'", "without a colon"),
-            ("config_path = ''\nmirrors = {}", "if `config_path`"),
-            ("config_path = '/opt/hosts'", "Err((\"has config_path"),
-            ("mirrors.'docker.io'.endpoint = ['http://old']", "Err((\"has registry.mirrors"),
-            ("configs.'a.test'.tls.ca_file = 'ca.crt'", "Err((\"has registry.configs"),
-            ("configs.'a.test'.auth.username = 'ann'", "if `config_path`"),
+            ("config_path = ''\nmirrors = {}", "without a colon"),
+            ("config_path = '/opt/hosts'", "has config_path = \"/opt/hosts\""),
+            ("mirrors.'docker.io'.endpoint = ['http://old']", "containerd's service for Kubernetes"),
+            ("configs.'a.test'.tls.ca_file = 'ca.crt'", "containerd's service for Kubernetes"),
+            ("configs.'a.test'.auth.username = 'ann'", "without a colon"),
         ] {
             for plugin in PLUGINS {
-                let outcome = format!("{:?}", judge(&format!("[plugins.'{plugin}'.registry]\n{settings}")));
-                assert!(outcome.contains(expected), "{settings}: {outcome}");
+                let text = format!("[plugins.'{plugin}'.registry]\n{settings}");
+                for files in [
+                    &[(MAIN_FILE, text.as_str())][..],
+                    &[
+                        (MAIN_FILE, "imports = ['/etc/containerd/conf.d/*.toml']"),
+                        ("etc/containerd/conf.d/a.toml", &text),
+                    ],
+                    &[(MAIN_FILE, "imports = ['config.toml', 'more.toml']"), ("etc/containerd/more.toml", &text)],
+                    &[(unit, "ExecStart=/usr/bin/containerd --config /opt/own.toml"), ("opt/own.toml", &text)],
+                ] {
+                    let outcome = outcome(files);
+                    assert!(outcome.ends_with(expected), "{files:?}: {outcome}");
+                }
             }
         }
+    }
+
+    #[test]
+    fn an_import_overrides_the_folder_of_the_main_file() {
+        let main = "imports = ['more.toml']\n[plugins.cri.registry]\nconfig_path = '/opt/hosts'";
+        let more = "[plugins.cri.registry]\nconfig_path = '/etc/containerd/certs.d'";
+        let outcome = outcome(&[(MAIN_FILE, main), ("etc/containerd/more.toml", more)]);
+        assert_eq!(outcome, "containerd reads this at the next pull");
     }
 }

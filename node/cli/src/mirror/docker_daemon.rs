@@ -2,15 +2,14 @@
 //!
 //! A running daemon is asked. Otherwise, and below another `--root`, only its files can tell.
 
-use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use base::config::text;
 use serde_json::Value;
 
 use super::backups::Written;
+use super::service_flags::{flags_in, running_flags, values_of};
 use super::{DAEMON, DOCKER_HOSTS, MAX_SETTINGS, Node, wrong};
 use crate::failure::{Code, Failure};
 use crate::programs::output;
@@ -51,8 +50,8 @@ pub(super) struct Daemon {
     pub(super) mirrors: Vec<String>,
     /// The words of its command line, each with the place where it was found.
     flags: Vec<(String, String)>,
-    /// The flags of the running process, for its own check of a new file.
-    running_flags: Option<Vec<String>>,
+    /// The flags with which `dockerd` checks a new file; `None` if this machine's `dockerd` is not the daemon's program.
+    validation_flags: Option<Vec<String>>,
 }
 
 impl Daemon {
@@ -60,7 +59,12 @@ impl Daemon {
         let is_here = root == Path::new("/");
         let info = is_here.then(|| output("docker", &["info", "--format", "{{json .}}"], &[]).ok()).flatten();
         let info = info.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or(Value::Null);
-        Self::from_facts(root, &info, is_here.then(running_flags).flatten(), user_settings().as_deref())
+        Self::from_facts(
+            root,
+            &info,
+            is_here.then(|| running_flags("dockerd").next()).flatten(),
+            user_settings().as_deref(),
+        )
     }
 
     /// `info` is the output of `docker info`, or null. `user` is the user's folder for settings.
@@ -90,8 +94,7 @@ impl Daemon {
             Some(user) => vec![user.join("systemd/user/docker.service")],
             None => SERVICE_FILES.map(|file| root.join(file)).into(),
         };
-        let mut flags =
-            Vec::from_iter(units.iter().flat_map(|unit| with_drop_ins(unit)).flat_map(|file| words_in(&file)));
+        let mut flags = flags_in(&units);
         flags.extend(running_flags.iter().flatten().map(|flag| (flag.clone(), "the running dockerd".to_owned())));
         let named = values_of(&flags, "--config-file").pop();
         let settings = named.and_then(|path| Some(root.join(path.strip_prefix('/')?))).unwrap_or(settings);
@@ -105,7 +108,9 @@ impl Daemon {
         };
         let listed = file["registry-mirrors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let mirrors = listed.map(str::to_owned).chain(values_of(&flags, MIRROR_FLAG)).collect();
-        Self { installation, settings, hosts, reads_hosts, mirrors, flags, running_flags }
+        let has_dockerd = root == Path::new("/") && installation != Installation::Snap;
+        let validation_flags = running_flags.or_else(|| has_dockerd.then(Vec::new));
+        Self { installation, settings, hosts, reads_hosts, mirrors, flags, validation_flags }
     }
 
     /// The step after a mirror was added to `daemon.json`.
@@ -150,11 +155,11 @@ impl Daemon {
         }
     }
 
-    /// Has `dockerd` check a file with the flags of the running daemon. Versions before 23 can't.
+    /// Has `dockerd` check a file with the flags of the daemon, if that is running. Versions before 23 can't.
     fn objection_to(&self, settings: &str) -> Option<String> {
-        let running = self.running_flags.iter().flatten().map(String::as_str);
+        let running = self.validation_flags.as_ref()?.iter().map(String::as_str);
         let flags = Vec::from_iter(std::iter::once("--validate").chain(running));
-        let mut file = tempfile::NamedTempFile::new().ok().filter(|_| self.running_flags.is_some())?;
+        let mut file = tempfile::NamedTempFile::new().ok()?;
         file.write_all(settings.as_bytes()).ok()?;
         // The last of two equal flags counts.
         let refusal = output("dockerd", &flags, &["--config-file", file.path().to_str()?]).err()?;
@@ -167,56 +172,10 @@ fn user_settings() -> Option<PathBuf> {
     std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home)
 }
 
-fn with_drop_ins(unit: &Path) -> Vec<PathBuf> {
-    let drop_ins =
-        fs::read_dir(unit.with_extension("service.d")).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut files = Vec::from_iter(drop_ins.filter(|file| file.extension().is_some_and(|end| end == "conf")));
-    files.sort();
-    files.insert(0, unit.to_owned());
-    files
-}
-
-/// The words of a unit or a file of variables, without its comments.
-fn words_in(file: &Path) -> Vec<(String, String)> {
-    let text = text::read(file, MAX_SETTINGS).unwrap_or_default();
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
-    let words = lines.flat_map(|line| line.split([' ', '\t', '"', '\''])).filter(|word| !matches!(*word, "" | "\\"));
-    // A flag may follow the name of a variable without a space.
-    let flags = words.map(|word| word.find("=--").map_or(word, |at| &word[at + 1..]));
-    flags.map(|word| (word.to_owned(), file.display().to_string())).collect()
-}
-
-fn values_of(words: &[(String, String)], flag: &str) -> Vec<String> {
-    let value = |(at, (word, _)): (usize, &(String, String))| match word.strip_prefix(flag)? {
-        "" => Some(words.get(at + 1)?.0.clone()),
-        rest => rest.strip_prefix('=').map(str::to_owned),
-    };
-    words.iter().enumerate().filter_map(value).collect()
-}
-
-/// The flags of a `dockerd` that reads this `/etc`. Those of another user's process could name any file to write.
-fn running_flags() -> Option<Vec<String>> {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|about| (about.dev(), about.ino()));
-    let is_ours = |process: &PathBuf| {
-        text::read(&process.join("comm"), MAX_SETTINGS).is_ok_and(|name| name == "dockerd\n")
-            && text::read(&process.join("status"), MAX_SETTINGS).is_ok_and(|status| is_of_this_user(&status))
-            && identity(&process.join("root/etc")) == identity(Path::new("/etc"))
-    };
-    let process = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).find(is_ours)?;
-    let line = std::io::read_to_string(fs::File::open(process.join("cmdline")).ok()?).ok()?;
-    Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
-}
-
-/// The owner of a process's files is no proof: any process can have them shown as root's. Its name may hold any text,
-/// and the kernel escapes the line ends in it.
-fn is_of_this_user(status: &str) -> bool {
-    let own = rustix::process::geteuid().as_raw().to_string();
-    let users = status.lines().find_map(|line| line.strip_prefix("Uid:"));
-    users.is_some_and(|users| users.split_whitespace().all(|user| user == own))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use base::os::scratch::Scratch;
     use serde_json::json;
 

@@ -16,6 +16,7 @@ mod logged_in_check;
 mod podman;
 mod print;
 mod registries;
+mod service_flags;
 #[cfg(test)]
 mod tests;
 
@@ -262,6 +263,7 @@ impl Setup {
         let given_ca = nodes.first().and_then(|node| node.ca.clone()).map(|file| file.text);
         let copy = ca.or(given_ca).and_then(|text| self.at.trust(&mut nodes, text));
         if self.follow {
+            containerd_config::next_step(&self.at.root)?;
             if let Some(copy) = &copy {
                 put(copy).map_err(|error| unreadable(&copy.path, &error))?;
             }
