@@ -37,12 +37,15 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
         wrong.push("can't renew its HTTPS certificate".into());
     }
-    let groups = super::problem::ask(&connection).map(|all| all.typed.groups).unwrap_or_default();
-    let (all, acknowledged) = groups.iter().fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
+    let listed = super::problem::ask(&connection);
+    let groups = listed.iter().flat_map(|all| &all.typed.groups);
+    let (all, acknowledged) = groups.fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
     let problems = if all > 0 {
         Some(format!("{} open, {acknowledged} acknowledged: portolan problem list", all - acknowledged))
+    } else if status.cluster.as_ref().is_some_and(|cluster| cluster.leader.is_none()) {
+        Some("unknown without a leader".into())
     } else {
-        status.cluster.as_ref().filter(|cluster| cluster.leader.is_none()).map(|_| "unknown without a leader".into())
+        listed.is_err().then(|| "unknown: portolan problem list".into())
     };
     let text = screen(&status, https.as_ref(), (&wrong, &site.typed, problems), now, &session.terminal);
     let text = commands_at(&text, session.global.site.as_deref());
