@@ -26,7 +26,7 @@ def waves(world: World) -> None:
     installed, new = first.json("portolan version -o json")["version"], {"NEW": "9.1.0"}
     first.run(f"export COSIGN_PASSWORD= COSIGN_YES=true; cosign login {HQ} -u admin -p {PASSWORD}")
     first.run(f"skopeo login {HQ} -u {ADMIN.replace(':', ' -p ')}")
-    first.type("generate-key-pair")
+    first.type_block("generate-key-pair")
     key = first.path("release.pub").read_text()
     joined, imaged = nodes.serve(world.machine("shop-1"), variables=SHORT_TRIAL), world.machine("shop-2")
     joined.write("release.pub", key)

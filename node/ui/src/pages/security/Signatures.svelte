@@ -54,7 +54,7 @@
             {#if place.may('repository', 'push')}
               <Command
                 label={t.sign}
-                text={shell`cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false ${host}/${repository}@${signed}`}
+                text={shell`cosign signing-config create --out no-services.json && cosign trusted-root create --out no-root.json && cosign sign --key cosign.key --signing-config no-services.json --trusted-root no-root.json ${host}/${repository}@${signed}`}
               />
             {/if}
           </Empty>
