@@ -18,7 +18,8 @@ pub(super) fn run(rig: &Rig<'_>) {
     let size = layers.iter().sum();
     let Some(case) = rig.case(&format!("{} between two regions", Plan::size(size))) else { return };
     let network = Network::new(1);
-    let (near, far) = (network.backbone_host(), network.host(shape));
+    let near = network.backbone_host();
+    let far = network.host(shape);
     let sites = Sites::new(rig, "regions");
     let eu = sites.hub(&near);
     let name = eu.command(&["mesh", "status"])["site"].take();

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,7 +16,7 @@ use tests::mesh::undelete::until;
 use tests::mesh::{SOON, incompressible, invite};
 use tests::net::{Host, Network, Shape};
 use tests::node::{ADMIN, PASSWORD, Registry, Setup, TestNode};
-use tests::process::{Daemon, Signal};
+use tests::process::{self, Daemon, Finished, Signal};
 use tests::web::Web;
 use tests::{push, tools};
 
@@ -32,7 +33,7 @@ fn start(host: &Host, invitation: Option<String>) -> TestNode {
     })
 }
 
-fn start_balancer(host: &Host, regions: &[Host], folder: &std::path::Path) -> Daemon {
+fn start_balancer(host: &Host, regions: &[Host], folder: &Path) -> Daemon {
     let mut config = format!(
         "listen registry\nmode http\nbind 127.0.0.1:{PORT}\nbalance roundrobin\ntimeout connect 2s\n\
          timeout client 5m\ntimeout server 5m\noption httpchk GET /readyz?connected\n\
@@ -62,6 +63,20 @@ fn try_push(client: &Web, tag: &str) -> bool {
         && send("PUT", format!("manifests/{tag}"), push::image_manifest(b"{}", &[&layer]).to_string().as_bytes())
 }
 
+/// A tar file of 8 MB that no other name has.
+fn large_layer(folder: &Path, name: &str) -> PathBuf {
+    fs::write(folder.join(name), incompressible(name, 8_000_000)).unwrap();
+    let layer = folder.join(format!("{name}.tar"));
+    process::output("tar", &["-cf", layer.to_str().unwrap(), "-C", folder.to_str().unwrap(), name]);
+    layer
+}
+
+/// Whether half of a large layer has arrived at a site.
+fn has_large_layer(site: &TestNode) -> bool {
+    let folders = ["uploads", "blobs"].map(|name| site.data().join(name).display().to_string());
+    !process::output("find", &[&folders[0], &folders[1], "-ignore_readdir_race", "-size", "+4M"]).trim().is_empty()
+}
+
 #[test]
 fn real_clients_outlive_the_loss_of_a_region() {
     tools::need(&["haproxy", "docker", "dockerd", "docker-buildx", "podman"]);
@@ -81,7 +96,8 @@ fn real_clients_outlive_the_loss_of_a_region() {
         until_let_in(region, ADMIN, PASSWORD);
         in_step(&eu, region);
     }
-    let (office, folder) = (network.backbone_host(), tempfile::tempdir().unwrap());
+    let office = network.backbone_host();
+    let folder = tempfile::tempdir().unwrap();
     let mut balancer = start_balancer(&office, &hosts, folder.path());
     let space = Some(office.space().clone());
     let client = Web::new(&format!("http://127.0.0.1:{PORT}"), None).within(space.as_ref()).signed_in(ADMIN, PASSWORD);
@@ -89,7 +105,8 @@ fn real_clients_outlive_the_loss_of_a_region() {
 
     let registry = Registry { host: format!("127.0.0.1:{PORT}"), root: None, cert_dir: None, space };
     let engine = Dockerd::start(&registry, None);
-    let (docker, podman) = (engine.docker(&registry), Podman::at(&registry));
+    let docker = engine.docker(&registry);
+    let podman = Podman::at(&registry);
     docker.login(ADMIN, PASSWORD).expect_success();
     podman.login(ADMIN, PASSWORD).expect_success();
     let loaded = podman.load(&images().archive, LOADED_NAME);
@@ -106,10 +123,15 @@ fn real_clients_outlive_the_loss_of_a_region() {
     };
     release("v1");
 
-    let (acknowledged, is_over) = (Mutex::new(Vec::new()), AtomicBool::new(false));
-    std::thread::scope(|threads| {
+    docker.import(&large_layer(folder.path(), "docker"), "prod/large:docker");
+    podman.import(&large_layer(folder.path(), "podman"), "prod/large:podman");
+    let real_pushes: [&(dyn Fn() -> Finished + Sync); 2] =
+        [&|| docker.push("prod/large:docker"), &|| podman.try_push("prod/large:podman")];
+    let acknowledged = &Mutex::new(Vec::new());
+    let is_over = &AtomicBool::new(false);
+    let client = &client;
+    let were_acknowledged = std::thread::scope(|threads| {
         for pusher in 0..3 {
-            let (client, acknowledged, is_over) = (&client, &acknowledged, &is_over);
             threads.spawn(move || {
                 let tags = (0..200).map(|number| format!("{pusher}-{number}"));
                 for tag in tags.take_while(|_| !is_over.load(Ordering::Relaxed)).filter(|tag| try_push(client, tag)) {
@@ -118,20 +140,33 @@ fn real_clients_outlive_the_loss_of_a_region() {
             });
         }
         until("some pushes", || acknowledged.lock().unwrap().len() >= 9);
+        let running = real_pushes.map(|push| threads.spawn(push));
+        until("a layer of a real client", || [&eu, &us, &ap].into_iter().any(has_large_layer));
         hosts[0].link().cut();
+        let is_in_mid_push = running.iter().any(|push| !push.is_finished());
         eu.kill9();
         until("the balancer to notice", || balancer.log().contains("region-0 is DOWN"));
         is_over.store(true, Ordering::Relaxed);
+        assert!(is_in_mid_push);
+        running.map(|push| push.join().unwrap().succeeded())
     });
 
+    // A push that the loss has broken is repeated once. One that was acknowledged must be there without that.
+    for (push, was_acknowledged) in real_pushes.into_iter().zip(were_acknowledged) {
+        if !was_acknowledged {
+            push().expect_success();
+        }
+    }
     release("v2");
-    for name in ["dev/api:v1", "prod/api:v1", "prod/podman-v1:1", "prod/docker-v1:1"] {
+    for name in
+        ["dev/api:v1", "prod/api:v1", "prod/podman-v1:1", "prod/docker-v1:1", "prod/large:docker", "prod/large:podman"]
+    {
         let newcomer = Podman::at(&registry);
         newcomer.login(ADMIN, PASSWORD).expect_success();
         newcomer.pull(name).expect_success();
     }
-    for tag in acknowledged.into_inner().unwrap() {
-        let layer = incompressible(&tag, 300_000);
+    for tag in acknowledged.lock().unwrap().iter() {
+        let layer = incompressible(tag, 300_000);
         client.get(&format!("/v2/prod/load/manifests/{tag}")).expect(200);
         assert!(client.get(&format!("/v2/prod/load/blobs/{}", digest_of(&layer))).body == layer, "{tag} is lost");
     }

@@ -66,6 +66,15 @@ def earlier_settings(world: World) -> None:
     box = nodes.serve(world.machine("box"), world.page.file("[mirror]"))
     hub, image = cache(world, box)
     box.type("portolan prefetch")
+
+    # Without a fallback Docker still pushes to Docker Hub, and pulls nothing from there.
+    daemons.docker(box)
+    box.run("portolan mirror setup docker --fallback=false")
+    box.run("docker pull nginx:1.27 && docker tag nginx:1.27 team/copy:1 && docker push team/copy:1")
+    box.run("docker rmi nginx:1.27 team/copy:1 && systemctl stop portolan && ! docker pull team/copy:1")
+    box.run("portolan mirror remove docker && docker pull team/copy:1 && docker rmi team/copy:1")
+    nodes.serve(box, world.page.file("[mirror]"))
+
     hub.run("systemctl stop registry")
     nobody = "setpriv --reuid 65534 --regid 65534 --clear-groups env HOME=/run XDG_RUNTIME_DIR=/run"
     flag, listed = "--registry-mirror=http://127.0.0.1:9", '{"registry-mirrors": ["http://127.0.0.1:9"]}'

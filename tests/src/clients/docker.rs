@@ -78,6 +78,12 @@ impl Docker {
         self.client.ok(&["tag", loaded_as, &self.registry.reference(name)]);
     }
 
+    /// Makes an image of the registry whose only layer is a tar file.
+    #[track_caller]
+    pub fn import(&self, layer: &Path, name: &str) {
+        self.client.ok(&["import", &layer.display().to_string(), &self.registry.reference(name)]);
+    }
+
     /// Gives an image of the engine a second name.
     #[track_caller]
     pub fn tag(&self, name: &str, other: &str) {

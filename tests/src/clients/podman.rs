@@ -46,6 +46,17 @@ impl Podman {
         std::fs::read_to_string(digest_file).expect("podman writes the digest").trim().to_owned()
     }
 
+    /// Makes an image of the registry whose only layer is a tar file.
+    #[track_caller]
+    pub fn import(&self, layer: &Path, name: &str) {
+        self.client.ok(&["import", "-q", &layer.display().to_string(), &self.registry.reference(name)]);
+    }
+
+    /// Pushes an image under its own name, success not required.
+    pub fn try_push(&self, name: &str) -> Finished {
+        self.remote(&["push", "-q"], &[&self.registry.reference(name)])
+    }
+
     /// Pulls, success not required.
     pub fn pull(&self, name: &str) -> Finished {
         self.remote(&["pull", "-q"], &[&self.registry.reference(name)])

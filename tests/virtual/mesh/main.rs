@@ -32,6 +32,7 @@ mod on_demand;
 mod outage;
 mod outcomes;
 mod overview;
+mod password_clients;
 mod peer_group;
 mod policies;
 mod privacy;

@@ -1,6 +1,10 @@
 //! Each pushing client, in a public and a private project, by each state of the site. A push leaves the image whole there,
 //! or is refused in a response with a body.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use tests::node::{ADMIN, PASSWORD};
+
 use super::*;
 
 /// The way in which a client decides what to upload.
@@ -14,6 +18,8 @@ struct Client {
     checks_tag: bool,
     /// Whether a manifest that exists spares it the checks of the blobs.
     skips_blobs: bool,
+    /// Whether it sends its password in place of a token, as Docker does after a `Basic` challenge.
+    sends_password: bool,
 }
 
 const ONE_TYPE: &str = "application/vnd.oci.image.manifest.v1+json, */*";
@@ -27,11 +33,13 @@ const CTR: Client = Client {
     is_lazy: true,
     checks_tag: true,
     skips_blobs: false,
+    sends_password: false,
 };
 
-const CLIENTS: [Client; 6] = [
+const CLIENTS: [Client; 7] = [
     CTR,
     Client { name: "docker", agent: "docker/29.1.0 containerd-client/2.2.0", ..CTR },
+    Client { name: "docker-basic", agent: "docker/28.5.2 containerd-client/2.1.4", sends_password: true, ..CTR },
     Client { name: "buildx", agent: "buildkit/v0.25", ..CTR },
     Client { name: "oras", agent: "oras/1.3.0", accept: ALL_TYPES, checks_tag: false, skips_blobs: true, ..CTR },
     Client { name: "crane", agent: "crane/0.22", accept: ALL_TYPES, is_lazy: false, skips_blobs: true, ..CTR },
@@ -158,13 +166,12 @@ fn a_push_leaves_the_image_whole_or_is_refused_with_its_reason() {
             let (Sites { hub, shop }, repository) = (&sites, format!("{project}/{}-{}", state.name, client.name));
             let image = image(if state.is_here { shop } else { hub }, &repository, "latest", &[&repository]);
             let token = shop.admin().get(&format!("/service/token?scope=repository:{repository}:pull,push")).json();
-            Row {
-                client,
-                repository,
-                web: shop.web(),
-                token: format!("Bearer {}", token["token"].as_str().unwrap()),
-                image,
-            }
+            let token = if client.sends_password {
+                format!("Basic {}", BASE64_STANDARD.encode(format!("{ADMIN}:{PASSWORD}")))
+            } else {
+                format!("Bearer {}", token["token"].as_str().unwrap())
+            };
+            Row { client, repository, web: shop.web(), token, image }
         };
         let rows = Vec::from_iter(CLIENTS.iter().flat_map(|client| ["library", "private"].map(|it| row(it, client))));
         sites.sync();
