@@ -335,7 +335,8 @@ fn delete_artifact(session: &mut Session<'_>, node: &Connection, name: &str) -> 
 
 fn copy(node: &Connection, from: &str, to: &str) -> Result<Option<api_types::release::Promotion>, Failure> {
     image(from)?;
-    let (from, model::TypedImage { name, tag, digest }) = (segment(from), model::TypedImage::parse(to));
+    let from = segment(from);
+    let model::TypedImage { name, tag, digest } = model::TypedImage::parse(to);
     if digest.is_some() {
         return Err(Failure::new(Code::Usage, format!("a copy keeps its digest: name {name}, with a tag or without")));
     }

@@ -10,8 +10,7 @@ use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use server::body::Source;
 use server::through::Through;
-use server::traffic::Traffic;
-use server::{AppState, Origin, Surface, respond};
+use server::{AppState, Origin, respond};
 use site::forward::{
     Administration, Caller, ForwardFuture, ForwardedIdentity, ForwardedRequest, ForwardedResponse, MAX_ANSWER,
 };
@@ -85,15 +84,7 @@ impl ForwardedApi {
             }
         };
         let request = made.body(Source::Memory(Bytes::from(body))).map_err(malformed)?;
-        let origin = Origin {
-            surface: Surface::Main,
-            tls: true,
-            local: None,
-            peer: None,
-            telemetry_elsewhere: true,
-            traffic: Traffic::new(Arc::clone(self.0.clock())),
-            through: Some(Through { caller, credentials }),
-        };
+        let origin = Origin::through_site(Through { caller, credentials }, self.0.clock());
         Ok((Arc::new(origin), request))
     }
 }

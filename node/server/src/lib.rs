@@ -339,3 +339,19 @@ pub struct Origin {
     /// The site that forwarded the request, if any.
     pub through: Option<through::Through>,
 }
+
+impl Origin {
+    /// The origin of a request that another site has passed on, over the mesh's own TLS.
+    #[must_use]
+    pub fn through_site(through: through::Through, clock: &Arc<dyn Clock>) -> Self {
+        Self {
+            surface: Surface::Main,
+            tls: true,
+            local: None,
+            peer: None,
+            telemetry_elsewhere: true,
+            traffic: traffic::Traffic::new(Arc::clone(clock)),
+            through: Some(through),
+        }
+    }
+}

@@ -25,7 +25,8 @@ fn doubts(given: &[&Labels], present: &[&Labels]) -> BTreeSet<String> {
     let pairs = |all: &[&Labels]| {
         BTreeSet::from_iter(all.iter().flat_map(|it| Labels::clone(it)).filter(|it| !it.1.is_empty()))
     };
-    let (new, all) = (pairs(given), pairs(&[given, present].concat()));
+    let new = pairs(given);
+    let all = pairs(&[given, present].concat());
     let mut spellings = BTreeMap::<_, Vec<&str>>::new();
     for (name, value) in &all {
         spellings.entry((name, value.to_lowercase())).or_default().push(value);

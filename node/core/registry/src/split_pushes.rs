@@ -150,7 +150,8 @@ impl Registry {
         blobs: &[Digest],
         children: &[Digest],
     ) -> Result<bool, ManifestError> {
-        let (name, parts) = (permit.repository(), [blobs, children].concat());
+        let name = permit.repository();
+        let parts = [blobs, children].concat();
         let Some(scope) = permit.project() else { return Ok(false) };
         let sizes = self.find_parts(Some(scope), name, parts.clone()).await;
         if !parts.iter().all(|part| sizes.contains_key(part)) {

@@ -24,7 +24,8 @@ pub(crate) async fn copy_from_query(req: &ApiRequest<'_>, as_tag: Option<&Tag>) 
     req.call.check_as_visitor(&from, wanted.clone().into()).await?;
     let permit = req.permit_repository(PULL, &from)?;
     req.call.check_membership().await?;
-    let (services, to) = (req.call.services(), repository(req)?);
+    let services = req.call.services();
+    let to = repository(req)?;
     let source = CopySource { permit: &permit, repository: &from, reference: &wanted, as_tag };
     let copied = services.artifacts.copy_artifact(req.project()?, &to, source, &req.call.id).await?;
     let digests = Vec::from_iter(copied.manifests.iter().map(|manifest| manifest.digest));

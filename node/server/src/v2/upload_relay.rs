@@ -23,8 +23,7 @@ use crate::body::{Body, Receiving, Source};
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::through::Through;
-use crate::traffic::Traffic;
-use crate::{AppState, Origin, Response, Surface, respond};
+use crate::{AppState, Origin, Response, respond};
 
 /// The timeout is for the reply to the first frame.
 pub const UPLOAD: PeerProtocol<Vec<u8>, Vec<u8>> = PeerProtocol {
@@ -178,15 +177,8 @@ pub async fn serve(
     {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    let origin = Origin {
-        surface: Surface::Main,
-        tls: true,
-        local: None,
-        peer: None,
-        telemetry_elsewhere: true,
-        traffic: Traffic::new(Arc::clone(app.clock())),
-        through: Some(Through { caller: app.parts.site.caller(peer), credentials: None }),
-    };
+    let through = Through { caller: app.parts.site.caller(peer), credentials: None };
+    let origin = Origin::through_site(through, app.clock());
     let pump = async {
         while let Some(piece) = responder.receive(PIECE).await.transpose() {
             let is_broken = piece.is_err();

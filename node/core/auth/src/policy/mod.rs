@@ -74,7 +74,9 @@ pub struct Permit<R> {
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
-        let (actor, holder, is_for_push) = (principal.actor(), principal.kind(), principal.is_pushing(repository));
+        let actor = principal.actor();
+        let holder = principal.kind();
+        let is_for_push = principal.is_pushing(repository);
         let (repository, is_of_pull_key) =
             (repository.clone(), !principal.key_allows(RepositoryAction::Push, || project));
         Self {

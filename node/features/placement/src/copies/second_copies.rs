@@ -269,7 +269,8 @@ impl Placement {
             }
         }
         for manifest in batch.parts().filter(|part| part.is_manifest) {
-            let (all, received) = (BTreeSet::new(), AtomicU64::new(0));
+            let all = BTreeSet::new();
+            let received = AtomicU64::new(0);
             if let Err(why) = self.fetch_within_limits((name, manifest.digest), &all, &received, false).await {
                 tracing::debug!(why, %name, %digest, "an image has no second copy yet");
                 break;

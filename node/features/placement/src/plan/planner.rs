@@ -178,7 +178,8 @@ impl Planner<'_> {
         name: &RepositoryName,
         regions: &BTreeSet<String>,
     ) -> Result<(), ArtifactError> {
-        let (service, view) = (self.placement, self.view);
+        let service = self.placement;
+        let view = self.view;
         let outside = Vec::from_iter(view.sites_for(project).filter(|site| !regions.contains(site.region())));
         // Other sites deny having bytes that may not enter this site's region.
         let may_ask = !self.asks_nobody && service.projects.check_region(name).is_ok();

@@ -110,7 +110,8 @@ impl Placement {
         let mut changes = self.model.changes();
         let mut counted_for: Option<(model::PlacementRules, String)> = None;
         loop {
-            let (rules, region) = (self.model.placement_rules(), self.site.region_of(&self.store.meta().author()));
+            let rules = self.model.placement_rules();
+            let region = self.site.region_of(&self.store.meta().author());
             let is_counted = counted_for.as_ref().is_some_and(|it| it.0.is_same(&rules) && it.1 == region);
             let began = self.clock.monotonic();
             let mut is_settled = is_counted;
@@ -211,7 +212,9 @@ impl Placement {
                 job.log(format!("{name} stays, because no site in its regions can be reached"));
                 break;
             }
-            let (repository, policy, used) = (name.clone(), policy.to_owned(), BTreeMap::new());
+            let repository = name.clone();
+            let policy = policy.to_owned();
+            let used = BTreeMap::new();
             let unwanted = UnwantedBlobs { scope, repository, policy, copies, regions, manifests, used };
             self.drop_unwanted(&self.content.placement_view().await, unwanted, Some(job), tally).await?;
         }

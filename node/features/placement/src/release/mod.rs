@@ -374,8 +374,12 @@ impl Placement {
                 }
                 Ok::<_, ModelError>(())
             };
-            let (actor, request, at) = (ended::LAPSE_ACTOR.into(), "canary".into(), self.clock.now());
-            let act = AuditContext { actor, at, request, via: storage::meta::ActorOrigin::default() };
+            let act = AuditContext {
+                actor: ended::LAPSE_ACTOR.into(),
+                at: self.clock.now(),
+                request: "canary".into(),
+                via: storage::meta::ActorOrigin::default(),
+            };
             self.model.change(&act, decide).await?;
         }
         Ok(())
