@@ -78,7 +78,7 @@ fn fits(filter: &AuditFilter, entry: &AuditEntry) -> bool {
     let (act, told) = (&entry.act, &entry.told);
     filter.operations.as_ref().is_none_or(|these| these.contains(&told.operation))
         && filter.kinds.as_ref().is_none_or(|these| these.contains(&told.kind))
-        && filter.resource.as_ref().is_none_or(|text| text.fits_resource(told))
+        && filter.fits_resource(told)
         && filter.username.as_ref().is_none_or(|text| text.fits(crate::meta::account_name(&act.actor)))
         && filter.since.is_none_or(|since| act.at >= since)
         && filter.until.is_none_or(|until| act.at <= until)
@@ -120,6 +120,7 @@ fn filters() -> impl Strategy<Value = AuditFilter> {
     let succeeded = select(vec![None, Some(true), Some(true), Some(false)]);
     (operations, user, resource, times, projects, succeeded).prop_map(
         |(operations, username, resource, times, projects, succeeded)| AuditFilter {
+            former_images: std::collections::BTreeSet::new(),
             operations,
             kinds: None,
             resource,
