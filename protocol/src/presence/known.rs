@@ -110,6 +110,8 @@ pub(super) struct Known {
     pub(super) changed: Duration,
     /// Whether it is in another region, so that its statuses are not relayed.
     pub(super) is_beyond: bool,
+    /// Whether its status came over a link to another region that has ended, so that only reports can follow it.
+    pub(super) is_status_final: bool,
     /// The time of the last contact, or at which its newest status last arrived.
     pub(super) confirmed: Duration,
     /// The time at which a status of it was last queued for other sites.
@@ -157,6 +159,7 @@ impl Known {
     /// Stores a newer status that is already `age` old. Returns whether the site was lost until now.
     pub(super) fn signs(&mut self, status: SignedStatement<PresenceStatus>, now: Duration, age: Duration) -> bool {
         self.status = Some(Box::new(status));
+        self.is_status_final = false;
         // A newer status is later than an older one, whatever the clock did in between.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
         self.signed = Some(Moment { learned: now, age });
@@ -212,9 +215,11 @@ impl Known {
         !self.is_lost() && matches!(self.seen(now).latest(), Some((_, How::Hearsay(_))))
     }
 
-    /// The problems that its hub has reported since its stored status, if they differ from that.
+    /// The problems that were reported since its stored status, if they differ from that. Only its hub's word counts,
+    /// unless no further status will arrive.
     pub(super) fn correction(&self) -> Option<Ills> {
-        let told = self.told.filter(|told| !self.is_own_leaf && self.hubs.contains(&told.by))?;
+        let told =
+            self.told.filter(|told| !self.is_own_leaf && (self.is_status_final || self.hubs.contains(&told.by)))?;
         let is_later = self.signed.is_none_or(|signed| signed.learned < told.at.learned);
         let stated = self.status().map_or(Ills::default(), |status| status.said.ills());
         (is_later && told.ills.differs_noticeably(stated)).then_some(told.ills)

@@ -243,6 +243,7 @@ impl Presence {
             self.last_hub = (has_only_others && !self.links.is_empty()).then_some(*peer);
         }
         self.set_own_leaf(*peer, false);
+        self.known.entry(*peer).and_modify(|about| about.is_status_final = about.is_beyond);
         self.early.forget(peer);
     }
 

@@ -504,3 +504,17 @@ fn the_end_of_a_lag_is_known_in_the_other_region_within_two_minutes() {
         assert_eq!(believers(&group), 0, "site {lagging}");
     }
 }
+
+#[test]
+fn a_report_corrects_the_last_status_of_a_former_neighbour_in_another_region() {
+    let mut group = Group::new(&[("north", false), ("south", false), ("south", false)]);
+    group.publish(0, PresenceFields { lag: 7200, ..fields(0) });
+    (1..3).for_each(|site| group.publish(site, fields(site as u64)));
+    [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(one, other)| group.link(one, other));
+    group.run(secs(30));
+    assert!(group.sites[2].ills_of(&group.keys[0]).has(Ills::LAG));
+    group.unlink(0, 2);
+    group.publish(0, fields(0));
+    group.run(secs(120));
+    assert_eq!(group.sites[2].liveness(group.now)(&group.keys[0]), Liveness::Reported(Ills::default()));
+}
