@@ -10,7 +10,7 @@ use crate::identity::NodeKey;
 use crate::record::governed::TagOverride;
 
 /// The override of one tag that applies at a site. One with the site's exact name wins, then the higher priority, then
-/// the later name.
+/// a hold, then the later name. Two authorities that are apart give out the same priority.
 #[must_use]
 pub fn override_at<'a>(overrides: &'a [TagOverride], site: &PlacedSite) -> Option<&'a TagOverride> {
     let selects = |it: &&TagOverride| {
@@ -20,7 +20,7 @@ pub fn override_at<'a>(overrides: &'a [TagOverride], site: &PlacedSite) -> Optio
         let means_site = |name: &str| it.nodes.get(name).map_or(name == site.name, |node| *node == site.key);
         it.sites.split(',').map(str::trim).any(means_site)
     };
-    overrides.iter().filter(selects).max_by_key(|&it| (names(it), it.priority, &it.name, it.id))
+    overrides.iter().filter(selects).max_by_key(|&it| (names(it), it.priority, it.hold, &it.name, it.id))
 }
 
 /// The conditions of a selector that are about the name of a site.
@@ -98,6 +98,15 @@ mod tests {
         }
         let all = [bound("shop"), TagOverride { priority: 5, ..bound("tier=store") }];
         assert_eq!(override_at(&all, &site("kiosk", 1)), Some(&all[0]));
+    }
+
+    #[test]
+    fn a_hold_wins_over_a_canary_of_its_priority_whatever_their_names() {
+        for [of_hold, of_canary] in [["a", "b"], ["b", "a"]] {
+            let hold = TagOverride { name: of_hold.into(), hold: true, ..bound("shop") };
+            let all = [hold, TagOverride { name: of_canary.into(), ..bound("shop") }];
+            assert_eq!(override_at(&all, &site("shop", 1)), Some(&all[0]));
+        }
     }
 
     #[test]
