@@ -5,7 +5,7 @@ use tests::image::digest_of;
 use tests::mesh::prune::{in_step, pull, push_layers, run, stores};
 use tests::mesh::undelete::until;
 use tests::mesh::{APP, cli};
-use tests::node::TestNode;
+use tests::node::{ADMIN, TestNode};
 use tests::push;
 
 use super::{LAYER, two_regions};
@@ -62,4 +62,23 @@ fn the_layers_of_a_deleted_index_count_too() {
     follow_advice(&us, &us);
     until("the end of the problem", || problem(&us).is_none() && !is_reported(&eu));
     assert!(!stores(&us, &layer));
+}
+
+#[virtual_fleet::test]
+fn layers_that_came_from_a_promoted_copy_can_be_moved_at_once() {
+    let (eu, us) = two_regions();
+    run(&eu, "project create prod --public");
+    run(&eu, &format!("user login-at {ADMIN} factory"));
+    let factory = tests::mesh::push_copies::join(&eu, "factory", "--label region=us");
+    let image = push_layers(&eu, "library/app:1", &["promoted"], LAYER);
+    run(&eu, &format!("artifact copy {APP}:1 prod/app:1"));
+    in_step(&eu, &factory);
+    pull(&factory, "prod/app", &image);
+    pull(&factory, APP, &image);
+    drop(us);
+
+    run(&eu, POLICY);
+    until("the problem", || problem(&factory).is_some());
+    follow_advice(&factory, &eu);
+    assert_eq!(problem(&factory), None);
 }

@@ -120,7 +120,7 @@ fn filters() -> impl Strategy<Value = AuditFilter> {
     let succeeded = select(vec![None, Some(true), Some(true), Some(false)]);
     (operations, user, resource, times, projects, succeeded).prop_map(
         |(operations, username, resource, times, projects, succeeded)| AuditFilter {
-            former_images: std::collections::BTreeSet::new(),
+            former_images: BTreeSet::new(),
             operations,
             kinds: None,
             resource,

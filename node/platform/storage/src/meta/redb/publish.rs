@@ -167,7 +167,8 @@ impl Writing<'_> {
             }
             let Some(HeldRow { blob, .. }) = self.tables.held.get(&claim.digest.to_key())? else { continue };
             if blob.quarantined.is_none() && blob.size == claim.size && Some(blob.root) == claim.root {
-                self.link(at, &claim.digest, blob, publish.due, publish.act.at)?;
+                // The manifest pins it. A lease would only keep it from being pruned.
+                self.link(at, &claim.digest, blob, publish.act.at, publish.act.at)?;
             }
         }
         Ok(())
