@@ -229,6 +229,14 @@ impl Registry {
         Ok(OWED.remove(self.store.meta(), row).await?)
     }
 
+    /// The sites that take the copies of pushes to a repository, the likeliest first; none if its project demands no copy.
+    pub async fn copy_receivers(&self, repository: &RepositoryName) -> Vec<NodeKey> {
+        match self.copying(repository, Digest::sha256(&[]), &[]) {
+            Some(copying) => copying.receivers().await,
+            None => Vec::new(),
+        }
+    }
+
     /// The scope and the setting of a project that requires more than one copy.
     pub(crate) fn copies_needed(&self, repository: &RepositoryName) -> Option<(ScopeId, CopyDemand)> {
         self.model.read(|snapshot| {
@@ -347,8 +355,10 @@ impl Copying<'_> {
                 && projects.check_region_of(key, self.repository).is_ok();
             let is_limited = LIMITS.iter().any(|label| roster.label(key, label).is_some());
             let is_thin = is_limited || !place.is_authority && online.get(key) == Some(&Some(Role::Leaf));
-            let distance =
-                (!online.contains_key(key), !is_beside, is_thin, !place.is_authority, place.region != here.region);
+            // A site that is no neighbour may be the leaf of another hub.
+            let is_distant = online.get(key).is_none_or(Option::is_none);
+            let is_abroad = place.region != here.region;
+            let distance = (!online.contains_key(key), !is_beside, is_thin, !place.is_authority, is_abroad, is_distant);
             let rank = *blake3::keyed_hash(&key.0, self.repository.as_str().as_bytes()).as_bytes();
             may_store.then_some((distance, rank, *key))
         });

@@ -64,7 +64,8 @@ fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'
         PlacementDecision::OtherSite => (false, None, "the site is not selected".to_owned()),
         PlacementDecision::RegionForbidden(by) => {
             let regions = by.policy().allowed_regions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            (false, None, format!("{} keeps the repository in {regions}", by.policy().name))
+            let keeper = if by.policy().name == policy.name { "it" } else { &by.policy().name };
+            (false, None, format!("{keeper} keeps the repository in {regions}"))
         }
     };
     Some(PlacementReason { policy: policy.name.clone(), wanted, rank: rank.map(|rank| rank.position as u64), reason })

@@ -1,11 +1,14 @@
 //! Pushes and rollouts that wait for regions.
 
+use std::time::Duration;
+
 use tests::mesh::accounts::until_let_in;
 use tests::mesh::prune::{in_step, push_layers, run, stores};
 use tests::mesh::push_copies::{acknowledged, join, put, upload};
 use tests::mesh::undelete::until;
 use tests::mesh::{APP, cli, setup};
 use tests::node::{ADMIN, PASSWORD};
+use virtual_fleet::advance;
 
 use super::{LAYER, first_region, further_region, ready, two_regions};
 
@@ -62,10 +65,25 @@ fn a_site_that_knows_of_its_removal_takes_no_push() {
 fn a_restored_image_gets_its_second_region_again() {
     let eu = first_region(setup(None));
     let image = push_layers(&eu, "library/app:1", &["early"], LAYER);
-    run(&eu, &format!("artifact delete {APP}@{} --yes", image.digest));
+    run(&eu, &format!("artifact delete {APP}@{}", image.digest));
     // It is no authority, so it makes no second copies by itself.
     let factory = join(&eu, "factory", "--label region=us");
     run(&eu, "project edit library --set push_regions=2");
     run(&eu, &format!("recycle-bin restore {APP}@{}", image.digest));
     until("the copy", || stores(&factory, &image.layers[0]));
+}
+
+#[virtual_fleet::test]
+fn the_count_finds_the_second_region_of_a_push_at_a_site_that_is_no_authority() {
+    let eu = first_region(setup(None));
+    let _lyon = ready(&eu, join(&eu, "lyon", "--authority --label region=eu"));
+    let _factory = join(&eu, "factory", "--label region=us");
+    push_layers(&eu, "library/early:1", &["in one region"], LAYER);
+    run(&eu, "project edit library --set push_regions=2");
+    let (image, _) = upload(&eu, 1);
+    acknowledged(&eu, "1", &image);
+    // By then both authorities have both images, which is enough for the count of sites.
+    advance(Duration::from_secs(400));
+    let status = eu.cli(&["status"]).stdout();
+    assert!(status.contains("1 image is only in the region eu: library/early:1"), "{status}");
 }

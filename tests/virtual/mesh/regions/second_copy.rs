@@ -83,3 +83,17 @@ fn a_second_copy_stays_in_the_allowed_regions() {
     let lyon = ready(&eu, join(&eu, "lyon", "--authority --label region=eu"));
     until("the copy inside the region", || stores(&lyon, &image.layers[0]));
 }
+
+#[virtual_fleet::test]
+fn an_image_of_which_a_site_has_only_the_small_parts_is_not_said_to_be_there() {
+    let mut eu = first_region(setup(None));
+    let mut lean = setup(Some(invite(&eu, "us", &["--authority", "--label", "region=us"])));
+    lean.set("PORTOLAN__STORAGE__SECOND_COPY", "false");
+    let us = ready(&eu, TestNode::with(lean));
+    push_layers(&eu, "library/app:1", &["last"], LAYER);
+    until("the manifest", || us.admin().get(&format!("/v2/{APP}/manifests/1")).status == 200);
+    eu.stop();
+    advance(AMPLE);
+    let status = us.cli(&["status"]).stdout();
+    assert!(status.contains("no copy at any site that is online") && !status.contains("is only"), "{status}");
+}

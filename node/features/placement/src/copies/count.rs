@@ -105,7 +105,10 @@ impl Placement {
                 if total(&counts) >= MAX_IMAGES || self.projects.check_region(&name).is_err() {
                     counts.uncounted += batch.images.len() as u64;
                 } else {
-                    let copies = survey.copies_of(&batch).await;
+                    let mut copies = survey.copies_of(&batch).await;
+                    if sole.counts_regions() {
+                        survey.add_second_regions(&batch, &mut copies).await;
+                    }
                     self.queue_single_copies(&survey, &batch, &copies);
                     batch.images.iter().for_each(|image| sole.add(&survey.roster, image, &copies));
                     count_batch(&survey, batch, &copies, &mut counts);

@@ -24,8 +24,14 @@ pub(super) struct SoleHolders {
     regions: Option<BTreeMap<Arc<str>, SoleHolder>>,
 }
 
-fn region_of(roster: &SiteRoster, site: &NodeKey) -> Option<Arc<str>> {
+pub(super) fn region_of(roster: &SiteRoster, site: &NodeKey) -> Option<Arc<str>> {
     roster.place(site).map(|place| place.region).filter(|region| !region.is_empty())
+}
+
+/// The one region that these sites are in. A site without the label may be in that region too.
+pub(super) fn sole_region(roster: &SiteRoster, sites: &[NodeKey]) -> Option<Arc<str>> {
+    let mut named = BTreeSet::from_iter(sites.iter().filter_map(|site| region_of(roster, site)));
+    named.pop_first().filter(|_| named.is_empty())
 }
 
 fn count(holder: &mut SoleHolder, image: &ListedImage) {
@@ -48,18 +54,22 @@ impl SoleHolders {
         Self { sites: BTreeMap::new(), regions: (regions.len() > 1).then(BTreeMap::new) }
     }
 
+    pub(super) const fn counts_regions(&self) -> bool {
+        self.regions.is_some()
+    }
+
     pub(super) fn add(&mut self, roster: &SiteRoster, image: &ListedImage, holders: &PartHolders) {
+        // An image with a part that no answering site has is counted as missing, and is at none of them.
+        if image.parts.iter().any(|part| holders.get(&part.digest).is_some_and(Vec::is_empty)) {
+            return;
+        }
         let mut sites = BTreeSet::new();
         let mut regions = BTreeSet::new();
         for of_part in image.parts.iter().filter_map(|part| holders.get(&part.digest)) {
             if let [site] = of_part[..] {
                 sites.insert(site);
             }
-            // A site without the label may be in that region too.
-            let named = BTreeSet::from_iter(of_part.iter().filter_map(|site| region_of(roster, site)));
-            if named.len() == 1 {
-                regions.extend(named);
-            }
+            regions.extend(sole_region(roster, of_part));
         }
         sites.into_iter().for_each(|site| count(self.sites.entry(site).or_default(), image));
         if let Some(all) = &mut self.regions {

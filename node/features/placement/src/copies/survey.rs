@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mesh::exchange::MAX_ASKED;
 use mesh::member::CandidateGround;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
@@ -14,6 +15,7 @@ use site::roster::SiteRoster;
 use site::rpc::CallError;
 use site_state::PARTS_ROUND;
 
+use super::sole_holders::{region_of, sole_region};
 use crate::Placement;
 use crate::walk::ImageBatch;
 
@@ -22,6 +24,9 @@ const AT_ONCE: usize = 16;
 
 /// Most sites that are asked for an image because a policy sends it there.
 const MAX_PLACED: usize = 4;
+
+/// Most further sites that are asked whether a second region has a batch.
+const MAX_ABROAD: usize = 64;
 
 /// For each part, the sites that are known to have it, this one included.
 pub(super) type PartHolders = BTreeMap<Digest, Vec<NodeKey>>;
@@ -42,6 +47,8 @@ pub(super) struct CopySurvey<'a> {
     placed: BTreeMap<Digest, BTreeSet<NodeKey>>,
     /// Its repository, and the number of sites that were offline then.
     placed_for: Option<(RepositoryName, usize)>,
+    /// The sites that were likely to have a part of the last batch.
+    likely: BTreeSet<NodeKey>,
     /// Whether any policy may send the surveyed images. Otherwise their repository need not be read.
     pub(super) follows_policies: bool,
 }
@@ -52,7 +59,19 @@ impl<'a> CopySurvey<'a> {
         let roster = placement.site.records().present();
         peers.sort_by_key(|peer| !roster.administers(peer));
         let (offline, staying, placed, placed_for) = Default::default();
-        Self { placement, roster, departing, peers, offline, staying, placed, placed_for, follows_policies: true }
+        let likely = BTreeSet::new();
+        Self {
+            placement,
+            roster,
+            departing,
+            peers,
+            offline,
+            staying,
+            placed,
+            placed_for,
+            likely,
+            follows_policies: true,
+        }
     }
 
     /// The other sites whose copies of a repository count.
@@ -81,6 +100,40 @@ impl<'a> CopySurvey<'a> {
         holders
     }
 
+    /// Adds to the result of [`Self::copies_of`] a holder in a second region, for each part that seems to be in only one.
+    pub(super) async fn add_second_regions(&mut self, batch: &ImageBatch, holders: &mut PartHolders) {
+        let roster = Arc::clone(&self.roster);
+        let candidates = self.candidates_abroad(batch).await;
+        for group in candidates.chunks(AT_ONCE) {
+            let question = |peer: &NodeKey| {
+                let region = region_of(&roster, peer);
+                let is_open = |sites: &[NodeKey]| sole_region(&roster, sites).is_some_and(|it| Some(it) != region);
+                (*peer, holders.iter().filter(|(_, sites)| is_open(sites)).map(|(part, _)| *part).collect())
+            };
+            let questions = group.iter().map(question).collect();
+            for (peer, held) in self.ask(batch.scope, questions).await {
+                held.into_iter().for_each(|part| holders.entry(part).or_default().push(peer));
+            }
+        }
+    }
+
+    /// The unmetered sites with a region that may have a batch: hubs, likely holders, and the receivers of its pushes.
+    async fn candidates_abroad(&self, batch: &ImageBatch) -> Vec<NodeKey> {
+        let Some(member) = self.placement.site.member() else { return Vec::new() };
+        let online = member.online().await.map(|picture| picture.sites).unwrap_or_default();
+        let hubs = online.iter().filter(|site| matches!(site.role, Some(Role::Peer | Role::Hub))).map(|site| site.key);
+        let receivers = self.placement.registry.copy_receivers(&batch.repository).await;
+        let mut seen = BTreeSet::new();
+        let is_candidate = |peer: &NodeKey| {
+            self.roster.may_hold(peer, &batch.scope)
+                && self.roster.place(peer).is_some_and(|place| !place.is_metered && !place.region.is_empty())
+                && !self.offline.contains(peer)
+                && *peer != self.roster.me()
+                && seen.insert(*peer)
+        };
+        hubs.chain(receivers).chain(self.likely.iter().copied()).filter(is_candidate).take(MAX_ABROAD).collect()
+    }
+
     /// Adds the copies at other sites to those parts of a batch that `copies` lists, until each has `enough`. Likely
     /// holders are asked first, and all others only for parts without any copy: so a healthy mesh dials few sites.
     /// Returns the sites that were counted, with their parts.
@@ -93,6 +146,7 @@ impl<'a> CopySurvey<'a> {
         let mut keepers = BTreeMap::<_, BTreeSet<_>>::new();
         let holders = self.holders(&batch.scope, &batch.repository);
         let likely = self.likely_parts(batch, &holders, copies).await;
+        self.likely = likely.keys().copied().collect();
         for (asks_likely, needed) in [(true, enough), (false, 1)] {
             for group in holders.chunks(AT_ONCE) {
                 let mut questions = Vec::new();
