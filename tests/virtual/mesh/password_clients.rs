@@ -53,7 +53,7 @@ fn an_anonymous_pull_waits_for_a_slow_upstream_where_others_are_challenged() {
     let manifest = push::image_manifest(b"{}", &[b"layer"]).to_string().into_bytes();
     let upstream = Server::start(move |client| {
         let request = Request::read(&client)?;
-        thread::sleep(Duration::from_secs(3));
+        thread::sleep(Duration::from_secs(6));
         let headers =
             format!("Content-Type: {}\r\nDocker-Content-Digest: {}\r\n", push::MANIFEST, digest_of(&manifest));
         request.respond(&client, 200, &headers, &manifest)
@@ -63,6 +63,7 @@ fn an_anonymous_pull_waits_for_a_slow_upstream_where_others_are_challenged() {
     run(&depot, "project create hub --public --upstream slow");
 
     // Another client comes back with an anonymous token. Docker has no password to come back with.
-    depot.web().get("/v2/hub/library/redis/manifests/1").expect(401);
+    let containerd = ("User-Agent", "containerd/v2.1.4");
+    depot.web().send("GET", "/v2/hub/library/redis/manifests/1", &[containerd], &[]).expect(401);
     depot.web().send("GET", &format!("/v2/{PUBLIC}/manifests/1"), &[DOCKER], &[]).expect(200);
 }

@@ -91,7 +91,9 @@ pub(super) fn run(
     }
     session.terminal.answer(&table(&["REGISTRY", "REQUEST", "RESULT"], &rows), &results)?;
     if exit != Exit::Ok {
-        session.terminal.instruct(&format!("run this command without --check; {}", runtime.then()));
+        // Docker's next step depends on its store, which `setup` finds out.
+        let then = if runtime == Runtime::Docker { "it names the next step" } else { runtime.then() };
+        session.terminal.instruct(&format!("with the runtime started, run this command without --check; {then}"));
     }
     Ok(exit)
 }

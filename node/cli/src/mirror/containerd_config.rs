@@ -27,35 +27,38 @@ const PLUGINS: [&str; 3] = ["io.containerd.cri.v1.images", "io.containerd.grpc.v
 pub(super) fn next_step(root: &Path) -> Result<&'static str, Failure> {
     let files = with_imports(root, main_file(root));
     let mut step = Runtime::Containerd.then();
-    let mut has_config_path = false;
-    // The last file that sets `config_path` decides it.
+    let mut is_decided = false;
+    // The last file that names the plug-in decides `config_path`: before version 2, its table replaces the earlier ones.
     for (path, settings) in files.iter().rev() {
         let refused =
             |(cause, advice)| Failure::new(Code::Conflict, format!("{} {cause}", path.display())).next(advice);
-        let registries =
-            Vec::from_iter(PLUGINS.iter().filter_map(|name| settings.get("plugins")?.get(name)?.get("registry")));
+        let plugins = plugins_in(settings).map_err(refused)?;
+        let registries = Vec::from_iter(plugins.iter().filter_map(|plugin| plugin.get("registry")));
         check_older_settings(&registries).map_err(refused)?;
         let folders =
             registries.iter().find_map(|registry| registry.get("config_path")?.as_str().filter(|it| !it.is_empty()));
-        if let Some(folders) = folders.filter(|_| !has_config_path) {
+        if let Some(folders) = folders.filter(|_| !is_decided) {
             step = step_for(folders).map_err(refused)?;
-            has_config_path = true;
         }
+        is_decided |= !plugins.is_empty();
     }
     Ok(step)
 }
 
 /// The file that the running process or the service names, or else the usual one.
 fn main_file(root: &Path) -> PathBuf {
-    let mut flags = flags_in(&SERVICE_FILES.map(|file| root.join(file)));
-    if root == Path::new("/") {
-        // Docker may run a containerd of its own, which serves no Kubernetes.
-        let running = running_flags("containerd").find(|flags| !flags.iter().any(|flag| flag.contains("/docker/")));
-        flags.extend(running.into_iter().flatten().map(|flag| (flag, String::new())));
-    }
-    let named = [values_of(&flags, "-c"), values_of(&flags, "--config")].concat().pop();
-    // `-c` may also be the flag of a shell in the unit.
-    let named = named.filter(|path| Path::new(path).extension().is_some_and(|end| end == "toml"));
+    let named_in = |flags: &[(String, String)]| {
+        // `-c` may also be the flag of a shell in the unit.
+        let short = values_of(flags, "-c").into_iter().rfind(|path| path.contains(".toml"));
+        values_of(flags, "--config").pop().or(short)
+    };
+    // Docker may run a containerd of its own, which serves no Kubernetes.
+    let is_for_docker = |flags: &Vec<String>| flags.iter().any(|flag| flag.contains("/docker/"));
+    let running = (root == Path::new("/")).then(|| running_flags("containerd").find(|flags| !is_for_docker(flags)));
+    let named = match running.flatten() {
+        Some(flags) => named_in(&Vec::from_iter(flags.into_iter().map(|flag| (flag, String::new())))),
+        None => named_in(&flags_in(&SERVICE_FILES.map(|file| root.join(file)))),
+    };
     root.join(named.as_deref().map_or(MAIN_FILE, |path| path.trim_start_matches('/')))
 }
 
@@ -90,6 +93,20 @@ fn matching_files(pattern: &Path) -> Vec<PathBuf> {
 
 /// A conflict, and the advice for it.
 type Conflict = (String, &'static str);
+
+/// The tables of the plug-in that containerd reads in a file of this version.
+fn plugins_in(settings: &toml::Table) -> Result<Vec<&toml::Value>, Conflict> {
+    let table = |name: &&str| settings.get("plugins")?.get(*name);
+    let is_newest = settings.get("version").and_then(toml::Value::as_integer).is_some_and(|version| version >= 3);
+    let (read, ignored) = PLUGINS.split_at(if is_newest { 1 } else { PLUGINS.len() });
+    let plugins = Vec::from_iter(read.iter().filter_map(table));
+    let has_registry = |plugin: &toml::Value| plugin.get("registry").is_some();
+    if ignored.iter().filter_map(table).any(has_registry) && !plugins.iter().copied().any(has_registry) {
+        let cause = "has its registry settings in a table that a file of version 3 ignores".to_owned();
+        return Err((cause, "move them to [plugins.\"io.containerd.cri.v1.images\".registry]"));
+    }
+    Ok(plugins)
+}
 
 fn check_older_settings(registries: &[&toml::Value]) -> Result<(), Conflict> {
     let tables = |key: &'static str| registries.iter().filter_map(move |registry| registry.get(key)?.as_table());
@@ -169,10 +186,23 @@ mod tests {
     }
 
     #[test]
+    fn a_file_of_version_3_has_its_own_name_for_the_table() {
+        for (plugin, expected) in [(PLUGINS[0], "at the next pull"), (PLUGINS[1], "a file of version 3 ignores")] {
+            let text = format!("version = 3\n[plugins.'{plugin}'.registry]\nconfig_path = '/etc/containerd/certs.d'");
+            assert!(outcome(&[(MAIN_FILE, &text)]).ends_with(expected), "{plugin}");
+        }
+    }
+
+    #[test]
     fn an_import_overrides_the_folder_of_the_main_file() {
-        let main = "imports = ['more.toml']\n[plugins.cri.registry]\nconfig_path = '/opt/hosts'";
-        let more = "[plugins.cri.registry]\nconfig_path = '/etc/containerd/certs.d'";
-        let outcome = outcome(&[(MAIN_FILE, main), ("etc/containerd/more.toml", more)]);
-        assert_eq!(outcome, "containerd reads this at the next pull");
+        let ours = "registry.config_path = '/etc/containerd/certs.d'";
+        for (of_main, of_import, expected) in [
+            ("registry.config_path = '/opt/hosts'", ours, "containerd reads this at the next pull"),
+            (ours, "containerd.default_runtime_name = 'nvidia'", Runtime::Containerd.then()),
+        ] {
+            let main = format!("imports = ['more.toml']\n[plugins.cri]\n{of_main}");
+            let more = format!("[plugins.cri]\n{of_import}");
+            assert_eq!(outcome(&[(MAIN_FILE, &main), ("etc/containerd/more.toml", &more)]), expected);
+        }
     }
 }

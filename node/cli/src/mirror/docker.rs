@@ -27,6 +27,12 @@ pub(super) const AT_NEXT_PULL: &str = "Docker reads this at the next pull";
 const CLASSIC_STORE: &str = "unless Docker is at least 28 and has the containerd image store, it asks the node only for \
                              Docker Hub, and goes there itself for what the node refuses";
 
+const NO_CACHE: &str = "the names of other registries do not lead to the node: Docker needs version 28 and the containerd \
+                        image store for that, or for Docker Hub alone the node's mirror.listen";
+
+const NOT_ASKED: &str = "Docker does not answer, so its image store and its flags are known only from its files: \
+                         run this command again once it runs";
+
 /// Nodes, and the registries for which they stand in.
 type Offered = (Vec<Node>, Vec<Mirrored>);
 
@@ -39,6 +45,9 @@ impl Setup {
         ca: Option<String>,
     ) -> Result<Exit, Failure> {
         let daemon = Daemon::of(&self.at.root);
+        if daemon.is_silent && !self.check {
+            session.terminal.warn(NOT_ASKED);
+        }
         if daemon.reads_hosts
             && let Some((nodes, offers)) = self.main_listeners(session, own.clone())?
         {
@@ -72,7 +81,11 @@ impl Setup {
                 daemon.reload_advice()
             }
             Err(failure) if files.is_empty() => return Err(failure),
-            Err(_) => can_pull(&own),
+            Err(_) if daemon.reads_hosts => can_pull(&own),
+            Err(_) => {
+                session.terminal.warn(NO_CACHE);
+                can_pull(&own)
+            }
         };
         write(session, files.into_iter(), &then)
     }

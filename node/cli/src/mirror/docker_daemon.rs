@@ -46,6 +46,8 @@ pub(super) struct Daemon {
     pub(super) hosts: PathBuf,
     /// Whether it reads `hosts.toml`, which only the containerd image store does.
     pub(super) reads_hosts: bool,
+    /// Whether it is this machine's and did not answer, so that only its files were read.
+    pub(super) is_silent: bool,
     /// The mirrors of Docker Hub that it has or will have, by its flags and its `daemon.json`.
     pub(super) mirrors: Vec<String>,
     /// The words of its command line, each with the place where it was found.
@@ -104,13 +106,18 @@ impl Daemon {
         let major = info["ServerVersion"].as_str().and_then(|version| version.split('.').next()?.parse::<u32>().ok());
         let reads_hosts = match major {
             Some(major) => major >= READS_HOSTS_FROM && says("DriverStatus", "io.containerd.snapshotter"),
-            None => file["features"]["containerd-snapshotter"] == true,
+            None => {
+                let is_on =
+                    |feature: &String| ["containerd-snapshotter", "containerd-snapshotter=true"].contains(&&**feature);
+                file["features"]["containerd-snapshotter"] == true || values_of(&flags, "--feature").iter().any(is_on)
+            }
         };
         let listed = file["registry-mirrors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let mirrors = listed.map(str::to_owned).chain(values_of(&flags, MIRROR_FLAG)).collect();
         let has_dockerd = root == Path::new("/") && installation != Installation::Snap;
         let validation_flags = running_flags.or_else(|| has_dockerd.then(Vec::new));
-        Self { installation, settings, hosts, reads_hosts, mirrors, flags, validation_flags }
+        let is_silent = major.is_none() && root == Path::new("/");
+        Self { installation, settings, hosts, reads_hosts, is_silent, mirrors, flags, validation_flags }
     }
 
     /// The step after a mirror was added to `daemon.json`.
@@ -187,6 +194,7 @@ mod tests {
         let snap = "var/snap/docker/current";
         for (info, flags, settings, hosts, reads_hosts) in [
             (Value::Null, "", DAEMON, DOCKER_HOSTS, false),
+            (Value::Null, "--feature=containerd-snapshotter=true", DAEMON, DOCKER_HOSTS, true),
             (json!({ "ServerVersion": "28.5.2", "DriverStatus": store }), "", DAEMON, DOCKER_HOSTS, true),
             (json!({ "ServerVersion": "27.1.0", "DriverStatus": store }), "", DAEMON, DOCKER_HOSTS, false),
             (json!({ "ServerVersion": "29.0.0" }), "--config-file /opt/d.json", "opt/d.json", DOCKER_HOSTS, false),
