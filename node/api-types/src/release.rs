@@ -31,6 +31,9 @@ pub struct UpgradeStatus {
     pub reason: Option<String>,
     /// The last output of a version that failed.
     pub last_lines: Vec<String>,
+    /// Whether the image of the confirmed version is blocked.
+    #[serde(default)]
+    pub is_blocked: bool,
 }
 
 /// The progress of an upgrade. `refused` is an order to run an older version.

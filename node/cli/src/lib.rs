@@ -364,7 +364,20 @@ const STORE_KEYS: &[&str] = &["storage", "gc", "limits", "proxy"];
 impl Session<'_> {
     /// Loads only the keys that a command uses, so that a mistake in another key does not stop a restore.
     fn configuration_of(&self, keys: &'static [&'static str]) -> Result<LoadedConfig, Failure> {
-        read(ConfigRequest { only: Some(keys), ..self.wanted(Vec::new()) }).map_err(|errors| Failure::config(&errors))
+        let load =
+            |ignores_unknown| read(ConfigRequest { only: Some(keys), ignores_unknown, ..self.wanted(Vec::new()) });
+        // A downloaded version may know keys that the installed program, which runs the commands, does not.
+        load(false)
+            .or_else(|errors| load(true).ok().filter(|loaded| self.runs_download(loaded)).ok_or(errors))
+            .map_err(|errors| Failure::config(&errors))
+    }
+
+    /// Whether this machine's node runs a downloaded program.
+    fn runs_download(&self, loaded: &LoadedConfig) -> bool {
+        let is_default = matches!(loaded.origins.get("storage.data"), None | Some(ConfigOrigin::Default));
+        let usual = service::data_directories().into_iter().filter(|_| is_default);
+        let mut places = std::iter::once(loaded.config.storage.data.clone()).chain(usual);
+        places.any(|data| upgrade::Programs::at(Arc::clone(&self.host.file_system), &data).has_downloaded())
     }
 
     /// The whole configuration, with the flags every command takes and `more`.

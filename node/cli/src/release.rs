@@ -76,9 +76,9 @@ pub(super) struct Change {
     /// Succeed once this many sites serve it, such as 37 or 90%.
     #[arg(long, value_name = "N|PERCENT", value_parser = MinSites::parse, default_value = "100%", requires = "wait")]
     min_sites: MinSites,
-    /// Longest time to wait.
-    #[arg(long, value_name = "DURATION", default_value = "10m", requires = "wait")]
-    timeout: Period,
+    /// Longest time to wait. Default: 10m, or 30m for system/portolan:stable, whose trial alone takes ten minutes.
+    #[arg(long, value_name = "DURATION", requires = "wait")]
+    timeout: Option<Period>,
 }
 
 fn path(name: &str, rest: &str) -> Result<String, Failure> {
@@ -218,12 +218,14 @@ impl Change {
             site.state == TagSiteState::Serving && (site.served == change.to || ends && site.overridden)
         };
         let is_program = image(&self.name)? == (PROGRAM_REPOSITORY, PROGRAM_TAG);
+        let usual = Duration::from_secs(if is_program { 30 * 60 } else { 10 * 60 });
+        let timeout = self.timeout.as_ref().map_or(usual, |period| period.0);
         let (begun, mut shown) = (clock.monotonic(), None);
         loop {
             let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER);
             let waited = clock.monotonic().saturating_sub(begun);
             // The node that is asked restarts for the upgrade too.
-            if is_program && waited < self.timeout.0 && answer.as_ref().map_or(true, |it| it.status.is_server_error()) {
+            if is_program && waited < timeout && answer.as_ref().map_or(true, |it| it.status.is_server_error()) {
                 node.pause(&*clock, PAUSES.0);
                 continue;
             }
@@ -244,8 +246,7 @@ impl Change {
                 }
                 // A site that has gone back tries again only the next day.
                 let failed = all.sites.iter().filter(|site| is_program && site.state == TagSiteState::Failing).count();
-                if done >= needed.min(following) || failed > 0 && done + failed == following || waited >= self.timeout.0
-                {
+                if done >= needed.min(following) || failed > 0 && done + failed == following || waited >= timeout {
                     for reason in BTreeSet::from_iter(unmanaged.iter().flat_map(|it| &it.reason)) {
                         let sites = unmanaged.iter().filter(|it| it.reason.as_ref() == Some(reason));
                         let names = site::some(sites.map(|it| it.site.as_str()));
@@ -265,10 +266,10 @@ impl Change {
                     }
                     return Ok(if done >= needed { Exit::Ok } else { Exit::Degraded });
                 }
-            } else if answer.status != StatusCode::TOO_MANY_REQUESTS || waited >= self.timeout.0 {
+            } else if answer.status != StatusCode::TOO_MANY_REQUESTS || waited >= timeout {
                 return Err(node.refusal(&answer));
             }
-            node.pause(&*clock, (waited / 8).clamp(PAUSES.0, PAUSES.1).min(self.timeout.0.saturating_sub(waited)));
+            node.pause(&*clock, (waited / 8).clamp(PAUSES.0, PAUSES.1).min(timeout.saturating_sub(waited)));
         }
     }
 }

@@ -134,8 +134,8 @@ impl Upgrade {
     pub(crate) async fn verify(&self, name: &RepositoryName, image: Digest, keys: &str) -> Result<Release, Obstacle> {
         let (signer, _) = release_keys(keys).map_err(|cause| Obstacle::failed(format!("upgrade.keys: {cause}")))?;
         let platforms = platforms();
-        let fetch =
-            ImageFetch { purpose: Purpose::Placement, is_background: true, ..ImageFetch::of(name, image, &platforms) };
+        // These few bytes keep to no allowance, since the image may be that of a way back.
+        let fetch = ImageFetch { purpose: Purpose::Placement, ..ImageFetch::of(name, image, &platforms) };
         let fetched = self.content.complete_image(fetch.small_parts()).await.map_err(Obstacle::waiting)?;
         let missing = || fetched.obstacle.as_ref().map(|it| Obstacle::waiting(it.summary()));
         if !self.is_signed(name, image, &fetched.parts, &signer).await {

@@ -28,14 +28,11 @@ pub const RESTART: i32 = 75;
 const INSTALLED: &str = "PORTOLAN_INSTALLED";
 const IMAGE: &str = "PORTOLAN_RUNNING_IMAGE";
 
-/// The highest exit code by which a node reports a fault of its configuration or machine, which no other program mends.
-const ORDERLY: i32 = 9;
-
-/// A confirmed program is taken back after this many crashes, each within `STABLE` of its start.
+/// A confirmed program is taken back after it has failed so many times, with any code, each within `STABLE` of its start.
 const CRASHES: u32 = 5;
 const STABLE: Duration = Duration::from_secs(600);
 
-/// The pause after a crash, and the time that a child gets to stop after its deadline.
+/// The pause after the first crash, which then doubles so that a short fault of the machine passes, and the time that a child gets to stop after its deadline.
 const PAUSE: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -54,6 +51,11 @@ pub fn is_launched() -> bool {
 pub(crate) fn this_process() -> (String, Option<Digest>) {
     let installed = std::env::var(INSTALLED).unwrap_or_else(|_| env!("CARGO_PKG_VERSION").into());
     (installed, std::env::var(IMAGE).ok().and_then(|it| it.parse().ok()))
+}
+
+/// The file of this process's launcher. It stays the same when a package replaces the installed program.
+pub(crate) fn launcher_path() -> PathBuf {
+    format!("/proc/{}/exe", std::os::unix::process::parent_id()).into()
 }
 
 /// Runs the node as a child if it has a downloaded program, and returns the exit code. `None`: this process is the node.
@@ -138,10 +140,16 @@ impl Launcher {
         drop((!io::stdout().is_terminal()).then(|| unix::signal(SignalKind::hangup())));
         // The state keeps a confirmed program until another has opened the data: the cause may lie outside of both.
         let (mut rejected, mut crashes) = (BTreeSet::new(), 0);
+        // The failures of the programs that have exited since one last ran well.
+        let mut exits = Vec::new();
         loop {
             let program = self.programs.state().programs().find(|it| !rejected.contains(&it.image)).cloned();
             let (began, mut output) = (self.clock.monotonic(), Vec::new());
             let end = self.run_child(program.as_ref(), &mut signals, &mut output).await;
+            let has_exited = matches!(end, Ok(End::Exited(_)));
+            if self.clock.monotonic() >= began + STABLE {
+                exits.clear();
+            }
             let is_on_trial = |program: &Program| self.programs.state().trial_of(program.image).is_some();
             let (Program { image, version, .. }, cause) = match (end, program) {
                 (Ok(End::Stopped(status)), _) => {
@@ -149,15 +157,18 @@ impl Launcher {
                 }
                 (Ok(End::Exited(status)), _) if status.code() == Some(RESTART) => {
                     (rejected, crashes) = Default::default();
+                    exits.clear();
                     continue;
                 }
                 (Ok(End::Exited(status)), Some(program)) => {
                     crashes = if self.clock.monotonic() < began + STABLE { crashes + 1 } else { 1 };
                     match status.code() {
                         _ if is_on_trial(&program) => {}
-                        Some(code @ 0..=ORDERLY) => return Ok(code),
+                        Some(0) => return Ok(0),
                         _ if crashes >= CRASHES => {}
-                        _ if self.clock.within(self.pause, signals.next()).await.is_some() => return Ok(0),
+                        _ if self.clock.within(self.pause * (1 << (crashes - 1)), signals.next()).await.is_some() => {
+                            return Ok(0);
+                        }
                         _ => continue,
                     }
                     let signal = || format!("was killed by signal {}", status.signal().unwrap_or_default());
@@ -165,18 +176,32 @@ impl Launcher {
                 }
                 (Ok(End::Rejected(cause)), Some(program)) => (program, cause),
                 (Err(error), Some(program)) => (program, format!("could not be started: {error}")),
-                (Ok(End::Exited(status)), None) => return Ok(status.code().unwrap_or(1)),
+                (Ok(End::Exited(status)), None) => {
+                    if !status.success() {
+                        self.excuse(&exits);
+                    }
+                    return Ok(status.code().unwrap_or(1));
+                }
                 (Ok(End::Rejected(cause)), None) => return Err(io::Error::other(cause)),
                 (Err(error), None) => return Err(error),
             };
             let (cause, at) = (format!("{version} {cause}"), self.clock.now());
             drop(writeln!(io::stderr(), "portolan: {cause}; going back to the previous version"));
+            let failure = Failure { image, at, cause, last_lines: last_lines(&output) };
+            exits.extend(has_exited.then(|| failure.clone()));
             // On a full disk the next program still starts, and ends the trial once it can.
-            drop(
-                self.programs.change(|state| state.fail(Failure { image, at, cause, last_lines: last_lines(&output) })),
-            );
+            drop(self.programs.change(|state| state.fail(failure)));
             rejected.insert(image);
             crashes = 0;
+        }
+    }
+
+    /// Strikes out failures after which the installed program has failed too.
+    fn excuse(&self, failures: &[Failure]) {
+        if !failures.is_empty() {
+            let cause = "no version does better, so the cause lies in the configuration or the machine";
+            drop(writeln!(io::stderr(), "portolan: {cause}"));
+            drop(self.programs.change(|state| state.failures.retain(|it| !failures.contains(it))));
         }
     }
 
@@ -251,13 +276,13 @@ mod tests {
     use protocol::Timestamp;
 
     use super::*;
-    use crate::state::{Trial, Verdict, tests::trial};
+    use crate::state::{Trial, tests::trial};
 
     #[tokio::test]
     async fn a_bad_program_gives_way_to_the_one_before() {
         const GOOD: &str = "exit 0";
         // The scripts of the programs from the trial to the previous one, the starts that the trial has had, the
-        // programs that run (`0` is the installed one), the launcher's exit code, and the cause that is recorded.
+        // programs that run (`0` is the installed one), the launcher's exit code, and a cause that is recorded.
         for ([candidate, current, previous], starts, runs, code, cause) in [
             (["echo no config >&2; exit 2", GOOD, GOOD], 0, "32", 0, "1.3.0 exited with 2 [\"no config\"]"),
             ([GOOD, GOOD, GOOD], 0, "32", 0, "exited with 0"),
@@ -265,7 +290,8 @@ mod tests {
             (["exec sleep 60", GOOD, GOOD], 0, "32", 0, "not confirmed within"),
             (["exit 75", GOOD, GOOD], 0, "332", 0, "interrupted twice"),
             ([GOOD, GOOD, GOOD], 2, "2", 0, "interrupted twice"),
-            (["damaged", "exit 1", GOOD], 0, "2", 1, "its file is damaged"),
+            (["damaged", "exit 1", GOOD], 0, "222221", 0, "1.2.0 exited with 1"),
+            (["exit 2", "exit 2", "exit 2"], 0, "322222111110", 9, ""),
             (["damaged", "damaged", GOOD], 0, "1", 0, "its file is damaged"),
             (["damaged", "kill -9 $$", GOOD], 0, "222221", 0, "its file is damaged"),
             (["damaged", "damaged", "exit 101"], 0, "111110", 9, "its file is damaged"),
@@ -283,7 +309,7 @@ mod tests {
                 };
                 let hash = programs.store(trial.program.image, script(number, text).as_bytes()).unwrap();
                 trial.program.hash = if text == "damaged" { String::new() } else { hash };
-                programs.change(|state| state.confirm("1.0.0", Timestamp(0))).unwrap();
+                programs.change(|state| state.confirm("1.0.0", false, Timestamp(0))).unwrap();
                 programs.change(|state| state.begin(trial, Timestamp(0))).unwrap();
             }
             let (clock, installed) = (Arc::new(RealClock::new()), ("1.0.0", dir.path("installed")));
@@ -292,11 +318,9 @@ mod tests {
             let outcome = (launcher.run().await.unwrap(), std::fs::read_to_string(log).unwrap());
             assert_eq!(outcome, (code, runs.into()), "{candidate}");
             let (mut state, image) = (launcher.programs.state(), |version| trial(version).program.image);
-            let Verdict::Failed(failure, _) = state.judge((image("1.3.0"), "1.3.0"), "1.0.0", launcher.clock.now())
-            else {
-                panic!("{state:?}");
-            };
-            assert!(format!("{} {:?}", failure.cause, failure.last_lines).contains(cause), "{failure:?}");
+            let failures = Vec::from_iter(state.failures.iter().map(|it| format!("{} {:?}", it.cause, it.last_lines)));
+            let recorded = failures.join("\n");
+            assert!(recorded.contains(cause) && recorded.is_empty() == cause.is_empty(), "{recorded}");
             assert_eq!(state.version("1.0.0"), "1.2.0");
             state.adopt(Some(image("1.1.0")));
             assert_eq!((state.version("1.0.0"), state.programs().count()), ("1.1.0", 1));

@@ -77,6 +77,12 @@ impl Programs {
         self.read_state().unwrap_or_default()
     }
 
+    /// Whether the node runs a downloaded program in place of the installed one.
+    #[must_use]
+    pub fn has_downloaded(&self) -> bool {
+        self.state().programs().next().is_some()
+    }
+
     /// Changes the state. The change survives a power cut once this returns.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> io::Result<T> {
         let (_turn, before) = (self.turn.lock(), self.read_state()?);
@@ -121,7 +127,7 @@ impl Programs {
     /// Removes the programs that the state does not name.
     pub(crate) fn remove_unused(&self) {
         let Ok(state) = self.read_state() else { return };
-        let used = Vec::from_iter(state.programs().map(|it| it.image.hex()));
+        let used = Vec::from_iter(state.programs().chain(state.spare_programs()).map(|it| it.image.hex()));
         for entry in self.fs.list(&self.folder).unwrap_or_default() {
             if entry.name.len() >= 64 && !used.contains(&entry.name) {
                 drop(self.fs.remove_file(&self.folder.join(entry.name)));
@@ -185,7 +191,7 @@ mod tests {
             let steps: [&dyn Fn(&mut State); 3] = [
                 &|state| state.begin(trial.clone(), Timestamp(0)),
                 &|state| assert!(state.count_start(image).is_ok()),
-                &|state| state.confirm("1.0.0", Timestamp(0)),
+                &|state| state.confirm("1.0.0", false, Timestamp(0)),
             ];
             for step in steps {
                 programs.change(step).unwrap();

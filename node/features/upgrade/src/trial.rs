@@ -10,8 +10,9 @@ use base::workers::report;
 use protocol::record::FormatLevel;
 use storage::meta::redb::MetadataCopy;
 
-use crate::launcher::last_lines;
-use crate::state::{Program, Trial};
+use crate::doubt::{Contact, NO_SITE};
+use crate::launcher::{last_lines, launcher_path};
+use crate::state::{Program, State, Trial};
 use crate::{Obstacle, POLL, Upgrade};
 
 /// The time for a program to check the configuration.
@@ -41,12 +42,16 @@ pub fn check_data(data: &str) -> Result<(), String> {
 }
 
 impl Upgrade {
-    /// Has a program check this node's command line, configuration and data.
-    pub(crate) async fn check(&self, program: &Program) -> Result<(), Obstacle> {
-        let (meta, version, program) = (self.store.meta(), program.version.clone(), program.clone());
+    /// Has a program check this node's command line, configuration and data. `None` is the installed one.
+    pub(crate) async fn check(&self, program: Option<&Program>) -> Result<(), Obstacle> {
+        let meta = self.store.meta();
+        let version = program.map_or(&self.installed, |it| &it.version);
         let data = format!("--check={},{}", MetadataCopy::NEWEST_FORMAT, meta.trust().levels(meta.author()).required());
         let run = async {
-            let path = self.with_programs(move |programs| programs.executable(&program)).await?;
+            let path = match program.cloned() {
+                Some(program) => self.with_programs(move |programs| programs.executable(&program)).await?,
+                None => launcher_path(),
+            };
             let mut command = tokio::process::Command::new(path);
             command.args(std::env::args_os().skip(1)).arg(data).stdin(Stdio::null()).kill_on_drop(true);
             self.clock.within(CHECK, command.output()).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
@@ -90,37 +95,52 @@ impl Upgrade {
     /// Returns once this program is confirmed: it has served for the second half of the trial, and has reached another
     /// site. If the tag moves away, the predecessor takes over at once.
     pub(crate) async fn confirm(&self, trial: &Trial) {
-        let (image, time, began) = (trial.program.image, self.config.upgrade.trial.0, self.clock.monotonic());
-        let reason = format!("{} is on trial", trial.program.version);
+        let image = trial.program.image;
+        let time = self.config.upgrade.trial.0;
+        let began = self.clock.monotonic();
+        let mut reason = format!("{} is on trial", trial.program.version);
+        if self.state.lock().doubt.as_ref().is_some_and(|doubt| doubt.is_outside && !trial.needs_peer) {
+            reason += ", without another site: the previous version reaches none either";
+        }
         self.report(Some(image), Err(Obstacle::new(UpgradeState::Trial, reason)));
-        let (mut end, mut next_check, mut obstacle) = (began + time, began, None);
+        let mut end = began + time;
+        let mut next_check = began;
         loop {
             self.clock.sleep(POLL).await;
-            if self.wanted().is_some_and(|(_, wanted)| wanted != image) {
-                report("the trial can't be ended", self.restart_after(|state| state.trial = None).await);
+            if self.wanted().is_some_and(|wanted| wanted.image != image) {
+                let end_trial = |state: &mut State| {
+                    state.trial = None;
+                    state.doubt = None;
+                };
+                report("the trial can't be ended", self.restart_after(end_trial).await);
             } else if self.clock.monotonic() >= next_check.min(end) {
-                let (health, now) = (self.check_health(trial).await, self.clock.monotonic());
+                let health = self.check_health(trial).await;
+                let now = self.clock.monotonic();
                 next_check = now + time / 30;
                 if let Err(cause) = health {
-                    (end, obstacle) = (end.max(now + time / 2), Some(cause));
-                } else if now >= end && trial.needs_peer && self.site.shown().await.agreed.is_none() {
-                    obstacle = Some("it has not reached another site".into());
-                } else if now >= end {
-                    let (installed, now) = (self.installed.clone(), self.clock.now());
-                    if report(
-                        "the upgrade can't be confirmed",
-                        self.change(move |state| state.confirm(&installed, now)).await,
-                    )
-                    .is_some()
-                    {
-                        self.store.meta().limit_level(FormatLevel::CURRENT);
-                        return tracing::info!(version = trial.program.version, "the upgrade is confirmed");
-                    }
+                    end = end.max(now + time / 2);
+                    drop(self.change(move |state| state.note_obstacle(image, cause, false)).await);
+                } else if now >= end && self.try_to_confirm(trial).await {
+                    self.store.meta().limit_level(FormatLevel::CURRENT);
+                    return tracing::info!(version = trial.program.version, "the upgrade is confirmed");
                 }
-                let obstacle = obstacle.clone();
-                drop(self.change(move |state| _ = state.trial_of(image).map(|it| it.obstacle = obstacle)).await);
             }
         }
+    }
+
+    /// Confirms a version that has served long enough, unless it has yet to reach another site.
+    async fn try_to_confirm(&self, trial: &Trial) -> bool {
+        let image = trial.program.image;
+        let has_reached = self.has_reached_site().await;
+        if trial.needs_peer && !has_reached {
+            drop(self.change(move |state| state.note_obstacle(image, format!("it {NO_SITE}"), true)).await);
+            return false;
+        }
+        let is_unproven = !has_reached && self.contact().await != Contact::Unusual;
+        let installed = self.installed.clone();
+        let now = self.clock.now();
+        let confirmed = self.change(move |state| state.confirm(&installed, is_unproven, now)).await;
+        report("the upgrade can't be confirmed", confirmed).is_some()
     }
 }
 

@@ -162,8 +162,23 @@ fn a_shop_upgrades_goes_back_from_a_broken_version_and_follows_a_rollback() {
     shop.restart();
     until_status(&shop, &["failed", "9.1.0"]);
     assert_ne!(shop.id(), process);
+
+    said(&hub, &["artifact", "block", &format!("{REPOSITORY}:9.1.0"), "--reason", "flawed", "--yes"]);
+    wait::until("the problem of the block", SOON, || {
+        shop.cli(&["problem", "list"]).stdout().contains("runs 9.1.0, whose image is blocked").then_some(())
+    });
+    // The installed program runs the commands, and does not know the keys of the downloaded one.
+    let file = shop.data().with_file_name("newer.toml");
+    fs::write(&file, "[storage]\ndata_checks = true\n[newer]\nkey = 1\n").unwrap();
+    let status = ["status", "--config", file.to_str().unwrap()];
+    assert!(shop.cli(&status).stdout().contains("9.1.0 is confirmed"));
+    assert!(hub.cli(&status).expect_failure().contains("newer"));
+
+    // The way back keeps to no window, and has no trial.
+    said(&hub, &["mesh", "label", "shop", "upgrade-window=02:00-02:01", "time-zone=UTC"]);
     hub.cli(&["tag", "rollback", STABLE, "--to", INSTALLED, "--wait"]).expect_success();
     until_listed(&hub, "shop", INSTALLED);
+    assert!(shop.log().contains("restarting for a version that has run here"));
 }
 
 #[test]
@@ -249,9 +264,9 @@ fn a_version_that_cannot_start_causes_no_restart() {
 }
 
 #[test]
-fn a_trial_ends_with_two_power_cuts_a_moved_tag_a_failed_pull_or_a_dead_line() {
-    let (mut hub, mut shop) = hub_and_shop(None);
-    let (web, folder) = (hub.admin(), tempfile::tempdir().unwrap());
+fn a_trial_ends_with_two_power_cuts_a_moved_tag_or_a_failed_pull() {
+    let (hub, mut shop) = hub_and_shop(None);
+    let web = hub.admin();
     let long_trial = script("export PORTOLAN__UPGRADE__TRIAL=1h");
     release(&web, "9.1.0", &long_trial);
     move_to(&hub, "9.1.0");
@@ -275,20 +290,38 @@ fn a_trial_ends_with_two_power_cuts_a_moved_tag_a_failed_pull_or_a_dead_line() {
     move_to(&hub, INSTALLED);
     until_status(&shop, &["current", INSTALLED]);
 
-    // Each fault begins while the new version waits in its script.
-    for (version, cause) in [("9.3.0", "it answers /v2/system/portolan"), ("9.4.0", "it has not reached another site")]
-    {
-        let [began, goes_on] = ["began", "goes-on"].map(|name| folder.path().join(format!("{name}-{version}")));
-        let waits = format!("touch '{}'; until [ -e '{}' ]; do sleep 0.1; done", began.display(), goes_on.display());
-        release(&web, version, &script(&waits));
-        move_to(&hub, version);
-        wait::until("the restart", SOON, || began.exists().then_some(()));
-        if version == "9.3.0" {
-            said(&hub, &["artifact", "block", &format!("{REPOSITORY}:{version}"), "--reason", "flawed", "--yes"]);
-        } else {
-            hub.stop();
-        }
-        fs::write(goes_on, "").unwrap();
-        until_status(&shop, &["failed", version, cause]);
-    }
+    let folder = begin_and_pause(&hub, "9.3.0");
+    said(&hub, &["artifact", "block", &format!("{REPOSITORY}:9.3.0"), "--reason", "flawed", "--yes"]);
+    fs::write(folder.path().join(GOES_ON), "").unwrap();
+    until_status(&shop, &["failed", "9.3.0", "it answers /v2/system/portolan"]);
+}
+
+/// The file for which a version of [`begin_and_pause`] waits.
+const GOES_ON: &str = "goes-on";
+
+/// Orders a version that waits in its script, so that a fault can begin first. Returns the folder for [`GOES_ON`].
+fn begin_and_pause(hub: &TestNode, version: &str) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let waits = format!("cd '{}'; touch began; until [ -e {GOES_ON} ]; do sleep 0.1; done", folder.path().display());
+    release(&hub.admin(), version, &script(&format!("({waits})")));
+    move_to(hub, version);
+    wait::until("the restart", SOON, || folder.path().join("began").exists().then_some(()));
+    folder
+}
+
+#[test]
+fn a_dead_line_counts_against_no_version_and_confirmation_is_not_the_last_chance() {
+    let (mut hub, shop) = hub_and_shop(None);
+    let folder = begin_and_pause(&hub, "9.4.0");
+    hub.stop();
+    fs::write(folder.path().join(GOES_ON), "").unwrap();
+    until_status(&shop, &["waiting", "has not reached another site, so this one tries"]);
+    // The installed version reaches no site either, so the line is to blame.
+    until_status(&shop, &["current", "9.4.0"]);
+    // The new version is unproven, and gives way in each round until it has reached a site.
+    wait::until("the next round", SOON * 2, || shop.log().contains("restarting to see whether").then_some(()));
+    until_status(&shop, &[INSTALLED, "so this one tries"]);
+    until_status(&shop, &["current", "9.4.0", "has not reached another site yet"]);
+    hub.restart();
+    until_status(&shop, &["current", "9.4.0", r#""reason":null"#]);
 }

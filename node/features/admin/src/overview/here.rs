@@ -27,6 +27,7 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
     }
     found.extend(status.uplink.as_ref().and_then(|uplink| allowance(site, uplink.state?)));
     found.extend(status.upgrade.as_ref().and_then(|upgrade| failed_upgrade(site, upgrade)));
+    found.extend(status.upgrade.as_ref().and_then(|upgrade| blocked_program(site, upgrade)));
     found.extend(clock(site, mesh.clock_behind));
     found.extend(mesh.https.as_ref().and_then(|https| certificate(https, now)));
     found.extend(rules::root_key(mesh).map(|finding| {
@@ -115,10 +116,18 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
 }
 
 fn failed_upgrade(site: &str, upgrade: &UpgradeStatus) -> Option<Problem> {
-    let reason = upgrade.reason.as_ref().filter(|_| upgrade.state == UpgradeState::Failed)?;
+    let reason =
+        upgrade.reason.as_ref().filter(|_| matches!(upgrade.state, UpgradeState::Failed | UpgradeState::Refused))?;
     let advice = "It serves as before. Mend the cause, or move the tag system/portolan:stable to another version.";
     let problem = Problem::new(Kind::Upgrade, Warning, format!("{site} stays at {}.", upgrade.version), advice);
     Some(problem.because([reason]).command("portolan status"))
+}
+
+fn blocked_program(site: &str, upgrade: &UpgradeStatus) -> Option<Problem> {
+    let summary = format!("{site} runs {}, whose image is blocked.", upgrade.version);
+    let advice = "A block stops no running program. Roll the tag system/portolan:stable back, or move it on.";
+    let problem = Problem::new(Kind::Upgrade, Warning, summary, advice).keyed("blocked").command("portolan status");
+    upgrade.is_blocked.then_some(problem)
 }
 
 pub(super) fn behind(site: &str, project: &str) -> Problem {

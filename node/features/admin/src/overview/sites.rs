@@ -98,7 +98,24 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
             .command(&format!("portolan mesh {command}"))
     }));
     found.extend(outdated(mesh));
+    found.extend(namesakes(mesh));
     found
+}
+
+/// The names that several members have. Two authorities can give out one name while they are apart.
+fn namesakes(mesh: &MeshOverview) -> Vec<Problem> {
+    let mut by_name = BTreeMap::<&str, Vec<&str>>::new();
+    for site in mesh.sites.iter().filter(|site| site.is_member()) {
+        by_name.entry(&site.site).or_default().push(&site.node);
+    }
+    let problem = |(name, nodes): (&str, Vec<&str>)| {
+        let summary = format!("{} sites are called {name}.", nodes.len());
+        let advice =
+            "Selectors and commands can't tell them apart. Rename or remove one, with its key in place of the name.";
+        let keys = format!("Their keys are {}", some(nodes.into_iter()));
+        Problem::new(Kind::Conflicts, Warning, summary, advice).keyed(format!("name/{name}")).because([keys])
+    };
+    by_name.into_iter().filter(|(_, nodes)| nodes.len() > 1).map(problem).collect()
 }
 
 /// The sites whose last stated level is below that of others. Without a link, such a site may be one that is refused.

@@ -112,6 +112,15 @@ fn a_full_hub_is_a_problem_at_both_ends() {
 }
 
 #[test]
+fn two_members_of_one_name_are_a_problem_and_a_removed_one_is_not() {
+    for (standing, expected) in [("in", 1), ("ended", 0)] {
+        let twin = SiteOverview { node: "other key".into(), standing: standing.into(), ..running("shop") };
+        let problems = found(None, [running("shop"), twin], &[]).problems;
+        assert_eq!(problems.iter().filter(|it| it.summary == "2 sites are called shop.").count(), expected);
+    }
+}
+
+#[test]
 fn a_lagging_site_has_its_causes() {
     let lagging = |site: SiteOverview, links: &[MeshLink]| {
         let problems = found(None, [site], links).problems;

@@ -27,6 +27,15 @@ impl Placement {
             .or(self.registry.newest_version(name, tag)?))
     }
 
+    /// A text that changes with each move of the tag, and with each override that applies at this site.
+    pub fn order_of(&self, name: &RepositoryName, tag: &Tag) -> Result<String, ArtifactError> {
+        if let Some(own) = self.registry.override_here(name, tag)? {
+            return Ok(format!("{} {}", own.id, own.updated.0));
+        }
+        let last = self.store.meta().tag_history(name, tag, 1)?.pop();
+        Ok(last.map(|version| version.record.to_string()).unwrap_or_default())
+    }
+
     /// Sets the state of this node's upgrade in its status and its report.
     pub fn report_upgrade(&self, status: UpgradeStatus) {
         if self.upgrade.lock().replace(status.clone()) != Some(status) {

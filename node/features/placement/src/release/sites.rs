@@ -51,9 +51,9 @@ fn served_program(expected: Option<Digest>, status: UpgradeStatus) -> ServedTag 
     let UpgradeStatus { version, image: served, state, reason, .. } = status;
     let reason = if is_current { reason } else { Some("the upgrade has not begun".into()) };
     let fails = is_current && matches!(state, UpgradeState::Failed | UpgradeState::Refused);
-    let obstacle = reason.map(|reason| format!("{version} is confirmed; {reason:.1000}"));
     // Without `stored`, a site that has to change does not count as serving.
     let stored = is_current && state == UpgradeState::Current;
+    let obstacle = reason.filter(|_| !stored).map(|reason| format!("{version} is confirmed; {reason:.1000}"));
     ServedTag { expected, served, stored, obstacle, fails, upgrades: true, ..ServedTag::default() }
 }
 

@@ -212,7 +212,10 @@ impl Gather {
         self.errors.retain(|error| {
             let Some(path) = error.key.as_deref() else { return true };
             let is_known = keys::all().key(path).is_some() || keys::all().is_section(path);
-            is_used(path) || (!is_known && !ignores_unknown && keys::all().nearest(path).is_none_or(is_used))
+            if is_known {
+                return is_used(path);
+            }
+            !ignores_unknown && (is_used(path) || keys::all().nearest(path).is_none_or(is_used))
         });
     }
 
