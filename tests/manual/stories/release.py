@@ -1,9 +1,11 @@
 """A release in waves and a rollback, on two hubs and six shops that can only dial out."""
 
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from kit import daemons, images, nodes
 from kit.machine import Machine
+from kit.process import until
 from kit.world import World, story
 
 REGISTRY = "registry.example.org"
@@ -30,10 +32,16 @@ def waves_and_rollback(world: World) -> None:
     hq.run(f"docker login -u admin -p {nodes.PASSWORD} {REGISTRY}")
     built = {number: images.load(hq, "docker", f"{REGISTRY}/shop/till:v{number}", 200_000) for number in "123"}
 
+    def tag_sites(offline: Machine | None) -> Any:
+        """A neighbour may report the loss of a shop just after its return, until the shop refutes that."""
+        sites = hq.json(f"portolan tag sites {PROD} -o json")
+        away = {row["site"] for row in sites["sites"] if row["site_state"] == "offline"}
+        return sites if away <= {offline.name if offline else None} else None
+
     def serve(versions: str, offline: Machine | None = None) -> None:
         """Each shop's docker gets its version, and the console's route and `rollout` say the same."""
         rollout = hq.json(f"portolan rollout {PROD} -q -o json --wait --min-sites {5 if offline else 6}")
-        sites = hq.json(f"portolan tag sites {PROD} -o json")
+        sites = until("the running shops to be online", lambda: tag_sites(offline))
         for shop, number in zip(shops, versions, strict=True):
             digest = shop.run(f"docker pull {nodes.LOCAL}/{PROD}").pick(r"Digest: (\S+)")
             shop.run(f"docker image inspect {nodes.LOCAL}/{PROD}").has(built[number].diff_id)
