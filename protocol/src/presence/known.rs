@@ -33,6 +33,8 @@ struct Told {
     depth: u8,
     /// The time from which it counts no more, because its reporter is lost.
     expiry: Option<Duration>,
+    /// Whether the link to its reporter has ended, so that no later report of that site will replace it.
+    is_final: bool,
 }
 
 /// An unverified report about a site from another site.
@@ -189,13 +191,21 @@ impl Known {
             old.by == by
                 || self.hubs.contains(&by)
                 || old.expiry.is_some()
+                || (old.is_final && new_ago <= old_ago + UNIT)
                 || new_ago < old_ago.saturating_sub(UNIT)
                 || (new_ago <= old_ago + UNIT && entry.depth < old.depth)
         });
         if is_better {
             let is_news = self.told.is_none_or(|old| old.ills != entry.ills || old.at.ago(now) > entry.ago() + UNIT);
-            self.told = Some(Told { at, by, ills: entry.ills, depth: entry.depth, expiry: None });
+            self.told = Some(Told { at, by, ills: entry.ills, depth: entry.depth, expiry: None, is_final: false });
             self.changed = if is_news { now } else { self.changed };
+        }
+    }
+
+    /// Lets a report of any other neighbour replace that of a former one.
+    pub(super) fn reporter_left(&mut self, reporter: NodeKey) {
+        if let Some(told) = self.told.as_mut().filter(|told| told.by == reporter) {
+            told.is_final = true;
         }
     }
 

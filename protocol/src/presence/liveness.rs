@@ -49,7 +49,9 @@ impl Presence {
             return Some(Liveness::Offline);
         }
         if self.is_fresh(site, now) {
-            return Some(about.correction().map_or(Liveness::Online, Liveness::Reported));
+            // The details of a status that nothing will follow may have ended at any time.
+            let reported = about.correction().or_else(|| about.is_status_final.then(|| about.ills()));
+            return Some(reported.map_or(Liveness::Online, Liveness::Reported));
         }
         // Its statuses have ceased, so an older report says nothing.
         let is_overdue = about.status().is_some() && !about.is_beyond && !about.is_known_by_report(now);

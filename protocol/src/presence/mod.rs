@@ -244,6 +244,7 @@ impl Presence {
         }
         self.set_own_leaf(*peer, false);
         self.known.entry(*peer).and_modify(|about| about.is_status_final = about.is_beyond);
+        self.known.values_mut().for_each(|about| about.reporter_left(*peer));
         self.early.forget(peer);
     }
 

@@ -518,3 +518,29 @@ fn a_report_corrects_the_last_status_of_a_former_neighbour_in_another_region() {
     group.run(secs(120));
     assert_eq!(group.sites[2].liveness(group.now)(&group.keys[0]), Liveness::Reported(Ills::default()));
 }
+
+#[test]
+fn the_last_status_of_a_former_neighbour_in_another_region_is_not_taken_for_current() {
+    let mut group = Group::new(&[("north", false), ("south", false), ("south", false)]);
+    (0..3).for_each(|site| group.publish(site, fields(site as u64)));
+    [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(one, other)| group.link(one, other));
+    group.run(secs(30));
+    group.unlink(0, 2);
+    group.run(secs(30));
+    assert_eq!(group.sites[2].liveness(group.now)(&group.keys[0]), Liveness::Reported(Ills::default()));
+}
+
+#[test]
+fn the_report_of_a_former_neighbour_gives_way_to_one_from_as_far() {
+    let mut group = Group::new(&[("north", false), ("north", false), ("north", false), ("south", false)]);
+    group.publish(0, PresenceFields { lag: 7200, ..fields(0) });
+    (1..4).for_each(|site| group.publish(site, fields(site as u64)));
+    [(0, 1), (0, 2), (1, 3)].into_iter().for_each(|(one, other)| group.link(one, other));
+    group.run(secs(3600));
+    assert!(group.sites[3].ills_of(&group.keys[0]).has(Ills::LAG));
+    group.link(2, 3);
+    group.unlink(1, 3);
+    group.publish(0, fields(0));
+    group.run(secs(120));
+    assert!(!group.sites[3].ills_of(&group.keys[0]).has(Ills::LAG));
+}
