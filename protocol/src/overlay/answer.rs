@@ -40,8 +40,8 @@ impl Overlay {
                 link.state = State::Waiting;
                 self.refused_as_full(peer, &others, now, roster, effects);
             }
-            // Sent when requests crossed while one connection replaced another.
-            (Message::Yes, State::Neighbour(_)) => {}
+            // It is also sent when requests crossed while one connection replaced another.
+            (Message::Yes, State::Neighbour(_)) => self.accepted_again(&peer),
             (Message::No(others), State::Asking(aim)) => {
                 self.leave(&peer, effects);
                 self.punches = self.punches.saturating_sub(u32::from(self.depends_on_hubs()));

@@ -144,7 +144,7 @@ impl Overlay {
 
     /// Handles a neighbour's offer to be this site's hub.
     pub(super) fn offered(&mut self, peer: NodeKey, offer: LeafOffer) {
-        let has_slot = self.tally().ordinary(&self.shares) < self.shares.most;
+        let has_slot = self.has_free_slot();
         let Some(link) = self.links.get_mut(&peer) else { return };
         let is_inbound = matches!(link.origin(), Some(Origin::Asked | Origin::AskedForAudience));
         if link.sent_offer.is_some() {
@@ -154,7 +154,21 @@ impl Overlay {
             // No other site can appoint itself.
             link.set_origin(Origin::Hub);
         }
+        let was_permanent = link.has_permanent_offer();
         (link.received_offer, link.is_offer_new) = (Some(offer), true);
+        if was_permanent && !self.links.values().any(Link::has_permanent_offer) {
+            self.hubs.is_leaf = false;
+        }
+    }
+
+    /// Handles a further acceptance from a neighbour. A hub sends one when it has given this site a slot.
+    pub(super) fn accepted_again(&mut self, peer: &NodeKey) {
+        let has_slot = self.has_free_slot();
+        let Some(link) = self.links.get_mut(peer) else { return };
+        if has_slot && link.role() == Some(Role::Hub) && !link.has_permanent_offer() {
+            link.set_origin(link.slot.unwrap_or(Origin::Chosen));
+            link.received_offer = None;
+        }
     }
 
     /// Handles the refusal of a full hub.

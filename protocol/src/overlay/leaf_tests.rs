@@ -241,3 +241,18 @@ fn leaf_that_joins_hubs_keeps_them_all_and_seeks_a_lost_one() {
     network.run(MINUTE);
     assert_eq!(network.neighbours(0).len(), 4);
 }
+
+#[test]
+fn leaf_becomes_a_peer_when_a_later_dial_back_reaches_it() {
+    let mut network = TestNetwork::new(vec![SitePlacement { is_authority: true, ..place("one") }, place("one")], 7);
+    let (hub, leaf) = (network.book.keys[0], network.book.keys[1]);
+    let roles = |network: &TestNetwork| [network.overlay(0).role(&leaf), network.overlay(1).role(&hub)];
+    network.hidden.insert(1);
+    network.run(MINUTE);
+    assert_eq!(roles(&network), [Some(Role::Leaf), Some(Role::Hub)]);
+    network.hidden.clear();
+    network.with(0, |overlay, now, roster| overlay.dialled_back(leaf, true, now, roster));
+    network.run(MINUTE);
+    assert_eq!(roles(&network), [Some(Role::Peer); 2]);
+    assert!(!network.overlay(1).hubs.is_leaf && network.faults.is_empty());
+}

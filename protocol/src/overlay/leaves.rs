@@ -143,7 +143,8 @@ impl Overlay {
         true
     }
 
-    /// Moves the neighbours that turned out to be leaves out of their slots, and keeps each leaf's offer current.
+    /// Moves the neighbours that turned out to be leaves out of their slots, gives a slot to a leaf that turned out to
+    /// be dialable, and keeps each leaf's offer current.
     pub(super) fn keep_leaves(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         self.leaves.refused.retain(|_, expiry| now < *expiry);
         let is_candidate = |link: &Link| match link.role() {
@@ -171,10 +172,30 @@ impl Overlay {
                 }
                 Some(Role::Leaf) | None => {}
             }
+            let was_permanent = link.sent_offer.as_ref().is_some_and(|(_, sent)| sent.is_permanent);
             if let Some(offer) = self.offer(&peer, &hubs, now) {
                 effects.push(OverlayEffect::Send(peer, offer.encode()));
             }
+            if was_permanent && self.promote_leaf(&peer) {
+                effects.push(OverlayEffect::Send(peer, Message::Yes.encode()));
+                count -= 1;
+            }
         }
+    }
+
+    /// Gives a free slot to a leaf that needs no hub any more. Returns whether it did. The first dial-back misses a site
+    /// that listens only on TCP, because its addresses arrive later.
+    fn promote_leaf(&mut self, peer: &NodeKey) -> bool {
+        let is_able = self.links.get(peer).is_some_and(|link| link.role() == Some(Role::Leaf) && !self.needs_hub(link));
+        let is_due = is_able && self.has_free_slot();
+        let Some(link) = self.links.get_mut(peer).filter(|_| is_due) else { return false };
+        link.set_origin(link.slot.unwrap_or(Origin::Asked));
+        link.sent_offer = None;
+        true
+    }
+
+    pub(super) fn has_free_slot(&self) -> bool {
+        self.tally().ordinary(&self.shares) < self.shares.most
     }
 
     /// Builds a leaf's offer, unless its last one still holds.

@@ -148,6 +148,11 @@ impl Link {
         self.role() == Some(Role::Hub) && matches!(self.reach, Reach::Dialable | Reach::Untested)
     }
 
+    /// Whether the peer has said that this site needs a hub.
+    pub(super) fn has_permanent_offer(&self) -> bool {
+        self.received_offer.as_ref().is_some_and(|offer| offer.is_permanent)
+    }
+
     pub(super) const fn neighbour(&self) -> Option<&Neighbour> {
         match &self.state {
             State::Neighbour(neighbour) => Some(neighbour),

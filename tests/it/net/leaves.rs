@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use tests::mesh::prune::{pull, push_layers, run};
+use tests::mesh::sync::metric;
 use tests::mesh::{SOON, invite, said, site, tags, until_administered};
 use tests::net::{Host, Lan, Network, Shape};
 use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
@@ -182,6 +183,18 @@ fn leaves_change_hub_when_theirs_dies(world: &World) {
     dead.host.link().cut();
     tag_reaches(other, "library/after", &leaves);
     leaves.iter().for_each(|leaf| leaf.serves("library/after", "1"));
+}
+
+#[test]
+fn a_hub_that_only_tcp_reaches_does_not_stay_a_leaf() {
+    let world = World::new(Transport::Tcp);
+    let first = world.hub(None);
+    let second = world.hub(Some(invite(&first.node, "second", &["--authority"])));
+    lists(&first, &second, |it| it["status"].is_object());
+    // A leaf proves that the first dial-backs are over.
+    let _leaves = world.leaves(&first, &[METERED]);
+    let leaves = || metric(&first.node, "mesh_leaves") + metric(&second.node, "mesh_leaves");
+    wait::until("only the metered site as a leaf", SOON, || (leaves() == 1).then_some(()));
 }
 
 fn cut_off_leaves_are_not_online_until_they_return(world: &World) {
