@@ -10,7 +10,8 @@ use crate::identity::NodeKey;
 use crate::record::governed::TagOverride;
 
 /// The override of one tag that applies at a site. One with the site's exact name wins, then the higher priority, then
-/// a hold, then the later name. Two authorities that are apart give out the same priority.
+/// a hold, then the later name. An authority that has not heard of a hold accepts any canary, so the canaries that
+/// [yield](TagOverride::yields) do not count where a hold selects the site.
 #[must_use]
 pub fn override_at<'a>(overrides: &'a [TagOverride], site: &PlacedSite) -> Option<&'a TagOverride> {
     let selects = |it: &&TagOverride| {
@@ -20,7 +21,9 @@ pub fn override_at<'a>(overrides: &'a [TagOverride], site: &PlacedSite) -> Optio
         let means_site = |name: &str| it.nodes.get(name).map_or(name == site.name, |node| *node == site.key);
         it.sites.split(',').map(str::trim).any(means_site)
     };
-    overrides.iter().filter(selects).max_by_key(|&it| (names(it), it.priority, it.hold, &it.name, it.id))
+    let is_held = overrides.iter().filter(|it| it.hold).any(|it| selects(&it));
+    let candidates = overrides.iter().filter(selects).filter(|it| it.hold || !(it.yields && is_held));
+    candidates.max_by_key(|&it| (names(it), it.priority, it.hold, &it.name, it.id))
 }
 
 /// The conditions of a selector that are about the name of a site.
@@ -106,6 +109,15 @@ mod tests {
             let hold = TagOverride { name: of_hold.into(), hold: true, ..bound("shop") };
             let all = [hold, TagOverride { name: of_canary.into(), ..bound("shop") }];
             assert_eq!(override_at(&all, &site("shop", 1)), Some(&all[0]));
+        }
+    }
+
+    #[test]
+    fn only_the_canary_of_an_administrator_outranks_a_hold() {
+        let hold = TagOverride { hold: true, ..bound("tier=store") };
+        for (yields, winner) in [(true, 0), (false, 1)] {
+            let all = [hold.clone(), TagOverride { priority: 9, yields, ..bound("shop") }];
+            assert_eq!(override_at(&all, &site("shop", 1)), Some(&all[winner]));
         }
     }
 

@@ -613,6 +613,7 @@ fn of_security() -> Vec<Row> {
                 nodes: [].into(),
                 priority: 3,
                 hold: true,
+                yields: false,
                 created,
                 updated,
             },
@@ -630,11 +631,12 @@ fn of_security() -> Vec<Row> {
                 nodes: [("s".into(), NODE)].into(),
                 priority: 3,
                 hold: true,
+                yields: true,
                 created,
                 updated,
             },
             "02 01 07 04 02 'n 07 02 'r 09 02 't 0b 23 01 21 01 dd*32 0d 02 's 0f 01 03 10 01 01 12 01 05 14 02 ac 02 \
-             16 23 01 's aa*32",
+             16 23 01 's aa*32 18 01 01",
         ),
         row(
             33,

@@ -31,6 +31,9 @@ pub struct TagOverride {
     pub priority: u32,
     /// Whether it stays when the whole tag is moved to its version, or back from it.
     pub hold: bool,
+    /// Whether it gives way to every hold, because no system administrator has ordered it.
+    #[serde(skip)]
+    pub yields: bool,
     /// When it was created.
     pub created: Timestamp,
     /// When it was last changed.
@@ -50,6 +53,7 @@ layout!(TagOverride {
     9 => created, level 4, optional;
     10 => updated, level 4, optional;
     11 => nodes, level 2, optional;
+    12 => yields, level 2, optional;
 });
 
 impl KindValue for TagOverride {

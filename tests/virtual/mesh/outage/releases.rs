@@ -190,6 +190,30 @@ fn a_robot_needs_a_permission_for_canaries_and_never_undoes_a_hold() {
 }
 
 #[virtual_fleet::test]
+fn a_hold_beats_the_canary_that_a_robot_has_ordered_without_knowing_of_it() {
+    let mut sites = Sites::start();
+    let all = versions(&sites.hub);
+    run(&sites.hub, "mesh label shop tier=store");
+    let rights = "--permission pull --permission push --permission release:create";
+    let robot = run(&sites.hub, &format!("robot create waves --project library {rights}"));
+    sites.sync();
+    sites.shop.stop();
+    // The canary has the exact name and the higher priority.
+    let robot = sites.hub.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
+    for version in ["v2", "v3"] {
+        let route = "/api/v2.0/mesh/projects/library/repositories/app/tags/latest/move";
+        robot.post_json(route, &json!({ "to": version, "at": "shop" })).expect(200);
+    }
+    sites.hub.stop();
+    sites.shop.restart();
+    tag(&sites.shop, "move --to v1 --at tier=store --hold");
+    sites.hub.restart();
+    sites.sync();
+    wait::until("the held version", SOON, || (pull(&sites.shop, APP) == Ok(all[1].digest.clone())).then_some(()));
+    assert_eq!(tag(&sites.hub, "sites")["overrides"].as_array().unwrap().len(), 2);
+}
+
+#[virtual_fleet::test]
 fn a_site_with_a_withdrawn_version_counts_once_it_has_the_replacement() {
     let sites = Sites::start();
     let (Sites { hub, shop }, all) = (&sites, versions(&sites.hub));

@@ -127,6 +127,7 @@ impl Placement {
         }
         if admin.is_none() {
             check_holds(&plan, &overrides, &sites)?;
+            plan.saved = plan.saved.map(|saved| TagOverride { yields: true, ..saved });
         }
         // The canaries of a withdrawn version lapse at every site, so a rollback needs no authority.
         let only_lapses = command.is_rollback && at.is_none();
@@ -310,7 +311,12 @@ impl Placement {
             ..TagOverride::default()
         });
         let priority = overrides.iter().map(|it| it.priority.saturating_add(1)).max().unwrap_or(0);
-        Ok(Plan { from, to: Some(to), saved: Some(TagOverride { digest: Some(to), priority, ..saved }), ended })
+        Ok(Plan {
+            from,
+            to: Some(to),
+            saved: Some(TagOverride { digest: Some(to), priority, yields: false, ..saved }),
+            ended,
+        })
     }
 
     async fn write_overrides(
