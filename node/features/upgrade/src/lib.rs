@@ -88,7 +88,7 @@ struct Wanted {
     order: String,
 }
 
-/// What a node does for an order.
+/// The step that a node takes for an order.
 enum Step {
     /// It runs that version.
     None,

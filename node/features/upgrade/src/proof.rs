@@ -13,10 +13,13 @@ impl Upgrade {
         let mesh = self.site.site_states().await;
         if mesh.agreed.is_some() && mesh.sites.iter().any(|site| !site.here && site.path.is_some()) {
             Contact::Linked
-        } else if mesh.has_other_sites() {
-            Contact::after(Duration::from_secs(mesh.alone.unwrap_or(0)))
-        } else {
+        } else if !mesh.has_other_sites() {
             Contact::Unusual
+        } else if self.site.check_clock().is_err() {
+            // The time since the last link goes by the calendar, so a jump of the clock would pass for a long absence.
+            Contact::Recent
+        } else {
+            Contact::after(Duration::from_secs(mesh.alone.unwrap_or(0)))
         }
     }
 
