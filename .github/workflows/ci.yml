@@ -17,4 +17,13 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      # tests/setup builds some clients with Go, and takes other programs and Node.js from conda-forge.
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: rustup component add clippy rustfmt
       - run: git config --global --add safe.directory "$PWD" && .ci/run

@@ -19,6 +19,14 @@ remove_deb() { in_dpkg -r portolan; }
 remove_rpm() { in_rpm -e portolan; }
 only_data='./var/lib/portolan ./var/lib/portolan/data'
 
+# rpm 6 demands a signature by default. deploy/README.md has the flag for that.
+new_root demanding
+demanding=(--define '_pkgverify_level all' -U "$DIST"/*.x86_64.rpm)
+same "$(in_rpm "${demanding[@]}" 2>&1 | grep -c 'no signature')" 1
+grep -qF -- --nosignature "$REPO/deploy/README.md"
+in_rpm --nosignature "${demanding[@]}"
+cmp "$root/usr/bin/portolan" "$PORTOLAN"
+
 for format in rpm deb; do
     new_root $format
     config=$root/etc/portolan/node.toml

@@ -43,6 +43,10 @@ def two_sites(world: World) -> None:
     second.run("systemctl restart portolan")
     second.eventually("portolan status | grep 'shop-2, connected to hq'")
     second.eventually("portolan artifact show library/app:1.2")
+    second.run("portolan mirror setup docker").has("Docker does not answer")
+    daemons.docker(second, "--storage-driver vfs --data-root /var/lib/classic")
+    second.run("portolan mirror setup docker").lacks("does not answer").has("other registries do not lead to the node")
+    second.run("portolan mirror remove docker")
     for machine in (first, second, till):
         daemons.docker(machine)
     images.load(first, "docker", f"{HQ}/shop/till:v1")
