@@ -11,6 +11,7 @@ pub mod canonical;
 pub mod cut;
 pub mod delete_hold;
 pub mod deletion;
+pub mod deployment;
 pub mod descriptor;
 pub mod digest;
 pub mod doublestar;

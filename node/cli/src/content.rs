@@ -21,7 +21,7 @@ use super::governed::Collection;
 use super::restore::items_text;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
 use super::typed::{Field, listing, or_empty, when};
-use super::{Session, findings, security, wait};
+use super::{Session, annotation, findings, security, wait};
 
 /// The page size for tag names.
 const NAMES: usize = 1000;
@@ -135,6 +135,7 @@ pub(super) enum Artifact {
     /// List the blocked digests.
     Blocked,
     Wait(wait::Wait),
+    Annotation(annotation::Annotation),
 }
 
 #[derive(Debug, Subcommand)]
@@ -230,6 +231,7 @@ impl Artifact {
             Self::Unblock { name } => security::unblock(session, name),
             Self::Blocked => security::blocked(session),
             Self::Wait(wait) => wait.run(session),
+            Self::Annotation(annotation) => annotation.run(session),
         }
     }
 }

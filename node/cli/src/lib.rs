@@ -5,6 +5,7 @@
 //! [`terminal`].
 
 mod aliases;
+mod annotation;
 mod apply;
 mod audit;
 mod backup;
@@ -26,6 +27,7 @@ mod events;
 mod examples;
 pub mod exit;
 pub mod failure;
+mod file_images;
 mod find;
 mod findings;
 pub mod format;

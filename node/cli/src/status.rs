@@ -146,6 +146,7 @@ fn by_reason(usage: &ContentUsage, now: Timestamp) -> Vec<Vec<String>> {
             "pending_tag" => "awaited by pending tags",
             "tag_override" => "named by tag overrides",
             "in_use" => "in use",
+            "deployment" => "needed by deployments",
             "fallback" => "fallbacks of tags",
             "unchecked" => "kept until gates can be checked",
             "pushed_here" => "pushed here",

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::json;
 use storage::keep::{KeepReason, Remover};
 use tests::image::digest_of;
+use tests::mesh::outage::deployments::deploy;
 use tests::mesh::outage::in_use::{OWN, put, report_of};
 use tests::mesh::outage::{Sites, image, pull_as};
 use tests::mesh::prune::{run, stores};
@@ -59,6 +60,13 @@ fn image_with(sites: &Sites, reason: Option<KeepReason>, remover: Remover) -> Op
             let pushed = untagged_at(hub);
             sites.sync();
             report(&[format!("{OWN}/{path}@{}", pushed.digest)]);
+            pushed
+        }
+        Some(KeepReason::Deployment) => {
+            let pushed = untagged_at(hub);
+            deploy(hub, "library/application", "1", &[(&name, &pushed.digest)]);
+            run(hub, "replication policy create application --project library --repository application --to shop");
+            run(hub, "rollout library/application:1 --wait");
             pushed
         }
         Some(KeepReason::Rollback) => {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::fleet::{Rollout as Progress, RolloutState};
 use http::{Method, StatusCode};
-use model::ImageName;
 use resources::word_of;
 use serde_json::json;
 
@@ -13,6 +12,7 @@ use crate::Session;
 use crate::connection::{Connection, decode};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::file_images::FileImages;
 use crate::format::{count, table};
 
 /// The sites are asked about each image in each round.
@@ -20,18 +20,6 @@ const MAX_IMAGES: usize = 200;
 
 /// The reason for each image that can't be judged.
 type Unjudged = BTreeMap<String, String>;
-
-/// The name here of an image as a pod has it. The same path at another host is another image.
-fn local_name(image: &str, hosts: &[String]) -> Result<String, String> {
-    let ImageName { registry, repository, reference } = ImageName::split(image);
-    let mut hosts = hosts.iter().map(|it| it.split_once('=').unwrap_or((it.as_str(), "")));
-    let name = format!("{repository}{}{reference}", if image.contains('@') { '@' } else { ':' });
-    match hosts.find(|(host, _)| host.eq_ignore_ascii_case(registry)) {
-        Some((_, "")) => Ok(name),
-        Some((_, project)) => Ok(format!("{project}/{name}")),
-        None => Err(format!("pass --host {registry} if that means the sites, or {registry}=PROJECT for its cache")),
-    }
-}
 
 /// For each site to which any of the images is sent, the first reason why it does not count.
 fn obstacles<'a>(images: &'a [Progress], unjudged: &Unjudged) -> BTreeMap<&'a str, Option<String>> {
@@ -54,17 +42,10 @@ fn obstacles<'a>(images: &'a [Progress], unjudged: &Unjudged) -> BTreeMap<&'a st
 
 impl Rollout {
     fn names(&self) -> Result<(BTreeSet<String>, Unjudged), Failure> {
-        let (mut names, mut unjudged) = (BTreeSet::from_iter(self.image.iter().cloned()), Unjudged::new());
-        let (clear, doubtful) =
-            self.from.as_deref().map(|file| crate::keep::images_in(file, &self.host)).transpose()?.unwrap_or_default();
-        let is_wanted = |name: &&String| !self.except_image.iter().any(|it| auth::policy::rights::matches(it, name));
-        for image in clear.union(&doubtful).filter(is_wanted) {
-            let doubt = || Err("it may be an image: ignore it with --except-image".into());
-            match if clear.contains(image) { local_name(image, &self.host) } else { doubt() } {
-                Ok(name) => names.extend([name]),
-                Err(why) => unjudged.extend([(image.clone(), why)]),
-            }
-        }
+        let read = |file| FileImages::read(file, &self.host, &self.except_image);
+        let FileImages { mut names, unnamed: unjudged } =
+            self.from.as_deref().map(read).transpose()?.unwrap_or_default();
+        names.extend(self.image.iter().cloned());
         match names.len() + unjudged.len() {
             1..=MAX_IMAGES => Ok((names, unjudged)),
             found => Err(Failure::new(Code::Usage, format!("a rollout has 1 to {MAX_IMAGES} images, not {found}"))),
@@ -138,9 +119,6 @@ mod tests {
             let sites = obstacles(&images, &words.matches('?').map(|it| (it.to_owned(), String::new())).collect());
             let counted: String = sites.iter().filter(|(_, why)| why.is_none()).map(|(site, _)| *site).collect();
             assert_eq!((counted.as_str(), sites.len()), (expected, 2), "{words}");
-        }
-        for (image, name) in [("r.test/a/b", "a/b:latest"), ("b:1", "hub/library/b:1"), ("other.test/a/b", "")] {
-            assert_eq!(local_name(image, &["r.test".into(), "docker.io=hub".into()]).unwrap_or_default(), name);
         }
     }
 }

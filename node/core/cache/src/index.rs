@@ -259,6 +259,7 @@ impl Rack {
             | KeepReason::Conflict
             | KeepReason::PendingTag
             | KeepReason::TagOverride
+            | KeepReason::Deployment
             | KeepReason::Unchecked
             | KeepReason::PushedHere
             | KeepReason::RunningPush => false,

@@ -1,6 +1,6 @@
 //! Completes an image: lists its parts, fetches the missing ones from other sites or through the cache, and lists again.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -170,13 +170,17 @@ impl Content {
             if missing.is_empty() {
                 return Ok(FetchedImage { obstacle: None, ..attempt });
             }
-            missing.retain(|part| !tried.contains(&part.digest));
+            // The images of a deployment can share a layer, which each of their repositories needs.
+            let key = |part: &ImagePart| (attempt.parts.repository_of(part, image.name).clone(), part.digest);
+            missing.retain(|part| !tried.contains(&key(part)));
+            let keys = Vec::from_iter(missing.iter().map(key));
             let received = |part: &ImagePart| image.pace.as_ref().map_or(0, |pace| pace.received(&part.digest));
             let blobs = missing.iter().filter(|part| !part.is_manifest);
             let bytes = blobs.map(|part| part.size.saturating_sub(received(part))).fold(0, u64::saturating_add);
             if attempt.failures < MAX_FAILURES && !self.store.request_room(bytes) {
                 attempt.fail(FetchObstacle::DiskFull);
-                let confirmed = || self.clock.within(CONFIRMATION, Box::pin(self.source_has(&image, &missing)));
+                let source_has = || Box::pin(self.source_has(&image, &attempt.parts, &missing));
+                let confirmed = || self.clock.within(CONFIRMATION, source_has());
                 if image.is_ordered
                     && self.store.reclaimable().await.is_ok_and(|bytes| bytes > 0)
                     && confirmed().await == Some(true)
@@ -196,8 +200,8 @@ impl Content {
                 });
                 return Ok(attempt);
             };
+            tried.extend(missing.iter().zip(keys).filter(|(part, _)| stage(part) == first).map(|(_, key)| key));
             missing.retain(|part| stage(part) == first);
-            tried.extend(missing.iter().map(|part| part.digest));
             let small = missing.iter().filter(|part| part.size <= SMALL_BLOB).count();
             // One download saturates a rate limit, and the cache can apply a pace only between whole blobs.
             let is_serial = image.pace.as_ref().is_some_and(|pace| pace.rank().1 < u64::MAX || image.cache.is_some());
@@ -253,25 +257,32 @@ impl Content {
     }
 
     /// Whether a source has these blobs now, with the sizes that their manifests claim.
-    async fn source_has(&self, image: &ImageFetch<'_>, parts: &VecDeque<ImagePart>) -> bool {
-        let mut blobs = Vec::new();
+    async fn source_has(&self, image: &ImageFetch<'_>, all: &ImageParts, parts: &VecDeque<ImagePart>) -> bool {
+        let mut blobs = BTreeMap::<_, Vec<_>>::new();
         for part in parts.iter().filter(|part| !part.is_manifest) {
+            let name = all.repository_of(part, image.name);
             let size = match image.cache {
                 Some(cache) => self.cache.size_there(cache, &part.digest).await.ok().flatten(),
-                None => self.store.meta().recorded_blob(image.name, &part.digest).ok().and_then(|blob| blob?.size),
+                None => self.store.meta().recorded_blob(name, &part.digest).ok().and_then(|blob| blob?.size),
             };
             if size != Some(part.size) {
                 return false;
             }
-            blobs.push(part.digest);
+            blobs.entry(name).or_default().push(part.digest);
         }
-        image.cache.is_some() || self.transfers.are_available(image.name, blobs).await
+        for (name, blobs) in blobs {
+            if image.cache.is_none() && !self.transfers.are_available(name, blobs).await {
+                return false;
+            }
+        }
+        true
     }
 
     async fn fetch_queue(&self, image: &ImageFetch<'_>, attempt: &Mutex<FetchedImage>) {
         let next = || attempt.lock().next_part();
         while let Some(part) = next() {
-            match self.fetch_within_site_limits(image, &part).await {
+            let name = attempt.lock().parts.repository_of(&part, image.name).clone();
+            match self.fetch_within_site_limits(image, &name, &part).await {
                 Ok(was_downloaded) => {
                     attempt.lock().fetched.extend(was_downloaded.then_some(part));
                     (image.progress)(&part);
@@ -298,7 +309,12 @@ impl Content {
     }
 
     /// Applies the site's limits between whole parts, where no pace applies them to each range.
-    async fn fetch_within_site_limits(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
+    async fn fetch_within_site_limits(
+        &self,
+        image: &ImageFetch<'_>,
+        name: &RepositoryName,
+        part: &ImagePart,
+    ) -> Result<bool, FetchObstacle> {
         // Gates and the status need manifests and signatures at any hour.
         let is_large = !part.is_manifest && part.size > crate::remote::SMALL_BLOB;
         if image.is_background {
@@ -311,19 +327,24 @@ impl Content {
                 return Err(FetchObstacle::Paused(state.words().into()));
             }
         }
-        let was_downloaded = self.fetch_part(image, part).await?;
+        let was_downloaded = self.fetch_part(image, name, part).await?;
         let is_uncharged = if image.pace.is_some() { image.cache.is_some() } else { image.is_background };
         if was_downloaded && is_uncharged {
             // A manifest can claim any size.
-            let row = self.store.meta().blob(image.name, &part.digest).ok().flatten();
+            let row = self.store.meta().blob(name, &part.digest).ok().flatten();
             self.site.charge_background(row.map_or(0, |row| row.size));
         }
         Ok(was_downloaded)
     }
 
     /// Returns false if nothing was downloaded, as when the cache had the bytes for another repository.
-    async fn fetch_part(&self, image: &ImageFetch<'_>, part: &ImagePart) -> Result<bool, FetchObstacle> {
-        let (name, digest) = (image.name, &part.digest);
+    async fn fetch_part(
+        &self,
+        image: &ImageFetch<'_>,
+        name: &RepositoryName,
+        part: &ImagePart,
+    ) -> Result<bool, FetchObstacle> {
+        let digest = &part.digest;
         match (image.cache, image.pace.clone(), part.is_manifest) {
             (Some(cache), _, true) => {
                 let is_sibling = part.role == PartRole::Sibling;
@@ -343,6 +364,11 @@ impl Content {
                 let bytes = self.cache.fetch_blob(cache, digest).await?;
                 pace.inspect(|pace| pace.arrived(digest, part.size, bytes.unwrap_or(0)));
                 return Ok(bytes.is_some());
+            }
+            (None, _, true) if part.is_unrecorded() && part.needed.is_some() => {
+                return Err(
+                    FetchError::Unreachable("it is deleted, or its record has not reached this site".into()).into()
+                );
             }
             (None, _, true) if part.is_unrecorded() => return Err(crate::remote::records_unavailable().into()),
             (None, Some(pace), true) => self.transfers.paced_manifest(name, digest, pace).await?,

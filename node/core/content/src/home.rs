@@ -255,6 +255,7 @@ impl Home for Content {
                 | ManifestError::TagExists(_)
                 | ManifestError::TooManyTags { .. }
                 | ManifestError::TooManyChildren
+                | ManifestError::Deployment(_)
                 | ManifestError::Refused(_)
                 | ManifestError::TooManyHeld
                 | ManifestError::OverQuota { .. } => HomeReply::Refused(error.to_string()),

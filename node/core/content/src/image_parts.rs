@@ -2,13 +2,15 @@
 //! stored manifests and records, and fetches nothing.
 //!
 //! An image is whole for a platform when this site has all that any client of that platform requests: see [`PartRole`].
-//! What the image's source lacks is no part: see also [`crate::foreign_layers`].
+//! What the image's source lacks is no part: see also [`crate::foreign_layers`]. The images that a deployment needs are
+//! parts of it: see [`crate::deployments`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::workers::yield_now;
 use cache::{ProxiedRepository, listed_platforms, plain_platform, pulled_platforms, select_children, zstd_platform};
 use futures::future::BoxFuture;
+use protocol::deployment::{NeededImage, needed_images};
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::StoredManifest;
@@ -22,7 +24,7 @@ use crate::manifests::ManifestError;
 const MAX_MANIFESTS: usize = 4100;
 
 /// Most manifests and blobs of one image: more than the largest single manifest names.
-const MAX_PARTS: usize = 32_768;
+pub(crate) const MAX_PARTS: usize = 32_768;
 
 /// Most distinct platforms of one index.
 pub const MAX_PLATFORMS: usize = 32;
@@ -58,13 +60,15 @@ pub struct ImagePart {
     pub role: PartRole,
     /// Whether the repository serves it from this site's disk. A cached attestation also needs its list of referrers.
     pub is_here: bool,
+    /// For a part of an image that a deployment needs: the position of that image in [`ImageParts::needed`].
+    pub needed: Option<u16>,
 }
 
 impl ImagePart {
-    /// Whether its refusal is a refusal of the image. Each platform is judged by itself.
+    /// Whether its refusal is a refusal of the image. Each platform, and each needed image, is judged by itself.
     #[must_use]
     pub fn is_judged(&self) -> bool {
-        self.role != PartRole::Sibling && !self.is_accessory
+        self.role != PartRole::Sibling && !self.is_accessory && self.needed.is_none()
     }
 
     /// Whether it is a manifest that only an index or a tag names here, so that its own parts are unknown.
@@ -78,7 +82,10 @@ impl ImagePart {
 #[derive(Clone, Debug, Default)]
 pub struct ImageParts {
     /// Each part once: the image's manifest first, every manifest before its blobs, and accessories and siblings last.
+    /// The parts of each needed image follow in the same order.
     pub parts: Vec<ImagePart>,
+    /// The images that a deployment needs, also through other deployments. They are known once its manifest is here.
+    pub needed: Vec<NeededImage>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
     /// Alternatives, attestations and siblings that the image's source lacks or withholds. Most clients do without them.
@@ -112,7 +119,7 @@ impl ImageParts {
     /// The warning about an image that only some clients can pull without the uplink.
     #[must_use]
     pub fn client_warning(&self) -> Option<String> {
-        let missing = self.missing().map(|part| part.role).min();
+        let missing = self.missing().filter(|part| part.needed.is_none()).map(|part| part.role).min();
         let role = self.omitted.iter().map(|(_, role)| *role).chain(missing).min()?;
         let (parts, clients) = match role {
             PartRole::Runtime => return None,
@@ -159,9 +166,9 @@ impl PlatformParts {
         }
     }
 
-    /// Whether the image is an index whose platforms are known.
+    /// Whether the parts differ by platform, as those of an index or a deployment do.
     pub fn has_platforms(&self) -> bool {
-        !self.by_platform.is_empty() && !self.by_platform.contains_key(ANY_PLATFORM)
+        self.by_platform.keys().any(|platform| platform != ANY_PLATFORM)
     }
 
     /// The platforms of which a site has every part for a purpose. [`Purpose::Run`] tells their clients apart, by
@@ -193,6 +200,10 @@ pub enum Purpose {
     Pull,
     /// Also other variants, all referrers and cosign's attachments.
     Placement,
+    /// The same as [`Self::Pull`] without needed images, which were pushed by themselves.
+    Push,
+    /// The same as [`Self::Placement`] without needed images, whose copies are made and counted by themselves.
+    Copy,
 }
 
 impl Purpose {
@@ -200,8 +211,16 @@ impl Purpose {
         match self {
             Self::Run => role == PartRole::Runtime,
             Self::Attested => role != PartRole::Sibling,
-            Self::Pull | Self::Placement => true,
+            Self::Pull | Self::Placement | Self::Push | Self::Copy => true,
         }
+    }
+
+    const fn includes_attachments(self) -> bool {
+        matches!(self, Self::Placement | Self::Copy)
+    }
+
+    const fn includes_needed_images(self) -> bool {
+        !matches!(self, Self::Push | Self::Copy)
     }
 }
 
@@ -231,6 +250,7 @@ struct ManifestContents {
     children: Vec<(Digest, PartRole)>,
     /// For an index that was read: the child of each requested platform.
     matched: Option<Vec<(String, Digest)>>,
+    needed: BTreeSet<NeededImage>,
 }
 
 impl ManifestContents {
@@ -239,7 +259,7 @@ impl ManifestContents {
         let takes_all = platforms.is_empty() || selection.is_none();
         let selection = selection.unwrap_or_default();
         let chosen =
-            BTreeSet::from_iter(if purpose == Purpose::Placement { &selection.placed } else { &selection.pulled });
+            BTreeSet::from_iter(if purpose.includes_attachments() { &selection.placed } else { &selection.pulled });
         let is_taken = |child: &Digest| takes_all || chosen.contains(child);
         let role = |child: &Digest| match selection.attestations.get(child) {
             _ if selection.pulled.contains(child) => PartRole::Runtime,
@@ -291,9 +311,14 @@ impl Content {
 
     /// The parts that a push of an image brings. Each referrer is a push of its own.
     pub async fn pushed_parts(&self, name: &RepositoryName, digest: Digest) -> Result<ImageParts, ArtifactError> {
-        let mut image = self.pull_parts(name, digest, &BTreeSet::new()).await?;
+        let mut image = self.parts_for(name, digest, &BTreeSet::new(), Purpose::Push).await?;
         image.parts.retain(|part| !part.is_accessory);
         Ok(image)
+    }
+
+    /// The parts that a site has to store so that it counts as a copy of an image.
+    pub async fn copied_parts(&self, name: &RepositoryName, digest: Digest) -> Result<ImageParts, ArtifactError> {
+        self.parts_for(name, digest, &BTreeSet::new(), Purpose::Copy).await
     }
 
     /// The parts of an image for these platforms (none: all) and a purpose.
@@ -304,7 +329,13 @@ impl Content {
         platforms: &'a BTreeSet<String>,
         purpose: Purpose,
     ) -> BoxFuture<'a, Result<ImageParts, ArtifactError>> {
-        Box::pin(self.walk_image(name, digest, platforms, purpose))
+        Box::pin(async move {
+            let mut image = self.walk_image(name, digest, platforms, purpose).await?;
+            if !image.needed.is_empty() {
+                Box::pin(self.add_needed_parts(&mut image, platforms, purpose)).await?;
+            }
+            Ok(image)
+        })
     }
 
     /// Returns the pull parts of each platform separately. Without `platforms`: for those of the index, or else for
@@ -335,7 +366,7 @@ impl Content {
     pub async fn platform_parts(&self, name: &RepositoryName, digest: Digest) -> Result<PlatformParts, ArtifactError> {
         let all = self.parts_of(name, digest).await?.into_iter().collect();
         let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new(), Purpose::Pull).await?;
-        if !found.contains_key(ANY_PLATFORM) {
+        if found.get(ANY_PLATFORM).is_none_or(|image| !image.needed.is_empty()) {
             let (rules, project) =
                 (self.model.placement_rules(), self.model.read(|it| it.project(&name.project()).cloned()));
             let rules = project.map(|project| rules.of_project(&project)).unwrap_or_default();
@@ -388,7 +419,8 @@ impl Content {
         Ok(listed.map_err(ManifestError::from)?)
     }
 
-    async fn walk_image(
+    /// Lists the parts of an image in its own repository, and the images that its manifest names.
+    pub(crate) async fn walk_image(
         &self,
         name: &RepositoryName,
         image: Digest,
@@ -410,7 +442,8 @@ impl Content {
             yield_now().await;
             let is_optional = role != PartRole::Runtime;
             let wanted = if is_accessory || is_optional { BTreeSet::new() } else { platforms.clone() };
-            let manifest = ImagePart { digest, size: 0, is_manifest: true, is_accessory, role, is_here: false };
+            let manifest =
+                ImagePart { digest, size: 0, is_manifest: true, is_accessory, role, is_here: false, needed: None };
             let is_lacked = || {
                 cache
                     .as_ref()
@@ -438,13 +471,16 @@ impl Content {
             let mut attached = Vec::new();
             if role == PartRole::Sibling {
                 contents.blobs.retain(|(blob, _)| Some(*blob) == config);
-            } else if is_attestation || purpose == Purpose::Placement {
+            } else if is_attestation || purpose.includes_attachments() {
                 attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS)?;
             }
             if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
                 let referrers = self.cache.known_referrers(cache, &digest).await;
                 is_here = referrers.is_some();
                 attached.extend(referrers.unwrap_or_default());
+            }
+            if digest == image && cache.is_none() && purpose.includes_needed_images() {
+                found.needed.extend(contents.needed);
             }
             if let Some(more) = contents.matched {
                 matched.get_or_insert_default().extend(more);
@@ -563,8 +599,11 @@ impl Content {
             return Ok(Some(ManifestContents { size: listed.size, children, ..recorded }));
         };
         let (size, kind) = (stored.bytes.len() as u64, stored.media_type);
+        let repository = name.clone();
         let parsed = self.transfers.parse_in_turn(name, stored.bytes, move |bytes| {
-            Some(ManifestContents::of(&Manifest::parse(bytes, Some(&kind)).ok()?, bytes, &platforms, purpose))
+            let manifest = Manifest::parse(bytes, Some(&kind)).ok()?;
+            let needed = needed_images(&repository, manifest.annotations()).unwrap_or_default();
+            Some(ManifestContents { needed, ..ManifestContents::of(&manifest, bytes, &platforms, purpose) })
         });
         let contents = match parsed.await.map_err(ManifestError::from)? {
             Some(contents) => contents,

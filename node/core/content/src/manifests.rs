@@ -24,6 +24,9 @@ pub enum ManifestError {
     /// The body is not a supported manifest.
     #[error(transparent)]
     Invalid(#[from] manifest::ManifestParseError),
+    /// Its list of needed images is not valid.
+    #[error(transparent)]
+    Deployment(#[from] protocol::deployment::DeploymentError),
     /// The body does not hash to the digest in the URL.
     #[error("the body has the digest {actual}, not {expected}")]
     DigestMismatch {

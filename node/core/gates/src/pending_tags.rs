@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::security::HeldTagInfo;
 use auth::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Verb, Visibility};
 use base::cost::Mutex;
-use content::{ArtifactError, FetchedImage, ImageFetch, MAX_HELD_TAGS, ManifestError, proven};
+use content::{ArtifactError, FetchedImage, ImageFetch, MAX_HELD_TAGS, ManifestError, Purpose, proven};
 use model::ModelError;
 use protocol::pull_gate::GateObjection;
 use protocol::record::governed::{GateMode, HeldTag};
@@ -255,7 +255,8 @@ impl Gates {
             && self.clock.now().since(held.pushed) < LONGEST_WAIT
             && self.store.meta().deleted_manifest(repository, &digest)?.is_none();
         let all = BTreeSet::new();
-        let fetch = || ImageFetch { is_background: true, ..ImageFetch::of(repository, digest, &all) };
+        let fetch =
+            || ImageFetch { is_background: true, purpose: Purpose::Push, ..ImageFetch::of(repository, digest, &all) };
         let has_arrived = |image: FetchedImage| image.obstacle.is_none() && !image.parts.parts.is_empty();
         if is_taken_over && !self.content.complete_image(fetch().manifests()).await.is_ok_and(has_arrived) {
             return Ok(false);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use auth::policy::{Permit, PullRight, PushRight};
 use base::backoff::Backoff;
-use content::{ArtifactError, ImageFetch, ImageParts};
+use content::{ArtifactError, ImageFetch, ImageParts, Purpose};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use projects::CopyDemand;
@@ -473,7 +473,9 @@ impl Copying<'_> {
     async fn fetch_here(&mut self) -> Result<bool, ArtifactError> {
         let Registry { site, content, .. } = self.registry;
         self.states.insert(site.name(), "receiving".into());
-        let image = content.complete_image(ImageFetch::of(self.repository, self.image, &BTreeSet::new())).await?;
+        let all = BTreeSet::new();
+        let fetch = ImageFetch { purpose: Purpose::Push, ..ImageFetch::of(self.repository, self.image, &all) };
+        let image = content.complete_image(fetch).await?;
         self.states.extend(image.obstacle.map(|obstacle| (site.name(), obstacle.summary())));
         Ok(self.parts().await?.is_whole())
     }

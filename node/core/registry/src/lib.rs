@@ -51,6 +51,7 @@ pub use copies::{CopiesError, PUSH_WAITS};
 pub use follower::FollowerReport;
 pub use imported_tags::as_import;
 pub use outage::availability::{Availability, LocalVersion, PullObstacle};
+pub use outage::needs::UnmetNeed;
 pub use pull::{ProxyProject, WhyPull};
 pub use push::{ManifestPush, PushedManifest};
 pub use repeated_pulls::{PullDecision, PullGeneration};

@@ -36,7 +36,8 @@ pub struct ManifestPush {
     pub source_time: Option<SourceTime>,
     /// Whether an index may lack some of its children.
     pub is_partial: bool,
-    /// Whether a blocked image is refused. A replication rule stores it, so that its runs do not keep failing.
+    /// Whether a blocked image is refused, and a deployment without its images. A replication rule stores both, so that
+    /// its runs do not keep failing.
     pub refuses_blocked: bool,
 }
 
@@ -96,6 +97,7 @@ impl Registry {
         if push.refuses_blocked {
             let blobs = Vec::from_iter(parsed.blobs().map(|blob| blob.digest));
             self.gates.admit_push(permit.repository(), &digest, &blobs).await?;
+            self.content.check_needed_images(permit.holder(), permit.repository(), &parsed)?;
         }
         let act = self.audit.act(permit.actor(), request);
         let project = self.project_for_push(&permit.repository().project(), &act).await?;

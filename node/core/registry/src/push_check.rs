@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use auth::policy::{Permit, PullRight};
-use content::{ImageFetch, ManifestError};
+use content::{ImageFetch, ManifestError, Purpose};
 use protocol::{Digest, Reference, RepositoryName};
 use storage::meta::StoredManifest;
 
@@ -93,7 +93,7 @@ impl Registry {
             && !self.gates.is_denied(&digest)
             && !member.neighbours().await.is_empty()
         {
-            let fetch = ImageFetch::of(name, digest, &all);
+            let fetch = ImageFetch { purpose: Purpose::Push, ..ImageFetch::of(name, digest, &all) };
             self.clock.within(COMPLETION_TIMEOUT, self.content.complete_image(fetch)).await;
         }
     }

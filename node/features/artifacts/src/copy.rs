@@ -143,6 +143,7 @@ impl Artifacts {
             let stored = self.in_source(source, digest).await?;
             self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored).await?;
             let parsed = parse(&stored.bytes, &stored.media_type)?;
+            self.content.check_needed_images(permit.holder(), to, &parsed)?;
             let offered = self.fetch_blobs((from, &digest), &parsed, sparse).await?;
             self.content.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
             order.push((digest, tags.remove(&digest).unwrap_or_default()));

@@ -93,6 +93,7 @@ impl From<ManifestError> for RecordsError {
             | ManifestError::Upstream(_)
             | ManifestError::TooManyTags { .. }
             | ManifestError::TooManyChildren
+            | ManifestError::Deployment(_)
             | ManifestError::Refused(_)
             | ManifestError::TooManyHeld
             | ManifestError::OverQuota { .. } => Self::Refused(error),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::workers::yield_now;
 use cache::ProxiedRepository;
-use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, PartRole, PlacementView, Purpose};
+use content::{ArtifactError, FetchObstacle, ImageFetch, ImagePart, ImageParts, PartRole, PlacementView, Purpose};
 use model::ProjectEntry;
 use model::TypedImage;
 use protocol::pattern::matches;
@@ -111,20 +111,26 @@ impl Bundles {
         let (view, mut content) = (self.content.placement_view().await, Content::default());
         self.check_policies(order, &view)?;
         let mut unmatched = order.request.images.iter().collect::<BTreeSet<_>>();
-        let mut repositories = self.store.meta().walk_repositories(None);
-        while let Some(name) = &repositories.next().await? {
+        let (mut repositories, mut all) = (self.store.meta().walk_repositories(None), Vec::new());
+        while let Some(name) = repositories.next().await? {
             yield_now().await;
             let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-            let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
-            self.add_repository(order, &view, (&project, name), &mut unmatched, &mut content).await?;
+            all.extend(project.filter(|project| project.proxied.is_none()).map(|project| (project, name)));
         }
-
         for project in
             self.model.read(|snapshot| Vec::from_iter(snapshot.projects().filter(|it| it.proxied.is_some()).cloned()))
         {
-            for name in self.cache.repositories(&project.name) {
-                self.add_repository(order, &view, (&project, &name), &mut unmatched, &mut content).await?;
-            }
+            all.extend(self.cache.repositories(&project.name).into_iter().map(|name| (Arc::clone(&project), name)));
+        }
+        let mut wanted = BTreeMap::<RepositoryName, Wanted>::new();
+        for (project, name) in &all {
+            yield_now().await;
+            let images = self.wanted_images(order, &view, (project, name), &mut unmatched).await?;
+            self.add_with_needed_images(name, images, &mut wanted).await?;
+        }
+        for (project, name) in &all {
+            yield_now().await;
+            self.add_repository(order, (project, name), &wanted.remove(name).unwrap_or_default(), &mut content).await?;
         }
         match unmatched.first() {
             Some(image) => Err(BundleError::Absent(format!(
@@ -135,20 +141,38 @@ impl Bundles {
         }
     }
 
+    /// Adds images to `wanted`, and for the deployments among them the images that those need.
+    async fn add_with_needed_images(
+        &self,
+        name: &RepositoryName,
+        images: Wanted,
+        wanted: &mut BTreeMap<RepositoryName, Wanted>,
+    ) -> Result<(), ArtifactError> {
+        self.content.fetch_for_page(name, &Vec::from_iter(images.keys().copied())).await?;
+        for (digest, platforms) in images {
+            want(wanted.entry(name.clone()).or_default(), digest, &platforms);
+            if !self.content.images_named_by(name, digest)?.is_empty() {
+                for needed in self.content.fetch_needed_manifests(name, digest).await? {
+                    want(wanted.entry(needed.repository).or_default(), needed.digest, &platforms);
+                }
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
+    }
+
     async fn add_repository(
         &self,
         order: &Order,
-        view: &PlacementView,
         (project, name): (&ProjectEntry, &RepositoryName),
-        unmatched: &mut BTreeSet<&String>,
+        wanted: &Wanted,
         content: &mut Content,
     ) -> Result<(), BundleError> {
-        let wanted = self.wanted_images(order, view, (project, name), unmatched).await?;
         let has_there = self.take_inventory(order, (project, name), !wanted.is_empty(), content).await?;
         if wanted.is_empty() || !self.may_leave(order, (project, name), content) {
             return Ok(());
         }
-        for (image, platforms) in &wanted {
+        for (image, platforms) in wanted {
             content.selected += 1;
             let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
             self.add_image(order, &image, content).await?;
@@ -458,7 +482,7 @@ impl Bundles {
         let filter = &|part: &ImagePart| !has_given_up && is_needed(part);
         let cache = self.cache.proxied(image.name).map(ProxiedRepository::prefetching);
         let fetch = || ImageFetch {
-            purpose: Purpose::Placement,
+            purpose: Purpose::Copy,
             filter,
             cache: cache.as_ref(),
             ..ImageFetch::of(image.name, image.digest, image.platforms)

@@ -119,6 +119,7 @@ impl Placement {
                         is_accessory: false,
                         role: PartRole::Runtime,
                         is_here: false,
+                        needed: None,
                     };
                     ledger.number(scope, part);
                 }

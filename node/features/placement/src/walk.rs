@@ -95,13 +95,13 @@ impl ImageWalk {
             return Ok(None);
         }
         let (scope, repository) = (self.scope, self.repository.clone());
-        let (mut images, mut size, all_platforms) = (Vec::new(), 0, BTreeSet::new());
+        let (mut images, mut size) = (Vec::new(), 0);
         while size < BATCH_PARTS {
             let by_digest = |digest| (digest, format!("{repository}@{digest}"));
             let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));
             let Some((digest, name)) = next else { break };
             self.unreached.remove(&digest);
-            let parts = match placement.content.image_parts(&repository, digest, &all_platforms).await {
+            let parts = match placement.content.copied_parts(&repository, digest).await {
                 // Deleted since it was listed.
                 Ok(found) if found.parts.is_empty() => continue,
                 Ok(found) => found.parts,

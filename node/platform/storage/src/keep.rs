@@ -46,6 +46,8 @@ listed! {
         TagOverride "tag_override",
         /// A set of images in use names it.
         InUse "in_use",
+        /// A deployment that stays names it.
+        Deployment "deployment",
         /// A tag falls back to it.
         Fallback "fallback",
         /// Its gates can't be checked now, so it may be among the newest that can be pulled.
@@ -105,6 +107,7 @@ impl Remover {
             | KeepReason::PendingTag
             | KeepReason::TagOverride
             | KeepReason::InUse
+            | KeepReason::Deployment
             | KeepReason::Unchecked
             | KeepReason::RunningPush => false,
             // These reasons guard the name of an image, which stays when a copy goes.
@@ -138,6 +141,7 @@ mod tests {
         pending_tag   keeps      keeps     keeps  keeps     keeps     keeps
         tag_override  keeps      keeps     keeps  keeps     keeps     keeps
         in_use        keeps      keeps     keeps  keeps     keeps     keeps
+        deployment    keeps      keeps     keeps  keeps     keeps     keeps
         fallback      keeps      keeps     -      keeps     -         keeps
         unchecked     keeps      keeps     keeps  keeps     keeps     keeps
         pushed_here   -          -         -      keeps     keeps     keeps

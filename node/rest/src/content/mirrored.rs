@@ -99,7 +99,7 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     let Reference::Tag(tag) = reference else {
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
-    let local = req.call.services().registry.local_image(permit, repository.clone(), tag.clone());
+    let local = Box::pin(req.call.services().registry.local_image(permit, repository.clone(), tag.clone()));
     let local = list_query(req.call, |_| async { Ok(local.await?) }).await?;
     // The forecast may have asked the upstreams, so their health is read after it.
     let why = req.call.services().registry.why_pull(permit, &repository, &tag).await?;

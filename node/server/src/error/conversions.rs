@@ -327,7 +327,9 @@ impl From<ManifestError> for Error {
             ManifestError::TooManyTags { .. } => {
                 Self::new(StatusCode::URI_TOO_LONG, "MANIFEST_INVALID", error.to_string())
             }
-            ManifestError::TooManyChildren => Self::bad("MANIFEST_INVALID", error.to_string()),
+            ManifestError::TooManyChildren | ManifestError::Deployment(_) => {
+                Self::bad("MANIFEST_INVALID", error.to_string())
+            }
             ManifestError::OverQuota { used, adds, limit } => {
                 Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string())
                     .detail(json!({ "used": used, "adds": adds, "limit": limit }))

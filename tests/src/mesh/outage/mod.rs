@@ -1,5 +1,6 @@
 //! A hub and a shop whose uplink can be cut, with images and pulls.
 
+pub mod deployments;
 pub mod in_use;
 pub mod releases;
 pub mod together;

@@ -2,6 +2,7 @@
 
 mod awkward;
 mod completion;
+mod deployments;
 mod failures;
 mod fallback;
 mod in_use;

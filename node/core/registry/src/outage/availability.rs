@@ -1,12 +1,13 @@
 //! The result of a pull that nobody has made yet. By default it asks no other site and no upstream.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use content::{ArtifactError, ImageParts, ManifestError};
+use content::{ArtifactError, ImagePart, ImageParts, ManifestError};
 use futures::future::BoxFuture;
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use protocol::{Digest, Reference, RepositoryName};
 
+use super::needs::UnmetNeed;
 use crate::Registry;
 
 /// The cause of a failed pull.
@@ -34,6 +35,9 @@ pub enum PullObstacle {
     NoPlatform(String),
     #[error("{}", .0.reason)]
     Refused(Refusal),
+    /// The deployment itself may be pulled, but is of no use here.
+    #[error("{0}")]
+    Needs(UnmetNeed),
 }
 
 impl PullObstacle {
@@ -42,6 +46,19 @@ impl PullObstacle {
     pub fn awaits_uplink(&self) -> bool {
         matches!(self, Self::CatchingUp | Self::NotStored | Self::PartlyStored)
             || matches!(self, Self::Refused(it) if it.kind != RefusalKind::Final)
+            || matches!(self, Self::Needs(need) if need.awaits_uplink())
+    }
+
+    /// Whether only a download is outstanding.
+    #[must_use]
+    pub fn is_download(&self) -> bool {
+        matches!(self, Self::NotStored | Self::PartlyStored) || matches!(self, Self::Needs(need) if need.is_download())
+    }
+
+    /// Joins the obstacle of a deployment's own parts with that of its images. The images take longer, so they come first.
+    pub(super) fn with_need(own: Option<Self>, need: Option<UnmetNeed>) -> Option<Self> {
+        let is_final = own.as_ref().is_some_and(|own| !own.awaits_uplink());
+        need.filter(|_| !is_final).map(Self::Needs).or(own)
     }
 
     /// Its name in the API.
@@ -51,7 +68,7 @@ impl PullObstacle {
             Self::CatchingUp => "catching_up",
             Self::Unknown | Self::DeletedUpstream | Self::NeverPushed => "absent",
             Self::Blocked => "blocked",
-            Self::NotStored | Self::PartlyStored => "not_stored",
+            Self::NotStored | Self::PartlyStored | Self::Needs(_) => "not_stored",
             Self::NoPlatform(_) => "no_platform",
             Self::Refused(_) => "refused",
         }
@@ -67,7 +84,9 @@ pub struct LocalVersion {
     pub parts: ImageParts,
     /// The reason why it can't be pulled from this site's disk.
     pub obstacle: Option<PullObstacle>,
-    /// The block or gate that refuses it at every site, also while it is not stored here.
+    /// For a deployment: an image that can't. That does not hinder a pull of the deployment.
+    pub need: Option<UnmetNeed>,
+    /// The block or gate that refuses it, or an image that it needs, at every site, also while it is not stored here.
     pub refusal: Option<Refusal>,
 }
 
@@ -86,8 +105,15 @@ impl Availability {
         match (&self.offline, self.versions.first()) {
             (Err(PullObstacle::Excluded(_) | PullObstacle::CatchingUp | PullObstacle::DeletedUpstream), _)
             | (_, None) => self.offline.clone(),
+            (Ok(earlier), Some(newest)) if newest.need.is_some() => Ok(*earlier),
             (_, Some(newest)) => newest.obstacle.clone().map_or(Ok(newest.digest), Err),
         }
+    }
+
+    /// For a deployment: an image of the version that is served without the uplink, which can't be pulled then.
+    #[must_use]
+    pub fn unmet_need(&self) -> Option<&UnmetNeed> {
+        self.versions.last()?.need.as_ref()
     }
 
     /// The block or gate that refuses a pull with the uplink, as far as this site knows without fetching.
@@ -139,7 +165,9 @@ impl Registry {
             let parts = self.parts_for_gates(name, digest, platforms, source).await?;
             let refusal = self.gates.refusal_of(name, &parts, source).await?;
             let obstacle = self.gravest_obstacle(&parts, refusal.clone(), platforms.len());
-            versions.push(LocalVersion { digest, parts, obstacle, refusal });
+            let need = self.unmet_need(&parts, source).await?;
+            let refusal = need.iter().filter_map(UnmetNeed::refusal).chain(refusal).max_by_key(|it| it.kind);
+            versions.push(LocalVersion { digest, parts, obstacle, need, refusal });
         }
         let excluded = self.projects.check_region(name).err().map(ManifestError::from);
         let excluded = excluded.or_else(|| cache.as_ref()?.check_included().err().map(ManifestError::from));
@@ -164,18 +192,28 @@ impl Registry {
         let (fetches, mut tried) = (source == EvidenceSource::Remote && is_gated(), BTreeSet::new());
         loop {
             let image = self.content.pull_parts(name, digest, platforms).await?;
-            let absent = image
-                .missing()
-                .filter(|part| fetches && part.is_manifest && part.is_judged() && tried.insert(part.digest));
-            let absent: Vec<_> = absent.map(|part| part.digest).collect();
-            // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
-            if absent.is_empty() || !self.content.fetch_for_page(name, &absent).await? {
+            let mut absent = BTreeMap::<_, Vec<_>>::new();
+            for part in image.missing().filter(|part| fetches && part.is_manifest) {
+                if (ImagePart { needed: None, ..*part }).is_judged() && tried.insert(part.digest) {
+                    absent.entry(image.repository_of(part, name)).or_default().push(part.digest);
+                }
+            }
+            let mut has_fetched = false;
+            for (repository, digests) in absent {
+                // Unlike a completion, this does not wait without a link, or for a manifest that has just failed.
+                has_fetched = self.content.fetch_for_page(repository, &digests).await?;
+                if !has_fetched {
+                    break;
+                }
+            }
+            if !has_fetched {
                 return Ok(image);
             }
         }
     }
 
-    /// The reason why an image can't be pulled from this site's disk. Its parts were listed for so many platforms.
+    /// The reason why an image, or one that it needs, can't be pulled from this site's disk. Its parts were listed for so
+    /// many platforms.
     pub(super) async fn obstacle(
         &self,
         name: &RepositoryName,
@@ -183,11 +221,14 @@ impl Registry {
         platforms: usize,
     ) -> Result<Option<PullObstacle>, ManifestError> {
         let refusal = self.gates.refusal_of(name, image, EvidenceSource::Local).await?;
-        Ok(self.gravest_obstacle(image, refusal, platforms))
+        let own = self.gravest_obstacle(image, refusal, platforms);
+        Ok(PullObstacle::with_need(own, self.unmet_need(image, EvidenceSource::Local).await?))
     }
 
     fn gravest_obstacle(&self, image: &ImageParts, refusal: Option<Refusal>, platforms: usize) -> Option<PullObstacle> {
-        if image.parts.is_empty() {
+        if !image.needed.is_empty() {
+            self.gravest_obstacle(&image.without_needed(), refusal, platforms)
+        } else if image.parts.is_empty() {
             Some(PullObstacle::Unknown)
         } else if image.parts.iter().any(|part| part.is_judged() && self.gates.is_denied(&part.digest)) {
             Some(PullObstacle::Blocked)

@@ -243,13 +243,21 @@ impl Registry {
 
     async fn attempt_completion(&self, image: &Completion, fetcher: &ImageFetcher) -> Result<Attempt, ArtifactError> {
         let Completion { repository: name, digest, platforms, .. } = image;
+        let is_deployment = !self.content.images_named_by(name, *digest)?.is_empty();
+        // A deployment has no platform of its own, so its tag waits for those of the site.
+        let platforms = &if is_deployment { self.platforms_here(name).await? } else { platforms.clone() };
         let parts = self.parts_to_complete(name, *digest, platforms).await?;
         if parts.missing().any(|part| self.transfers.is_downloading(&part.digest)) {
             return Ok(Attempt::Busy);
         } else if image.is_pulled {
             self.complete_indexes(image, &parts).await?;
         }
-        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts)? {
+        let is_whole = parts.missing().next().is_none();
+        if is_whole && is_deployment {
+            // Nobody pulls its images before the tag has moved, so nothing else would ask for what their gates need.
+            self.prepare_pulls(image.scope, name, &parts).await?;
+        }
+        if is_whole || !self.is_still_wanted(image, &parts)? {
             return Ok(Attempt::Done);
         }
         let is_new = |entry: &mut Retry<Entry>| !std::mem::replace(&mut entry.value.is_stored, true);
@@ -258,6 +266,10 @@ impl Registry {
         }
         let Some(cache) = self.cache.proxied(name) else {
             let fetched = fetcher(name.clone(), *digest, platforms.clone()).await;
+            if is_deployment && fetched.is_ok() {
+                let parts = self.parts_to_complete(name, *digest, platforms).await?;
+                self.prepare_pulls(image.scope, name, &parts).await?;
+            }
             return Ok(fetched.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
         let cache = cache.uncounted();

@@ -68,7 +68,7 @@ impl PullForecast {
 
     /// The version that a pull with the uplink is for, if it is known.
     pub(crate) fn served_version(&self) -> Option<Digest> {
-        self.fallback().or(self.pull.versions.first().map(|newest| newest.digest))
+        self.fallback().or(self.pull.online().ok()).or(self.pull.versions.first().map(|newest| newest.digest))
     }
 
     fn online(&self) -> PullPrediction {
@@ -98,7 +98,7 @@ impl Registry {
         let mut pull = self.availability(name, reference, &platforms).await?;
         // A pull through a cache never brings the other platforms. A note names the one client that needs them.
         for version in pull.versions.iter_mut().filter(|it| matches!(it.obstacle, Some(PullObstacle::PartlyStored))) {
-            let mut own = version.parts.clone();
+            let mut own = version.parts.without_needed();
             own.parts.retain(|part| part.role != PartRole::Sibling);
             version.obstacle = self.obstacle(name, &own, platforms.len()).await?;
         }
@@ -145,7 +145,7 @@ impl Registry {
         let mut all = Vec::new();
         let images = self.content.pull_parts_by_platform(name, index, &BTreeSet::new(), Purpose::Run).await?;
         for (platform, image) in images.into_iter().filter(|(platform, _)| platform != ANY_PLATFORM) {
-            let result = self.obstacle(name, &image, 1).await?.map_or(Ok(index), Err);
+            let result = self.obstacle(name, &image.without_needed(), 1).await?.map_or(Ok(index), Err);
             all.push(PlatformPrediction { platform, offline: to_response(&result) });
         }
         Ok(all)
@@ -194,7 +194,12 @@ impl Registry {
             }));
             let fallback = pull.versions.get(1).map(|fallback| fallback.digest);
             let since = this.outage.stale.lock().get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
+            let need = pull.versions.first().and_then(|version| version.need.as_ref());
+            notes.extend(need.map(|need| format!("it is a deployment, and {need}")));
             notes.extend(fallback.map(|digest| match since {
+                _ if need.is_some() => {
+                    format!("the earlier version {digest} is served until that image can be pulled here")
+                }
                 Some(since) => {
                     let time = period(this.clock.now().since(since).as_secs());
                     format!("the tag is stale: pulls have got the earlier version {digest} for {time}, with a warning")

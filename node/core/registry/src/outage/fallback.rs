@@ -1,5 +1,7 @@
 //! Serves the newest locally complete version of a tag while the tag's newest version can't be fetched completely.
 //!
+//! A deployment does not depend on the uplink for that: its tag stays at the earlier version until all its images are here.
+//!
 //! The versions come from the tag's records, or from the cache's index. So every way in which an image arrives counts,
 //! and nothing is written for it.
 
@@ -46,8 +48,17 @@ pub struct Fallback {
     pub digest: Digest,
     /// The platforms for which the newest version has to be whole to replace it; none means all.
     platforms: BTreeSet<String>,
-    /// Whether the newest version is whole, and only lacks a signature or a verdict.
-    awaits_evidence: bool,
+    awaits: Awaited,
+}
+
+/// What the newest version of a tag lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Parts,
+    /// It is whole, and only lacks a signature or a verdict.
+    Evidence,
+    /// It is a deployment, and one of its images can't be pulled here.
+    Images,
 }
 
 /// The manifest served for a tag.
@@ -131,14 +142,18 @@ impl Registry {
         let fallback = logged(name, self.fallback_for(name, tag, newest).await)?;
         // A warning says that the upstream has just failed to confirm the tag.
         match fallback {
-            Some(fallback) if fallback.awaits_evidence => return None,
-            Some(fallback) if served.warning.is_some() || !self.can_fetch(request, newest, &fallback).await => {
+            Some(fallback) if fallback.awaits == Awaited::Evidence => return None,
+            Some(fallback)
+                if fallback.awaits == Awaited::Images
+                    || served.warning.is_some()
+                    || !self.can_fetch(request, newest, &fallback).await =>
+            {
                 return self.serve_fallback(request, newest, fallback).await.map(Ok);
             }
             Some(_) => {}
             // BuildKit builds without a cache that it does not find, but fails if a layer of one is refused.
             None if logged(name, self.is_partial_build_cache(name, newest).await)? => {
-                let all = Fallback { digest: newest, platforms: BTreeSet::new(), awaits_evidence: false };
+                let all = Fallback { digest: newest, platforms: BTreeSet::new(), awaits: Awaited::Parts };
                 if !self.can_fetch(request, newest, &all).await {
                     return Some(Err(ManifestError::Unknown));
                 }
@@ -178,7 +193,7 @@ impl Registry {
             if self.cache.proxied(name).is_some() { refused.warning.is_some() } else { self.is_cut_off().await };
         if is_cut_off
             && let Some(fallback) =
-                logged(name, self.fallback_for(name, tag, newest).await)?.filter(|it| it.awaits_evidence)
+                logged(name, self.fallback_for(name, tag, newest).await)?.filter(|it| it.awaits == Awaited::Evidence)
         {
             return self.serve_fallback(request, newest, fallback).await;
         }
@@ -195,17 +210,21 @@ impl Registry {
         picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
     }
 
-    /// Whether an image lacks something that comes over the uplink: a part, a signature or a verdict.
-    async fn awaits_uplink(
+    /// What an image lacks, if an earlier version may stand in for that.
+    async fn awaited(
         &self,
         name: &RepositoryName,
         digest: Digest,
         image: &ImageParts,
-    ) -> Result<bool, ArtifactError> {
-        let obstacle = self.obstacle(name, image, 0).await?;
-        Ok(matches!(obstacle, Some(PullObstacle::NotStored | PullObstacle::PartlyStored))
-            || matches!(obstacle, Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final)
-                && !self.content.is_pushed_here(name, &digest)?)
+    ) -> Result<Option<Awaited>, ArtifactError> {
+        Ok(match self.obstacle(name, image, 0).await? {
+            Some(PullObstacle::Needs(_)) => Some(Awaited::Images),
+            Some(PullObstacle::NotStored | PullObstacle::PartlyStored) => Some(Awaited::Parts),
+            Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final => {
+                (!self.content.is_pushed_here(name, &digest)?).then_some(Awaited::Evidence)
+            }
+            Some(_) | None => None,
+        })
     }
 
     /// The fallback for the version that the tag is known to have.
@@ -224,7 +243,7 @@ impl Registry {
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Digest,
-        Fallback { digest, platforms, awaits_evidence }: Fallback,
+        Fallback { digest, platforms, awaits }: Fallback,
     ) -> Option<Served> {
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
@@ -233,14 +252,15 @@ impl Registry {
             .await
             .ok()?;
         self.gates.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;
-        served.warning =
-            Some(format!("the tag's newest version {newest} can't be fetched: serving an earlier version"));
+        let cause = if awaits == Awaited::Images { "waits for its images" } else { "can't be fetched" };
+        served.warning = Some(format!("the tag's newest version {newest} {cause}: serving an earlier version"));
 
         let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
         self.remember_stale((&repository, tag), digest, newest, since);
         self.audit.audit_fallback(permit, tag, (digest, newest), id);
         self.tag_fallbacks.inc();
-        let completes = !awaits_evidence && !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
+        let completes =
+            awaits != Awaited::Evidence && !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
             let (digest, tag) = (newest, Some(tag.clone()));
             self.request_completion(Completion { scope, repository, digest, platforms, tag, since, is_pulled: false });
@@ -375,16 +395,14 @@ impl Registry {
         }
         let platforms = self.platforms_here(name).await?;
         let image = self.content.parts_for(name, newest, &platforms, Purpose::Run).await?;
-        if !self.awaits_uplink(name, newest, &image).await? {
-            return Ok(None);
-        }
+        let Some(awaits) = self.awaited(name, newest, &image).await? else { return Ok(None) };
         let mut versions = match cached {
             Some(versions) => versions,
             None => self.valid_versions(name, tag)?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
         let best = self.best_version(name, newest, versions, platforms).await?;
-        Ok(best.map(|best| Fallback { awaits_evidence: image.missing().next().is_none(), ..best }))
+        Ok(best.map(|best| Fallback { awaits, ..best }))
     }
 
     async fn best_version(
@@ -417,7 +435,7 @@ impl Registry {
                     for (platform, image) in
                         self.content.pull_parts_by_platform(name, newest, &platforms, Purpose::Run).await?
                     {
-                        if self.awaits_uplink(name, newest, &image).await? {
+                        if self.awaited(name, newest, &image).await?.is_some() {
                             lacking.insert(platform);
                         } else if image.is_whole() {
                             served.insert(platform);
@@ -429,7 +447,7 @@ impl Registry {
             if whole.is_superset(served) && !whole.is_disjoint(lacking) {
                 lacking.retain(|platform| !whole.contains(platform));
                 let platforms = whole.iter().filter(|platform| *platform != ANY_PLATFORM).cloned().collect();
-                (best, *served) = (Some(Fallback { digest, platforms, awaits_evidence: false }), whole);
+                (best, *served) = (Some(Fallback { digest, platforms, awaits: Awaited::Parts }), whole);
             }
             compared += 1;
             if lacking.is_empty() || compared >= MAX_PARTIAL {

@@ -2,6 +2,7 @@
 //!
 //! - `fallback`: while the newest version of a tag can't be fetched completely, the site serves the newest one that is
 //!   complete here.
+//! - `needs`: a deployment is complete only with its images, and its tag waits for them also while the uplink is there.
 //! - `watch` and `completion`: runtimes fetch only the layers that they lack, so the site fetches the others.
 //! - `platforms`: completeness depends on the platform, so the site remembers which ones pull each repository.
 //!
@@ -11,6 +12,7 @@ pub(crate) mod availability;
 mod completion;
 mod explain;
 pub(crate) mod fallback;
+pub(crate) mod needs;
 mod overrides;
 mod platforms;
 mod settled;

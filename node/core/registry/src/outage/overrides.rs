@@ -99,13 +99,15 @@ impl Registry {
         Ok(override_at(&self.without_lapsed(name, all)?, &site).cloned())
     }
 
-    /// The reason why this site's machines can't pull an image without the uplink.
+    /// The reason why this site's machines can't pull an image, or one that it needs, without the uplink.
     pub async fn obstacle_here(
         &self,
         name: &RepositoryName,
         digest: Digest,
     ) -> Result<Option<PullObstacle>, ArtifactError> {
-        Ok(self.availability(name, &Reference::Digest(digest), &self.platforms_here(name).await?).await?.offline.err())
+        let pull = self.availability(name, &Reference::Digest(digest), &self.platforms_here(name).await?).await?;
+        let need = pull.unmet_need().cloned();
+        Ok(PullObstacle::with_need(pull.offline.err(), need))
     }
 
     /// Whether they can, counting only the parts for a purpose.

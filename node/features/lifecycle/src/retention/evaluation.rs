@@ -321,6 +321,7 @@ impl RetentionSurvey {
             rules: Arc::clone(&self.rules),
             pulls,
             in_use: Arc::clone(&self.pulls.in_use),
+            needed: self.needed_in(name)?,
             fallbacks,
             previous,
             unchecked,
@@ -332,6 +333,21 @@ impl RetentionSurvey {
             complete: Arc::default(),
         };
         Ok((judging, images))
+    }
+
+    /// The images of a repository that deployments name, each with one of those. A platform goes along with its index, so
+    /// the index counts as named too.
+    fn needed_in(&self, name: &RepositoryName) -> Result<BTreeMap<Digest, String>, InternalError> {
+        let mut needed = self.pulls.needed.get(name).cloned().unwrap_or_default();
+        let mut open = Vec::from_iter(needed.clone());
+        while let Some((digest, deployment)) = open.pop() {
+            for index in self.lifecycle.store.meta().parents_of(name, &digest, MAX_PARENTS)? {
+                if needed.insert(index, deployment.clone()).is_none() {
+                    open.push((index, deployment.clone()));
+                }
+            }
+        }
+        Ok(needed)
     }
 
     /// Adds verdicts to the totals.
@@ -352,6 +368,8 @@ struct RepositoryJudging {
     rules: Arc<RetentionRules>,
     pulls: LastPulls,
     in_use: Arc<BTreeSet<Digest>>,
+    /// The images that deployments name, each with one of those.
+    needed: BTreeMap<Digest, String>,
     fallbacks: BTreeSet<Digest>,
     previous: BTreeSet<Digest>,
     unchecked: BTreeSet<Digest>,
@@ -450,6 +468,7 @@ impl RepositoryJudging {
                 .then(|| "a tag override needs it".to_owned()),
             KeepReason::Rollback => among(&self.previous, "a rollback of its tag goes back to it"),
             KeepReason::InUse => among(&self.in_use, "in use at a site, by its last answer"),
+            KeepReason::Deployment => self.needed.get(&image.digest).map(|it| format!("needed by the deployment {it}")),
             KeepReason::Fallback => {
                 among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
             }
@@ -486,6 +505,9 @@ impl RepositoryJudging {
         let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
+            // Other sites report the images of their deployments as pulled, which says less.
+            let is_needed = self.needed.contains_key(&image.digest);
+            let by_rule = by_rule.filter(|why| !(is_needed && matches!(why, KeptBecause::Pulled(_))));
             let reason = self.kept_by(image, by_rule, policy, Some(&immutable));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))

@@ -70,6 +70,8 @@ pub(super) struct SitePulls {
     pub(super) last: BTreeMap<RepositoryName, LastPulls>,
     /// The versions that the sets of any site protect, by its last answer.
     pub(super) in_use: Arc<BTreeSet<Digest>>,
+    /// The images that the deployments at this site name, by repository, each with one such deployment.
+    pub(super) needed: BTreeMap<RepositoryName, BTreeMap<Digest, String>>,
     /// The sites that did not answer, and without which nothing is deleted.
     pub(super) awaited: Vec<String>,
     /// The other sites that did not answer.
@@ -118,13 +120,30 @@ impl Lifecycle {
         Ok(pulls)
     }
 
-    /// The same in the form of all sites' responses.
+    /// The images that the deployments at this site name, as in [`SitePulls::needed`].
+    async fn needed_here(
+        &self,
+        project: &ProjectEntry,
+    ) -> Result<BTreeMap<RepositoryName, BTreeMap<Digest, String>>, InternalError> {
+        let mut needed = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (name, deployments) in self.content.stored_deployments(&project.name).await? {
+            for (digest, images) in deployments {
+                for image in images {
+                    let of_repository = needed.entry(image.repository).or_default();
+                    of_repository.entry(image.digest).or_insert_with(|| format!("{name}@{digest}"));
+                }
+            }
+        }
+        Ok(needed)
+    }
+
+    /// The pulls at this site in the form of all sites' responses.
     pub(super) async fn pulls_at_this_site(
         &self,
         project: &ProjectEntry,
         within: Duration,
     ) -> Result<SitePulls, InternalError> {
-        let mut pulls = SitePulls::default();
+        let mut pulls = SitePulls { needed: self.needed_here(project).await?, ..SitePulls::default() };
         pulls.add(self.pulls_here(project, within.as_secs()).await?, self.clock.now());
         Ok(pulls)
     }
@@ -165,6 +184,7 @@ impl Lifecycle {
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
         pulls.add(self.pulls_here(project, question.within).await?, self.clock.now());
+        pulls.needed = self.needed_here(project).await?;
         let without = self.sites_done_without(project);
         for (site, name) in silent {
             let is_passed_over = !without.is_empty() && roster.is_one_of(&site, &without);
@@ -210,7 +230,13 @@ impl Lifecycle {
         };
         let pulls = {
             let _turn = self.pull_reports.acquire().await.map_err(io::Error::other)?;
-            self.pulls_here(&project, within).await.map_err(io::Error::other)?
+            let mut pulls = self.pulls_here(&project, within).await.map_err(io::Error::other)?;
+            // No record has a deployment's list, and the peer may lack its manifest. So its images count as in use.
+            for (repository, images) in self.needed_here(&project).await.map_err(io::Error::other)? {
+                let ages = Vec::from_iter(images.into_keys().map(|digest| (digest, 0)));
+                pulls.extend(ages.chunks(IN_FRAME).map(|part| (repository.clone(), part.to_vec())));
+            }
+            pulls
         };
         let end = Frame::End(self.retention_fingerprint(&project));
         responder.finish(pulls.into_iter().map(Frame::Pulls).chain([end]).collect()).await

@@ -85,12 +85,17 @@ impl Placement {
             }
 
             if parts.missing().next().is_some() && is_paced {
-                self.fetch_within_limits((&request.repository, request.image), &BTreeSet::new(), &received, false)
-                    .await?;
+                self.fetch_within_limits(
+                    (&request.repository, request.image),
+                    (&BTreeSet::new(), Purpose::Push),
+                    &received,
+                    false,
+                )
+                .await?;
                 parts = self.requested_parts(&request).await?;
             } else if !parts.parts.is_empty() {
                 let (pace, all) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
-                let purpose = if request.records.is_empty() { Purpose::Placement } else { Purpose::Pull };
+                let purpose = if request.records.is_empty() { Purpose::Copy } else { Purpose::Push };
                 let fetch = ImageFetch {
                     purpose,
                     pace: Some(pace),
@@ -124,7 +129,7 @@ impl Placement {
         // The answer must not tell whether this site has a record of another project.
         let held = held.iter().filter(|held| held.record.scope() == request.scope).count();
         let parts = if request.records.is_empty() {
-            self.content.image_parts(name, request.image, &BTreeSet::new()).await
+            self.content.copied_parts(name, request.image).await
         } else if held == request.records.len() {
             self.content.pushed_parts(name, request.image).await
         } else {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::report;
-use content::ArtifactError;
+use content::{ArtifactError, Purpose};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
@@ -245,7 +245,7 @@ impl Placement {
     async fn copy_if_single(&self, (name, digest): &Image, found: Duration) -> Result<Option<Duration>, ArtifactError> {
         let project = self.model.read(|snapshot| snapshot.project_of_repository(name).cloned());
         let Some(project) = project.filter(|_| self.makes_second_copies()) else { return Ok(None) };
-        let parts = self.content.image_parts(name, *digest, &BTreeSet::new()).await?.parts;
+        let parts = self.content.copied_parts(name, *digest).await?.parts;
         if parts.iter().all(|part| part.is_here) || self.would_drop(&project, name).await {
             return Ok(None);
         }
@@ -271,7 +271,9 @@ impl Placement {
         for manifest in batch.parts().filter(|part| part.is_manifest) {
             let all = BTreeSet::new();
             let received = AtomicU64::new(0);
-            if let Err(why) = self.fetch_within_limits((name, manifest.digest), &all, &received, false).await {
+            if let Err(why) =
+                self.fetch_within_limits((name, manifest.digest), (&all, Purpose::Push), &received, false).await
+            {
                 tracing::debug!(why, %name, %digest, "an image has no second copy yet");
                 break;
             }

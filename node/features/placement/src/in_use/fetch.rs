@@ -92,11 +92,8 @@ impl Placement {
                 Some(cache) => self.fetch_into_cache(cache, digest, target).await?,
                 None => self.fetch_pulled_image(name, digest, platforms, self.is_ordered_fetch(target, digest)).await?,
             }
-            for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
-                if part.is_manifest && part.is_judged() {
-                    self.gates.prepare_pull(*scope, name, &part.digest).await.map_err(|error| error.summary())?;
-                }
-            }
+            let parts = self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?;
+            self.registry.prepare_pulls(*scope, name, &parts).await.map_err(|error| error.summary())?;
         }
         Ok(())
     }

@@ -240,10 +240,13 @@ impl Placement {
         use PullObstacle::{DeletedUpstream, Excluded, NotStored, PartlyStored, Refused};
         let pull = self.availability(target).await?;
         let obstacle = pull.offline.as_ref().err().or(pull.refusal()).cloned();
+        let need = pull.unmet_need().map(ToString::to_string);
+        let awaits_images = pull.versions.iter().flat_map(|version| &version.need).any(|need| need.awaits_uplink());
         let is_excluded = matches!(obstacle, Some(Excluded(_)));
         let mut obstacles = pull.versions.iter().flat_map(|version| &version.obstacle).chain(&obstacle);
-        verdict.needs_fetch =
-            !is_excluded && obstacles.any(|it| matches!(it, DeletedUpstream | NotStored | PartlyStored | Refused(_)));
+        verdict.needs_fetch = !is_excluded
+            && (awaits_images
+                || obstacles.any(|it| matches!(it, DeletedUpstream | NotStored | PartlyStored | Refused(_))));
         verdict.versions = pull.versions.into_iter().map(|version| (version.digest, version.parts)).collect();
         if let Some(cache) = self.cache.proxied(&target.repository).filter(|_| !is_excluded) {
             let stored: Vec<_> =
@@ -257,6 +260,6 @@ impl Placement {
         }
         let when =
             if pull.offline.is_ok() { "an earlier version is served without the uplink, but with it: " } else { "" };
-        Ok(obstacle.map(|obstacle| format!("{when}{obstacle}")))
+        Ok(obstacle.map(|obstacle| format!("{when}{obstacle}")).or(need))
     }
 }

@@ -197,6 +197,7 @@ mod tests {
                             is_accessory: false,
                             role: content::PartRole::Runtime,
                             is_here: true,
+                            needed: None,
                         };
                         let id = batch.ledger.number(ScopeId([0; 32]), part);
                         held.extend(letter.is_ascii_uppercase().then_some(id));

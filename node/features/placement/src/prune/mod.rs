@@ -6,6 +6,7 @@
 pub(crate) mod confined;
 mod dropping;
 mod leaving_projects;
+mod needed;
 mod promises;
 pub(crate) mod room;
 mod unwanted;
@@ -104,12 +105,13 @@ impl JobKind for PruneJob {
             // A run can be long, so the policies are read again for each page.
             let view = placement.content.placement_view().await;
             let page = placement.covered_repositories(&view, after.as_ref()).await?;
+            let mut of_deployments = needed::NeededImages::default();
             for (project, name) in &page.items {
                 if job.should_stop() {
                     return Ok(tally);
                 }
                 let (remover, log) = ((Remover::Prune, unused_for), |line| job.log(format!("{name}: {line}")));
-                match placement.unwanted_in(&view, project, name, remover, &log).await {
+                match placement.unwanted_in(&view, project, name, remover, &mut of_deployments, &log).await {
                     Ok(Some(unwanted)) => placement.drop_unwanted(&view, unwanted, Some(job), &mut tally).await?,
                     Ok(None) => {}
                     Err(why @ ArtifactError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),

@@ -124,6 +124,7 @@ impl Placement {
 
     async fn spare_copies(&self, view: &PlacementView) -> Result<SpareCopies, ArtifactError> {
         let (mut found, mut repositories) = (SpareCopies::default(), RepositoryWalk::new(self));
+        let mut of_deployments = super::needed::NeededImages::default();
         // The search commits the recent pulls, for which a full disk needs its ballast.
         if view.sites().len() > 1 && self.record_pulls().await.is_err() {
             self.store.make_room();
@@ -131,7 +132,8 @@ impl Placement {
         while view.sites().len() > 1
             && let Some((project, name)) = repositories.next().await?
         {
-            let search = self.unwanted_in(view, &project, &name, (Remover::Pressure, IN_FLIGHT), &|_| {});
+            let search =
+                self.unwanted_in(view, &project, &name, (Remover::Pressure, IN_FLIGHT), &mut of_deployments, &|_| {});
             let unwanted = match Box::pin(search).await {
                 Ok(Some(unwanted)) => unwanted,
                 Ok(None) | Err(ArtifactError::TooMany { .. }) => continue,

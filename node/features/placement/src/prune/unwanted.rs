@@ -14,6 +14,7 @@ use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::error::InternalError;
 use storage::meta::{ManifestLocation, MetaError};
 
+use super::needed::NeededImages;
 use crate::Placement;
 use crate::inventory::{RepositoryInventory, indexes_of};
 
@@ -61,6 +62,7 @@ impl Placement {
         project: &ProjectEntry,
         name: &RepositoryName,
         (remover, unused_for): (Remover, Duration),
+        of_deployments: &mut NeededImages,
         log: &(dyn Fn(String) + Sync),
     ) -> Result<Option<UnwantedBlobs>, ArtifactError> {
         let (placement, path) = (view.for_project(project), name.path());
@@ -92,6 +94,8 @@ impl Placement {
             let mut reasons = self.keep_reasons((view, &placement), name, &manifests, (remover, unused_for)).await?;
             let in_sets = self.kept_versions(project.scope).await?.into_iter().filter(|it| it.repository == *name);
             reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
+            let deployed = of_deployments.of(self, (view, project, name), (remover, unused_for)).await?;
+            reasons.extend(deployed.into_iter().map(|image| (image, KeepReason::Deployment)));
             let (mut needed, mut released) = (BTreeSet::new(), BTreeSet::new());
             let mut kept = BTreeMap::<&str, BTreeSet<Digest>>::new();
             for (image, reason) in reasons {
@@ -210,6 +214,8 @@ impl Placement {
                 KeepReason::PushedHere => is_pushed_here,
                 // Fallbacks follow from the tags below. The caller adds the sets, and looks at each blob.
                 KeepReason::Fallback | KeepReason::InUse | KeepReason::Rollback | KeepReason::RecentFetch => false,
+                // The caller also adds the images of deployments, which are in other repositories.
+                KeepReason::Deployment => false,
                 // The store spares a blob that a push relies on, and only a cache has pins.
                 KeepReason::RunningPush | KeepReason::Pinned => false,
                 // These reasons bind no remover of copies.

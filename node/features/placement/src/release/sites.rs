@@ -74,22 +74,21 @@ impl Placement {
         }
         let pull =
             registry.availability(name, &Reference::Tag(tag.clone()), &registry.platforms_here(name).await?).await?;
-        let is_download = |it: &PullObstacle| matches!(it, PullObstacle::NotStored | PullObstacle::PartlyStored);
         let lacks_replacement = registry.replace_withdrawn(name, tag).await?;
         let falls_back = registry.is_stale(name, tag) || pull.offline.is_ok() && !registry.can_store();
         let served = match pull.online() {
             Ok(digest) => Some(digest),
             Err(_) if falls_back || lacks_replacement => pull.offline.clone().ok(),
-            Err(why) => pull.versions.first().filter(|_| is_download(&why)).map(|it| it.digest),
+            Err(why) => pull.versions.first().filter(|_| why.is_download()).map(|it| it.digest),
         };
         let (obstacle, failure) = match expected {
             Some(digest) => (registry.obstacle_here(name, digest).await?, self.override_failure(name, digest)),
             None => (Some(PullObstacle::Unknown), None),
         };
         let (in_use, stale) = self.running_versions(name).unzip();
-        let stored = served.is_some() && pull.offline.ok() == served;
+        let stored = served.is_some() && pull.unmet_need().is_none() && pull.offline.ok() == served;
         let fails = obstacle.as_ref().is_some_and(|it| {
-            if is_download(it) { !stored && failure.is_some() } else { !matches!(it, PullObstacle::CatchingUp) }
+            if it.is_download() { !stored && failure.is_some() } else { !matches!(it, PullObstacle::CatchingUp) }
         });
         Ok(ServedTag {
             expected,

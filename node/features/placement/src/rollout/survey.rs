@@ -196,6 +196,10 @@ impl<'a> Rollouts<'a> {
         if project.proxied.is_none() && release.rules.iter().any(|rule| !rule.policy().platforms.is_empty()) {
             self.placement.content.fetch_for_page(name, &[image.digest]).await?;
         }
+        if project.proxied.is_none() && self.reach != Reach::Here {
+            // Sites are asked for the parts that are known here, and only its manifest names the images of a deployment.
+            self.placement.content.fetch_needed_manifests(name, image.digest).await?;
+        }
         let (mut ledger, mut forms, mut refusals) = (PartLedger::default(), Vec::new(), Vec::new());
         for platforms in &audience.forms {
             let source = if self.reach == Reach::Here { EvidenceSource::Local } else { EvidenceSource::Remote };

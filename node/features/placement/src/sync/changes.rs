@@ -125,6 +125,23 @@ impl Placement {
             let recheck = changes.repositories.entry(repository).or_default();
             manifests.into_iter().for_each(|manifest| recheck.add(Some(manifest)));
         }
+        self.add_deployments(changes).await
+    }
+
+    /// Adds the wanted deployments that need a changed image.
+    async fn add_deployments(&self, changes: &mut Changes) -> Result<(), MetaError> {
+        let mut affected = Vec::new();
+        for (name, recheck) in &changes.repositories {
+            let mut deployments = self.sync.deployments.lock().needing(name);
+            if !deployments.is_empty() {
+                let changed = self.with_owners(name, recheck.clone()).await?;
+                deployments.retain(|(.., image)| changed.includes(image));
+                affected.extend(deployments);
+            }
+        }
+        for (name, deployment, _) in affected {
+            changes.repositories.entry(name).or_default().add(Some(deployment));
+        }
         Ok(())
     }
 

@@ -63,6 +63,9 @@ impl Placement {
         if shares.is_empty() {
             self.sync.working_sets.lock().remove(name);
         }
+        self.sync.deployments.lock().retain(name, |digest| {
+            shares.iter().any(|(.., it)| it.held.contains_key(digest) || it.missing.contains_key(digest))
+        });
         self.work_queue().replace(name, shares.into_iter().map(|(key, _, share)| (key, share)).collect());
     }
 
@@ -175,7 +178,8 @@ impl Placement {
                 self.cache.proxied(name).is_some()
                     && matches!(why, PullObstacle::Refused(it) if it.kind != RefusalKind::Final)
             };
-            if let Some(why) = pull.refusal().filter(|why| !awaits_pull(why)) {
+            let need = pull.unmet_need().filter(|need| !need.is_download()).map(ToString::to_string);
+            if let Some(why) = pull.refusal().filter(|why| !awaits_pull(why)).map(ToString::to_string).or(need) {
                 share.withheld.insert(image.digest);
                 if age == newest {
                     let version =
@@ -199,6 +203,7 @@ impl Placement {
         let Ok(parts) = self.content.image_parts(name, image.digest, &rule.policy().platforms).await else {
             return Some(0);
         };
+        self.sync.deployments.lock().insert(name, image.digest, &parts.needed);
         let uncounted = parts.missing().filter(|part| counted.insert(part.digest));
         (!parts.is_whole()).then(|| self.bytes_to_go(uncounted.map(|part| (part.digest, part.size))))
     }

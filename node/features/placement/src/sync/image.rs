@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
 use cache::ProxiedRepository;
-use content::{FetchObstacle, ImageFetch, ImagePart, Purpose};
+use content::{FetchObstacle, ImageFetch, ImagePart, ImageParts, Purpose};
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -143,14 +143,28 @@ fn failed(error: &FetchError) -> Outcome {
     }
 }
 
+/// Adds to the failure of a deployment the first image that it lacks.
+fn with_missing_image(outcome: Outcome, parts: &ImageParts) -> Outcome {
+    match (outcome, parts.missing().find_map(|part| parts.needed_image_of(part))) {
+        (Outcome::Failed(state, why), Some(image)) => Outcome::Failed(state, format!("its image {image}: {why}")),
+        (outcome, _) => outcome,
+    }
+}
+
 impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
-    pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>, is_ordered: bool) -> Outcome {
+    pub(super) async fn fetch_image(
+        &self,
+        claim: &Claim,
+        purpose: Purpose,
+        pace: &Arc<ImagePace>,
+        is_ordered: bool,
+    ) -> Outcome {
         let (policy, name) = (pace.meter.policy(), &claim.repository);
         let cache = self.cache.proxied(name).filter(|_| claim.pulled_for.is_none()).map(ProxiedRepository::prefetching);
         let progress = |part: &ImagePart| _ = self.sync.partial.lock().remove(&part.digest);
         let fetch = |digest, platforms| ImageFetch {
-            purpose: if claim.pulled_for.is_some() { Purpose::Pull } else { Purpose::Placement },
+            purpose,
             cache: cache.as_ref(),
             pace: Some(Arc::<ImagePace>::clone(pace)),
             progress: &progress,
@@ -184,7 +198,7 @@ impl Placement {
             {
                 Outcome::Failed(State::NoSource, "this node is not connected to its mesh (`portolan status`)".into())
             }
-            (Some(FetchObstacle::Sites(error)), None) => failed(&error),
+            (Some(FetchObstacle::Sites(error)), None) => with_missing_image(failed(&error), &image.parts),
             (Some(FetchObstacle::Upstream(error)), None) => Outcome::Failed(State::Failing, error.to_string()),
         }
     }

@@ -268,7 +268,7 @@ async fn attempt(
     let (scope, own) = (placement.scope.clone(), Arc::clone(&pace));
     let work = async move {
         tokio::select! {
-            outcome = Box::pin(placement.fetch_image(&claim, &own, true)) => outcome,
+            outcome = Box::pin(placement.fetch_image(&claim, content::Purpose::Placement, &own, true)) => outcome,
             () = placement.scope.stopping() => Outcome::Paused,
         }
     };

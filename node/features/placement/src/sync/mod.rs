@@ -12,6 +12,7 @@
 pub(crate) mod cached;
 mod changes;
 mod compare;
+mod deployments;
 mod follow;
 mod image;
 pub(crate) mod job;
@@ -63,6 +64,7 @@ pub(super) struct SyncState {
     /// Manifests that may have lost layers since then.
     pruned: Mutex<BTreeMap<RepositoryName, Vec<Digest>>>,
     working_sets: Mutex<BTreeMap<RepositoryName, working_set::WorkingSet>>,
+    deployments: Mutex<deployments::WantedDeployments>,
     tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
     totals: tokio::sync::Mutex<totals::CachedTotals>,
     wake: Notify,

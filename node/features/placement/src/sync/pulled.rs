@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
+use content::Purpose;
 use futures::future::BoxFuture;
 use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName};
@@ -41,14 +42,14 @@ impl Placement {
         platforms: &BTreeSet<String>,
         is_ordered: bool,
     ) -> Result<(), String> {
-        self.fetch_within_limits((name, digest), platforms, &AtomicU64::new(0), is_ordered).await
+        self.fetch_within_limits((name, digest), (platforms, Purpose::Pull), &AtomicU64::new(0), is_ordered).await
     }
 
     /// The same, with the bytes so far in `received`.
     pub(crate) async fn fetch_within_limits(
         &self,
         (name, digest): (&RepositoryName, Digest),
-        platforms: &BTreeSet<String>,
+        (platforms, purpose): (&BTreeSet<String>, Purpose),
         received: &AtomicU64,
         is_ordered: bool,
     ) -> Result<(), String> {
@@ -57,7 +58,7 @@ impl Placement {
         let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
         let of_policy = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
         let barrier = || of_policy().or_else(|| self.site.background_barrier());
-        let mut attempt = Box::pin(self.fetch_image(&claim, &pace, is_ordered));
+        let mut attempt = Box::pin(self.fetch_image(&claim, purpose, &pace, is_ordered));
         let outcome = loop {
             if let Some(outcome) = self.clock.within(TICK, &mut attempt).await {
                 break outcome;
