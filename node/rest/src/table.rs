@@ -228,7 +228,7 @@ const LISTED: &[Route] = routes! { |req|
         delete(Effect::Change, "/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels/{label_id}", "artifact", project(R::ArtifactLabel, Delete), "Takes a label off an artifact.");
     "listUsers" => users::list(req),
         get("/users", "user", system(R::User, List), "Accounts.")
-            .lists(of::<UserResp>).with(&[Param::text("username", Names::Nothing), Param::text("email", Names::Nothing)]).dry_run();
+            .lists(of::<UserResp>).with(&[Param::text("username", Names::Nothing), Param::text("email", Names::Nothing)]).dry_run().predicts();
     "createUser" => users::create(req).await,
         post(Effect::Change, "/users", "user", Handler, "Creates an account. Needs an administrator unless self-registration is on.")
             .takes(of::<UserCreationReq>, NO_PROJECT).creates().of_all_sites().dry_run().queued(Queue::Registrations);

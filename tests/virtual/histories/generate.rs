@@ -10,7 +10,7 @@ use crate::actions::undo::Extent;
 use crate::actions::views::Obstacle;
 use crate::history::History;
 use crate::images::INDEX;
-use crate::names::{Demand, Fleet, Origin, Project, Right, Site, Tag};
+use crate::names::{Demand, Fleet, Key, Origin, Project, Right, Site, Tag};
 
 /// The number of actions of an ordinary history.
 pub(crate) const LENGTH: usize = 30;
@@ -102,7 +102,10 @@ const GROUPS: &[&[Kind]] = &[
         (2, Draw::reading),
         (1, Draw::prediction),
         (1, |draw| match draw.pushed() {
-            (project, _, image) if draw.one_in(3) => Action::Except { at: draw.authority(), project, image },
+            (project, _, image) if draw.one_in(4) => Action::Except { at: draw.authority(), project, image },
+            (project, _, image) if draw.one_in(4) => Action::SignWith { at: draw.site(), project, image, key: draw.among(&[Key::Ci, Key::Foreign]) },
+            _ if draw.one_in(4) => Action::DisableDirectory,
+            _ if draw.one_in(4) => Action::LeaveGarbage { at: draw.site() },
             _ => Action::TestUpstream,
         }),
     ],
@@ -119,6 +122,11 @@ const GROUPS: &[&[Kind]] = &[
     &[(3, |draw| Action::FillDisk { at: draw.faulty_site(), free_kib: draw.among(&[0, 200, 1100, 4000]) })],
     &[(3, |draw| Action::SetClock { at: draw.faulty_site(), seconds_ahead: draw.among(&CLOCK_ERRORS) })],
     &[(4, |draw| Action::Skip { hours: draw.among(&[2, 25, 25, 8 * 24, 36 * 24]) })],
+    &[
+        (7, Draw::deployment),
+        (5, |draw| Action::FollowDeployment { at: draw.site(), project: draw.project }),
+        (1, |draw| Action::RollBackDeployment { at: draw.site(), project: draw.project }),
+    ],
 ];
 
 /// The history of a seed. Every fourth has the full fleet.
@@ -261,6 +269,13 @@ impl Draw {
         let tag = self.tag_in(project);
         self.canaries.push((project, tag, site));
         Action::Canary { at: self.authority(), project, tag, image, site, is_hold: self.one_in(3) }
+    }
+
+    /// A deployment of the last image that was pushed to a project, and of any other.
+    fn deployment(&mut self) -> Action {
+        let (project, _, any) = self.pushed();
+        let last = self.pushed.iter().rfind(|pushed| pushed.0 == project).map_or(any, |pushed| pushed.2);
+        Action::Deploy { at: self.site(), project, images: if any == last { vec![last] } else { vec![any, last] } }
     }
 
     fn end_canary(&mut self) -> Action {

@@ -4,7 +4,13 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
 use tests::image::digest_of;
+use tests::mesh::outage::deployments;
 use tests::push;
+
+use crate::names::Key;
+
+/// The kind of statement that is a signature.
+const PREDICATE: &str = "https://sigstore.dev/cosign/sign/v1";
 
 /// The images of a repository have the numbers from 1 to this. The last is an index, and the one before is its first child.
 pub(crate) const INDEX: u8 = 5;
@@ -47,23 +53,38 @@ impl Image {
         Self::of(&index, children.map(|child| child.manifest).into(), blobs)
     }
 
+    /// A deployment that needs some images of a repository.
+    pub(crate) fn deployment(repository: &str, numbers: &[u8]) -> Self {
+        let images = numbers.iter().map(|number| format!("{repository}@{}", Self::new(repository, *number).digest));
+        let list = Vec::from_iter(images).join(",");
+        Self::of(&deployments::manifest(&list), Vec::new(), vec![list.into_bytes(), deployments::EMPTY.to_vec()])
+    }
+
     /// A signature as cosign attaches it, by nobody.
     pub(crate) fn signature(&self) -> Self {
-        const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
-        const PREDICATE: &str = "https://sigstore.dev/cosign/sign/v1";
         let payload = BASE64_STANDARD.encode(json!({ "predicateType": PREDICATE, "subject": self.digest }).to_string());
-        let bundle = json!({ "dsseEnvelope": { "payloadType": "", "payload": payload, "signatures": [] } }).to_string();
+        let bundle = json!({ "dsseEnvelope": { "payloadType": "", "payload": payload, "signatures": [] } });
+        self.attach(bundle.to_string().into_bytes())
+    }
+
+    /// The same by a key.
+    pub(crate) fn signature_by(&self, key: Key) -> Self {
+        self.attach(key.pair().sign_bundle(&self.digest.parse().unwrap()))
+    }
+
+    fn attach(&self, bundle: Vec<u8>) -> Self {
+        const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
         let media_type = if self.children.is_empty() { push::MANIFEST } else { push::INDEX };
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": push::MANIFEST,
             "artifactType": BUNDLE,
             "config": push::descriptor("application/vnd.oci.empty.v1+json", b"{}"),
-            "layers": [push::descriptor(BUNDLE, bundle.as_bytes())],
+            "layers": [push::descriptor(BUNDLE, &bundle)],
             "subject": push::descriptor(media_type, &self.manifest),
             "annotations": { "dev.sigstore.bundle.predicateType": PREDICATE },
         });
-        Self::of(&manifest, Vec::new(), vec![bundle.into_bytes(), b"{}".to_vec()])
+        Self::of(&manifest, Vec::new(), vec![bundle, b"{}".to_vec()])
     }
 
     fn for_platform(repository: &str, number: u8, architecture: &str) -> Self {

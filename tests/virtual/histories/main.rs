@@ -197,6 +197,12 @@ fn the_oracle_of_kept_images_finds_a_greedy_remover() {
 }
 
 #[test]
+fn the_oracle_of_deployments_finds_a_tag_that_does_not_wait() {
+    let kept = include_str!("kept/a_deployment_whose_new_image_has_not_arrived.jsonl");
+    check_oracle_in(kept, ["deployments", "is whole"], PlantedFault::NoWaiting, |_| 0);
+}
+
+#[test]
 fn a_history_is_read_as_it_was_written() {
     for seed in 0..100 {
         let history = generate::history(seed, generate::LENGTH);

@@ -31,6 +31,8 @@ pub(crate) struct Model {
     /// The tags of the upstream that were pulled, by site.
     pub(crate) cached: BTreeSet<(Site, Origin)>,
     pub(crate) deleted: crate::oracles::deleted::Deleted,
+    /// The numbers of the images of each deployment that may have been pushed, by its digest.
+    pub(crate) deployments: BTreeMap<(Project, String), Vec<u8>>,
     /// The sites that were given a set of images in use.
     pub(crate) sets: BTreeSet<Site>,
     /// A planted fault that strikes in the middle of later actions.

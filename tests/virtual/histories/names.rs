@@ -1,6 +1,7 @@
 //! The sites, projects and tags of all histories. They are few, so that actions collide.
 
 use serde::{Deserialize, Serialize};
+use signatures::testing::TestKey;
 
 /// The sites with which a history begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +75,7 @@ impl Site {
     }
 }
 
-/// A project that takes pushes. Each has one repository.
+/// A project that takes pushes. Each has one repository of images, and one of deployments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Project {
@@ -98,6 +99,13 @@ impl Project {
         match self {
             Self::Library => "library/app",
             Self::Team => "team/app",
+        }
+    }
+
+    pub(crate) fn deployments(self) -> &'static str {
+        match self {
+            Self::Library => "library/deploy",
+            Self::Team => "team/deploy",
         }
     }
 }
@@ -168,4 +176,20 @@ pub(crate) enum Demand {
     Scan,
     /// The same, and pushed tags wait for it.
     ScanBeforeTag,
+}
+
+/// A key that signs images.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Key {
+    /// The sites trust it, under this name.
+    Ci,
+    /// No site knows it.
+    Foreign,
+}
+
+impl Key {
+    pub(crate) fn pair(self) -> TestKey {
+        TestKey::from_seed(self as u8)
+    }
 }

@@ -20,7 +20,9 @@ use crate::upstream::{self, Upstream};
 pub(crate) const MEMBER: &str = "ann";
 /// A user who never has a role.
 pub(crate) const STRANGER: &str = "mallory";
-/// The password of both.
+/// A user whose account is moved to a directory for a moment.
+pub(crate) const PERSON: &str = "lena";
+/// The password of all three.
 pub(crate) const PASSWORD: &str = "Pilot-Boat-4711";
 
 /// A site of the mesh with its machine.

@@ -3,6 +3,7 @@
 //! A new action is a variant here, an arm of [`dispatch`], and a row of the table in `generate`.
 
 mod content;
+pub(crate) mod deployments;
 pub(crate) mod faults;
 mod planted;
 pub(crate) mod removers;
@@ -18,7 +19,7 @@ use std::time::Duration;
 pub(crate) use planted::PlantedFault;
 use serde::{Deserialize, Serialize};
 
-use crate::names::{Demand, Origin, Project, Right, Site, Tag};
+use crate::names::{Demand, Key, Origin, Project, Right, Site, Tag};
 use crate::oracles;
 use crate::reply::Reply;
 use crate::world::World;
@@ -43,6 +44,11 @@ pub(crate) enum Action {
     PullCached { at: Site, origin: Origin, is_visitor: bool },
     /// The upstream moves its tag.
     Publish { origin: Origin, image: u8 },
+
+    /// Pushes a deployment that needs these images.
+    Deploy { at: Site, project: Project, images: Vec<u8> },
+    FollowDeployment { at: Site, project: Project },
+    RollBackDeployment { at: Site, project: Project },
 
     Label { at: Site, project: Project, image: u8 },
     /// Restores an image with the tags that the recycle bin lists for it.
@@ -110,6 +116,12 @@ pub(crate) enum Action {
     Predict { obstacle: Option<views::Obstacle>, action: Box<Action> },
     /// Presses *Test* at the first site, and reads the views of the upstream.
     TestUpstream,
+    /// The views are read while the directory of a user is disabled.
+    DisableDirectory,
+    /// Signs an image with a key, in a project that trusts only `ci`.
+    SignWith { at: Site, project: Project, image: u8, key: Key },
+    /// Leaves a layer without a manifest, and compares the status with the disk after two garbage collections.
+    LeaveGarbage { at: Site },
     CacheFor { at: Site, seconds: u64 },
     Except { at: Site, project: Project, image: u8 },
 
@@ -168,6 +180,10 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
         Action::PullCached { at, origin, is_visitor } => content::pull_cached(world, at, origin, is_visitor),
         Action::Publish { origin, image } => done(|| world.upstream.publish(origin, image)),
 
+        Action::Deploy { at, project, ref images } => deployments::deploy(world, at, project, images),
+        Action::FollowDeployment { at, project } => deployments::follow(world, at, project),
+        Action::RollBackDeployment { at, project } => deployments::roll_back(world, at, project),
+
         Action::Label { at, project, image } => undo::add_label(world, at, project, image),
         Action::RestoreListed { at, project, image } => undo::restore_listed(world, at, project, image),
         Action::DeleteAndRestore { at, project, tag, extent } => {
@@ -220,6 +236,9 @@ fn dispatch(world: &mut World, action: &Action) -> Reply {
         Action::UseImage { at, project, tag } => views::use_image(world, at, project, tag),
         Action::Predict { obstacle, ref action } => views::predict(world, obstacle, action),
         Action::TestUpstream => views::test_upstream(world),
+        Action::DisableDirectory => views::disable_directory(world),
+        Action::SignWith { at, project, image, key } => views::sign_with(world, at, project, image, key),
+        Action::LeaveGarbage { at } => views::leave_garbage(world, at),
         Action::CacheFor { at, seconds } => views::cache_for(world, at, seconds),
         Action::Except { at, project, image } => views::except(world, at, project, image),
 

@@ -20,6 +20,8 @@ pub(crate) enum PlantedFault {
     SecretRestore,
     /// Somebody deletes a kept image while a remover runs.
     GreedyRemover,
+    /// Somebody turns off the fallback of tags in `library`, so that its deployments do not wait.
+    NoWaiting,
     /// The second authority's disk silently loses its layers.
     LostLayers,
     /// It loses them while it is away, so that the views keep its last report.
@@ -48,6 +50,7 @@ pub(super) fn plant(world: &mut World, fault: PlantedFault) {
                 world.send(Site::Hq, "POST", "mesh/node/undelete", &request).expect_done();
             }
         }
+        PlantedFault::NoWaiting => drop(world.command(Site::Hq, "project edit library --set tag_fallback=false")),
         PlantedFault::LostLayers => {
             let disk = world.member(SITE).machine.disk();
             for (path, length) in disk.files() {

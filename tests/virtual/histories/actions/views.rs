@@ -9,16 +9,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tests::oracles::views::responses::text;
 use tests::oracles::{convergence, items, read};
+use tests::push;
 use virtual_fleet::advance;
 
 use super::rules::id_of;
-use super::{Action, faults};
+use super::{Action, content, faults};
 use crate::images::Image;
-use crate::names::{Project, Site, Tag};
+use crate::names::{Key, Project, Site, Tag};
 use crate::oracles::views::{self, Situation, predictions};
 use crate::oracles::{converge, retry};
 use crate::reply::Reply;
-use crate::world::World;
+use crate::world::{PASSWORD, PERSON, World};
 
 /// The time in which a site fetches what it was sent, and reports that.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
@@ -202,6 +203,45 @@ pub(super) fn test_upstream(world: &World) -> Reply {
     let reply = world.send(Site::Hq, "POST", "registries/ping", &json!({ "id": id }));
     if reply.status.is_some() {
         views::report(views::check_tested_upstream(world, reply.is_done()));
+    }
+    reply
+}
+
+/// A user of a directory has an account while the directory is disabled. No server is needed for that.
+pub(super) fn disable_directory(world: &mut World) -> Reply {
+    converge(world);
+    let command = |line: &str| world.command(Site::Hq, line).expect_done();
+    let user = json!({ "username": PERSON, "email": "lena@shop.example", "realname": PERSON, "password": PASSWORD });
+    world.send(Site::Hq, "POST", "users", &user).expect_done();
+    command("identity directory create staff --url ldaps://directory.invalid --base-dn dc=shop");
+    command(&format!("identity link {PERSON} --to ldap/staff --id 4711"));
+    command("identity directory disable staff");
+    views::report(views::check_accounts(world));
+    command(&format!("user delete {PERSON}"));
+    command("identity directory delete staff")
+}
+
+pub(super) fn sign_with(world: &World, at: Site, project: Project, image: u8, key: Key) -> Reply {
+    let signer = json!({
+        "name": "ci", "scope": "p", "project_id": id_of(world, Site::Hq, project), "material": Key::Ci.pair().public_pem(),
+    });
+    // It exists from the second time on.
+    world.send(Site::Hq, "POST", "mesh/trust-entries", &signer);
+    let signature = Image::new(project.repository(), image).signature_by(key);
+    content::upload(&world.admin(at), project.repository(), &signature.digest, &signature)
+}
+
+/// The second collection finds nothing, as most of the scheduled ones do.
+pub(super) fn leave_garbage(world: &mut World, at: Site) -> Reply {
+    converge(world);
+    let layer = format!("garbage at {:?}", virtual_fleet::elapsed()).repeat(1000).into_bytes();
+    let digest = push::blob(&world.admin(at), Project::Library.repository(), &layer);
+    let reply = faults::skip(world, 25);
+    if reply.is_done() {
+        for _ in 0..2 {
+            super::rules::collect_garbage(world, at, false).expect_done();
+        }
+        views::report(views::check_collection(world, at, &digest, layer.len() as u64));
     }
     reply
 }

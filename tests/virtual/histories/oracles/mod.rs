@@ -4,6 +4,7 @@
 
 mod convergence;
 pub(crate) mod deleted;
+mod deployments;
 pub(crate) mod kept;
 mod privacy;
 mod problems;
@@ -54,6 +55,7 @@ enum Check {
 const ORACLES: &[(&str, Moment, Check)] = &[
     ("stored", Moment::Settled, Check::Fleet(stored::check_rollouts)),
     ("stored", Moment::Settled, Check::Fleet(stored::check_policies)),
+    ("deployments", Moment::Settled, Check::Fleet(deployments::check_rollouts)),
     ("problems", Moment::End, Check::Fleet(problems::check)),
     ("pushes", Moment::End, Check::Fleet(pushes::check_handed_over)),
     ("deleted", Moment::Settled, Check::Fleet(deleted::check)),
@@ -61,6 +63,7 @@ const ORACLES: &[(&str, Moment, Check)] = &[
     ("pushes", Moment::Restarted, Check::Site(pushes::check_own)),
     ("privacy", Moment::Any, Check::Site(privacy::check)),
     ("stored", Moment::Any, Check::Site(stored::check_explanations)),
+    ("deployments", Moment::Any, Check::Site(deployments::check_served)),
 ];
 
 /// The time in which sites must agree, and problems end: a metered site reconciles every ten minutes.

@@ -98,6 +98,30 @@ pub(crate) fn check_tested_upstream(world: &World, has_passed: bool) -> Result<(
     join(&violations)
 }
 
+/// Compares the list of accounts at the first site with real log-ins.
+pub(crate) fn check_accounts(world: &World) -> Result<(), String> {
+    let situation = Situation::at(Site::Hq);
+    let views = View::all().filter(|view| view.0.operation == "listUsers");
+    join(&readers::read(&Scene::of(world, &situation)?, views, &mut Statements::default()))
+}
+
+/// Compares a site's status with its disk, after garbage collections of which the first has taken a blob of this size.
+pub(crate) fn check_collection(world: &World, site: Site, digest: &str, size: u64) -> Result<(), String> {
+    let status = tests::oracles::read(&world.admin(site), "mesh/node/status")?;
+    let mut reports = ["gc", "gc_with_effect"].into_iter().map(|run| &status[run]["outcome"]["Ok"]);
+    let Some(report) = reports.find(|report| report["freed_bytes"].as_u64() >= Some(size)) else {
+        return Err(format!("getNodeStatus: an idle run hides the last collection: {}", status["gc"]));
+    };
+    let hex = digest.trim_start_matches("sha256:");
+    let files = world.members[&site].machine.disk().files();
+    let is_on_disk = files.iter().any(|(path, _)| path.to_string_lossy().contains(hex));
+    let is_in_trash = report["coming"]["trash"]["bytes"].as_u64() >= Some(size);
+    if is_on_disk == is_in_trash {
+        return Ok(());
+    }
+    Err(format!("getNodeStatus: the disk has the blob: {is_on_disk}, but the collection reports {report}"))
+}
+
 pub(crate) fn join(violations: &[String]) -> Result<(), String> {
     if violations.is_empty() { Ok(()) } else { Err(violations.join(" | ")) }
 }

@@ -95,7 +95,28 @@ fn rollback(world: &World, view: View, action: &Action) -> Option<Verdict> {
 fn tag_change(world: &World, view: View, at: Site, values: [&str; 3], mut body: Value) -> Verdict {
     body["dry_run"] = json!(true);
     let preview = view.send(&world.admin(at), &values, "", &body);
-    Box::new(move |_, reply| compare(&preview, reply, &["from", "to", "sites", "unreached", "pending"]))
+    let [project, repository, tag] = values;
+    let route = format!("mesh/projects/{project}/repositories/{repository}/tags/{tag}/sites");
+    let before = body["at"].is_string().then(|| world.get(at, &route).json());
+    Box::new(move |world, reply| {
+        compare(&preview, reply, &["from", "to", "sites", "unreached", "pending"])?;
+        let before = before.filter(|_| reply.is_done());
+        before.map_or(Ok(()), |before| check_reach(&reply.json(), &before, &world.get(at, &route).json()))
+    })
+}
+
+/// A change for some sites names exactly those. The tag itself, which the console has as its heading, stays.
+fn check_reach(change: &Value, before: &Value, after: &Value) -> Result<(), String> {
+    if before["digest"] != after["digest"] {
+        return Err(format!("a change for some sites has moved the whole tag to {}", after["digest"]));
+    }
+    for (old, new) in items(&before["sites"]).iter().zip(items(&after["sites"])) {
+        let is_named = items(&change["sites"]).contains(&new["site"]);
+        if new["expected"] != *if is_named { &change["to"] } else { &old["expected"] } {
+            return Err(format!("it says {change}, but then there is {new}"));
+        }
+    }
+    Ok(())
 }
 
 /// Compares the effects of a dry run and of the real request, and these fields of their responses.

@@ -11,9 +11,10 @@ use tests::oracles::{items, read as read_route, stored};
 
 use super::View;
 use super::scene::{Scene, Situation};
-use crate::names::{Project, Site};
+use crate::images::{INDEX, Image};
+use crate::names::{Key, Project, Site};
 use crate::upstream;
-use crate::world::World;
+use crate::world::{PASSWORD, PERSON, STRANGER, World};
 
 type Outcome = Result<(), String>;
 type Reader = fn(&Scene<'_>, View, &mut Statements) -> Outcome;
@@ -56,6 +57,7 @@ pub(super) const READERS: &[(&str, Reader)] = &[
     ("getAdmission", admissions),
     ("dryRunGates", gate_dry_runs),
     ("getProjectDeletable", deletable),
+    ("listUsers", accounts),
 ];
 
 const PROJECTS: [&str; 2] = ["library", "team"];
@@ -422,6 +424,13 @@ fn admissions(scene: &Scene<'_>, view: View, statements: &mut Statements) -> Out
         if is_excepted && items(&admission["excepted"]).is_empty() {
             return Err(format!("{} passes by an exception, of which there is no word in {admission}", tagged.tag()));
         }
+        let images = (1..=INDEX).map(|number| Image::new(tagged.project.repository(), number));
+        let by_ci = Vec::from_iter(images.map(|image| image.signature_by(Key::Ci).digest));
+        for signature in items(&admission["signatures"]).iter().filter(|it| !it["trust_entry"].is_null()) {
+            if !by_ci.iter().any(|digest| signature["manifest"] == *digest) {
+                return Err(format!("a signature that ci has not made is shown with a signer: {signature}"));
+            }
+        }
     }
     Ok(())
 }
@@ -439,6 +448,19 @@ fn gate_dry_runs(scene: &Scene<'_>, view: View, statements: &mut Statements) -> 
         let listed = items(&read_route(&scene.admin, &route)?).len();
         if run["checked"].as_u64() > Some(listed as u64) {
             return Err(format!("it counts {} images, but the repository lists {listed}", run["checked"]));
+        }
+    }
+    Ok(())
+}
+
+/// Whoever is shown as active can log in.
+fn accounts(scene: &Scene<'_>, view: View, _: &mut Statements) -> Outcome {
+    let is_active = |user: &&Value| user["disabled"] != true && text(&user["identity"]["refused"]).is_empty();
+    for user in items(&view.read(&scene.admin, &[], "")?).iter().filter(is_active) {
+        let name = text(&user["username"]);
+        let client = scene.world.visitor(scene.situation.viewer).signed_in(name, PASSWORD);
+        if [STRANGER, PERSON].contains(&name) && client.get("/api/v2.0/users/current").status != 200 {
+            return Err(format!("{name} can't log in, but is shown as active: {user}"));
         }
     }
     Ok(())
