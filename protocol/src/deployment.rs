@@ -14,6 +14,9 @@ pub const IMAGES_ANNOTATION: &str = "dev.portolan.images";
 /// The most images of one deployment.
 pub const MAX_IMAGES: usize = 256;
 
+/// The same, together with the images of the deployments that it names.
+pub const MAX_NEEDED: usize = 4 * MAX_IMAGES;
+
 /// The most characters of an entry that an error repeats.
 const MAX_QUOTED: usize = 400;
 
@@ -55,8 +58,13 @@ pub enum DeploymentError {
     /// The registry has no such image, or the pusher may not pull it.
     #[error("{IMAGES_ANNOTATION} names {0}, which does not exist or which you may not pull: push the images first")]
     Unknown(NeededImage),
+    /// The list has no entry, as after a command that has failed.
+    #[error("{IMAGES_ANNOTATION} is empty: the command that prints the list may have failed")]
+    Empty,
     /// The list is too long.
-    #[error("{IMAGES_ANNOTATION} names more than {MAX_IMAGES} images")]
+    #[error(
+        "{IMAGES_ANNOTATION} names more than {MAX_IMAGES} images, or more than {MAX_NEEDED} with those of the deployments in it"
+    )]
     TooMany,
 }
 
@@ -75,7 +83,7 @@ pub fn needed_images(
     repository: &RepositoryName,
     annotations: &BTreeMap<String, String>,
 ) -> Result<BTreeSet<NeededImage>, DeploymentError> {
-    let list = annotations.get(IMAGES_ANNOTATION).map_or("", String::as_str);
+    let Some(list) = annotations.get(IMAGES_ANNOTATION) else { return Ok(BTreeSet::new()) };
     let entries = list.split(|letter: char| letter.is_whitespace() || matches!(letter, ',' | ';'));
     let mut images = BTreeSet::new();
     for entry in entries.filter(|entry| !entry.is_empty()) {
@@ -88,10 +96,10 @@ pub fn needed_images(
             return Err(DeploymentError::TooMany);
         }
     }
-    Ok(images)
+    if images.is_empty() { Err(DeploymentError::Empty) } else { Ok(images) }
 }
 
-/// The value of the annotation for these images. Semicolons separate them, since Flux splits its flags at commas.
+/// The value of the annotation for these images. It has no comma or space, at which some programs split their flags.
 #[must_use]
 pub fn annotation_value(images: &BTreeSet<NeededImage>) -> String {
     Vec::from_iter(images.iter().map(ToString::to_string)).join(";")
@@ -142,5 +150,6 @@ mod tests {
         let list = |count: usize| Vec::from_iter((0..count).map(|it| format!("shop/api@{}", digest(it)))).join(",");
         assert_eq!(read(&list(MAX_IMAGES)).map(|images| images.len()), Ok(MAX_IMAGES));
         assert_eq!(read(&list(MAX_IMAGES + 1)), Err(DeploymentError::TooMany));
+        assert_eq!(read(&list(0)), Err(DeploymentError::Empty));
     }
 }

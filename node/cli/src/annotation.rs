@@ -14,6 +14,7 @@ use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::file_images::FileImages;
+use crate::plain::line;
 use crate::transport::artifact;
 
 /// Print the annotation by which a deployment names the images that it needs.
@@ -31,6 +32,9 @@ pub(super) struct Annotation {
     /// Leave out the matching images, as the file writes them: 'quay.io/vendor/**'. Repeatable.
     #[arg(long, value_name = "PATTERN")]
     except_image: Vec<String>,
+    /// Add an image that the file does not spell out: PROJECT/REPOSITORY:TAG. Repeatable.
+    #[arg(long)]
+    image: Vec<String>,
     /// Print only the value, without the annotation's name.
     #[arg(long)]
     value: bool,
@@ -38,15 +42,16 @@ pub(super) struct Annotation {
 
 impl Annotation {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let FileImages { names, unnamed } = FileImages::read(&self.from, &self.host, &self.except_image)?;
+        let FileImages { mut names, unnamed } = FileImages::read(&self.from, &self.host, &self.except_image)?;
         // A list that silently lacks an image would let sites serve the deployment without it.
         if !unnamed.is_empty() {
-            let words = Vec::from_iter(unnamed.into_keys()).join(", ");
-            return Err(usage(format!(
-                "these are not known as images of the sites: {words}. Pass --host for each name of the sites, and \
-                 --except-image for what the deployment need not wait for"
-            )));
+            let details = unnamed.iter().map(|(word, advice)| format!("{}: {advice}", line(word))).collect();
+            let failure = usage("the file has words that are not known as images of the sites".into());
+            let advice =
+                "add an image of the sites by its full name with --image, and leave the word out with --except-image";
+            return Err(Failure { details, ..failure }.next(advice));
         }
+        names.extend(self.image.iter().cloned());
         if !(1..=MAX_IMAGES).contains(&names.len()) {
             return Err(usage(format!("a deployment has 1 to {MAX_IMAGES} images, not {}", names.len())));
         }

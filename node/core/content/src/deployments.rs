@@ -1,55 +1,75 @@
 //! The images that deployments need: their place among a deployment's parts, the check of a push, and the search for the
 //! deployments of a project. [`protocol::deployment`] reads the list.
 //!
-//! No record has the list, so only a site that stores a deployment's manifest knows it. A list that a push would be
-//! refused for, as in a copy from another registry, makes no deployment.
+//! No record has the list, so only a site that stores a deployment's manifest knows it. A list that can't be read or
+//! that names another project, as in a copy from another registry, makes no deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::PrincipalKind;
 use auth::policy::{AccessTarget, PULL, rights};
 use base::workers::yield_now;
-use protocol::deployment::{DeploymentError, MAX_IMAGES, NeededImage, may_be_deployment, needed_images};
+use protocol::deployment::{DeploymentError, MAX_NEEDED, NeededImage, may_be_deployment, needed_images};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::ManifestLocation;
+use storage::meta::{ManifestLocation, MetaError};
 
 use crate::image_parts::MAX_PARTS;
 use crate::{ArtifactError, Content, ImagePart, ImageParts, ManifestError, PartRole, Purpose};
 
-/// The most images of a deployment, together with those of the deployments that it names.
-const MAX_NEEDED: usize = 4 * MAX_IMAGES;
-
 /// The deployments that a site stores, by repository, each with the images that it names itself.
 pub type StoredDeployments = BTreeMap<RepositoryName, BTreeMap<Digest, BTreeSet<NeededImage>>>;
 
-impl ImageParts {
-    /// The needed image to which a part belongs.
-    #[must_use]
-    pub fn needed_image_of(&self, part: &ImagePart) -> Option<&NeededImage> {
-        self.needed.get(usize::from(part.needed?))
-    }
+/// One of the images that a deployment needs.
+#[derive(Debug)]
+pub struct NeededParts<'a> {
+    /// Its repository and digest.
+    pub image: &'a NeededImage,
+    /// The words for it in a message about the deployment.
+    pub description: String,
+    /// Its parts. One that several images of a repository share belongs to the first.
+    pub parts: ImageParts,
+    /// Whether it exists for none of the requested platforms.
+    pub is_unfit: bool,
+}
 
+impl ImageParts {
     /// The repository of a part. `own` is that of the image itself.
     #[must_use]
     pub fn repository_of<'a>(&'a self, part: &ImagePart, own: &'a RepositoryName) -> &'a RepositoryName {
-        self.needed_image_of(part).map_or(own, |image| &image.repository)
+        let image = part.needed.and_then(|position| self.needed.get(usize::from(position)));
+        image.map_or(own, |image| &image.repository)
+    }
+
+    /// The words for the needed image at a position. They name only an entry of the deployment's own list, since the
+    /// reader may have no right to the other deployments in it.
+    #[must_use]
+    pub fn describe(&self, position: u16) -> Option<String> {
+        Some(match self.entries.get(&position) {
+            Some(entry) => format!("an image of its entry {}", self.needed.get(usize::from(*entry))?),
+            None => format!("its image {}", self.needed.get(usize::from(position))?),
+        })
     }
 
     /// The image without those that it needs.
     #[must_use]
     pub fn without_needed(&self) -> Self {
         let parts = self.parts.iter().filter(|part| part.needed.is_none()).copied().collect();
-        Self { parts, needed: Vec::new(), ..self.clone() }
+        Self { parts, needed: Vec::new(), entries: BTreeMap::new(), unfit: BTreeSet::new(), ..self.clone() }
     }
 
-    /// Each needed image with its parts. A part that several images of a repository share belongs to the first.
-    pub fn needed_parts(&self) -> impl Iterator<Item = (&NeededImage, Self)> {
+    /// The needed images with their parts.
+    pub fn needed_parts(&self) -> impl Iterator<Item = NeededParts<'_>> {
         let runs = self.parts.chunk_by(|one, next| one.needed == next.needed);
         runs.filter_map(|run| {
-            let image = self.needed_image_of(run.first()?)?;
+            let position = run.first()?.needed?;
             let parts = run.iter().map(|part| ImagePart { needed: None, ..*part }).collect();
-            Some((image, Self { parts, ..Self::default() }))
+            Some(NeededParts {
+                image: self.needed.get(usize::from(position))?,
+                description: self.describe(position)?,
+                parts: Self { parts, ..Self::default() },
+                is_unfit: self.unfit.contains(&position),
+            })
         })
     }
 }
@@ -74,9 +94,15 @@ impl Content {
             image.parts.retain(|part| listed.insert((repository.clone(), part.digest)));
             deployment.parts.extend(image.parts.into_iter().map(|part| ImagePart { needed: Some(position), ..part }));
             deployment.unclaimed.extend(image.unclaimed);
-            deployment.needed.extend(image.needed.into_iter().filter(|further| known.insert(further.clone())));
-            if deployment.needed.len() > MAX_NEEDED {
-                return Err(ArtifactError::TooMany { what: "needed images", most: MAX_NEEDED });
+            if !platforms.is_empty() && image.unmatched.len() == platforms.len() {
+                deployment.unfit.insert(position);
+            }
+            let entry = deployment.entries.get(&position).copied().unwrap_or(position);
+            for further in image.needed.into_iter().filter(|further| known.insert(further.clone())) {
+                let next = u16::try_from(deployment.needed.len()).ok().filter(|next| usize::from(*next) < MAX_NEEDED);
+                let next = next.ok_or(ArtifactError::TooMany { what: "needed images", most: MAX_NEEDED })?;
+                deployment.entries.insert(next, entry);
+                deployment.needed.push(further);
             }
             if deployment.parts.len() > MAX_PARTS {
                 return Err(ArtifactError::TooMany { what: "parts", most: MAX_PARTS });
@@ -93,7 +119,9 @@ impl Content {
         name: &RepositoryName,
         manifest: &Manifest,
     ) -> Result<(), ManifestError> {
-        for image in needed_images(name, manifest.annotations())? {
+        let mut needed = needed_images(name, manifest.annotations())?;
+        let mut open = Vec::from_iter(needed.iter().cloned());
+        for image in open.iter().cloned() {
             let target = AccessTarget::Repository(&image.repository);
             let may_pull = self.model.read(|snapshot| rights::allows(snapshot, pusher, PULL, target));
             // The error is the same for both causes, so that it does not tell whether a private image exists.
@@ -101,15 +129,18 @@ impl Content {
                 return Err(DeploymentError::Unknown(image).into());
             }
         }
+        while let Some(image) = open.pop() {
+            let named = self.images_named_by(&image.repository, image.digest)?;
+            open.extend(named.into_iter().filter(|further| needed.insert(further.clone())));
+            if needed.len() > MAX_NEEDED {
+                return Err(DeploymentError::TooMany.into());
+            }
+        }
         Ok(())
     }
 
     /// The images that a manifest names itself. There are none unless this site stores it.
-    pub fn images_named_by(
-        &self,
-        name: &RepositoryName,
-        digest: Digest,
-    ) -> Result<BTreeSet<NeededImage>, InternalError> {
+    pub fn images_named_by(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<NeededImage>, MetaError> {
         let stored = self.store.meta().manifest(name, &Reference::Digest(digest))?;
         let stored = stored.filter(|stored| may_be_deployment(&stored.bytes));
         let manifest = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok());

@@ -86,6 +86,10 @@ pub struct ImageParts {
     pub parts: Vec<ImagePart>,
     /// The images that a deployment needs, also through other deployments. They are known once its manifest is here.
     pub needed: Vec<NeededImage>,
+    /// For each needed image that only another deployment names: the position of the entry that leads to it.
+    pub(crate) entries: BTreeMap<u16, u16>,
+    /// The positions of the needed images that exist for none of the requested platforms.
+    pub(crate) unfit: BTreeSet<u16>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
     /// Alternatives, attestations and siblings that the image's source lacks or withholds. Most clients do without them.
@@ -108,7 +112,7 @@ impl ImageParts {
     /// Whether the image exists for every requested platform, and all its parts are here.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        !self.parts.is_empty() && self.unmatched.is_empty() && self.missing().next().is_none()
+        !self.parts.is_empty() && self.unmatched.is_empty() && self.unfit.is_empty() && self.missing().next().is_none()
     }
 
     /// The parts that are not here.
@@ -143,7 +147,8 @@ impl ImageParts {
     #[must_use]
     pub fn platform_warning(&self) -> Option<String> {
         let names = Vec::from_iter(BTreeSet::from_iter(self.unmatched.iter().map(|it| plain_platform(it)))).join(", ");
-        (!names.is_empty()).then(|| format!("the index has no image for {names}"))
+        let of_needed = || Some(format!("{} exists for none of the platforms", self.describe(*self.unfit.first()?)?));
+        (!names.is_empty()).then(|| format!("the index has no image for {names}")).or_else(of_needed)
     }
 }
 

@@ -39,7 +39,7 @@ pub use attached::{COSIGN_SIGNATURE, MAX_LOOKED, is_signature_type};
 pub use blobs::{Blob, BlobError, ReadableBlob};
 pub use completion::{FetchObstacle, FetchedImage, ImageFetch};
 pub use copy_plan::{CopyError, CopyPlan};
-pub use deployments::StoredDeployments;
+pub use deployments::{NeededParts, StoredDeployments};
 pub use errors::{ArtifactError, MAX_DESCRIPTION, MAX_HELD_TAGS, MAX_TAGS, PullRefusal, TagError, proven, sentence};
 pub use image_parts::{ANY_PLATFORM, ImagePart, ImageParts, MAX_PLATFORMS, PartRole, PlatformParts, Purpose};
 pub use manifests::ManifestError;

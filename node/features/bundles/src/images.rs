@@ -130,7 +130,7 @@ impl Bundles {
         }
         for (project, name) in &all {
             yield_now().await;
-            self.add_repository(order, (project, name), &wanted.remove(name).unwrap_or_default(), &mut content).await?;
+            self.add_repository(order, (project, name), &wanted, &mut content).await?;
         }
         match unmatched.first() {
             Some(image) => Err(BundleError::Absent(format!(
@@ -165,9 +165,11 @@ impl Bundles {
         &self,
         order: &Order,
         (project, name): (&ProjectEntry, &RepositoryName),
-        wanted: &Wanted,
+        all: &BTreeMap<RepositoryName, Wanted>,
         content: &mut Content,
     ) -> Result<(), BundleError> {
+        let none = Wanted::new();
+        let wanted = all.get(name).unwrap_or(&none);
         let has_there = self.take_inventory(order, (project, name), !wanted.is_empty(), content).await?;
         if wanted.is_empty() || !self.may_leave(order, (project, name), content) {
             return Ok(());
@@ -176,6 +178,14 @@ impl Bundles {
             content.selected += 1;
             let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
             self.add_image(order, &image, content).await?;
+            // The manifest of a deployment may have arrived only now.
+            for needed in self.content.images_named_by(name, image.digest)? {
+                let is_wanted = all.get(&needed.repository).is_some_and(|wanted| wanted.contains_key(&needed.digest));
+                if !is_wanted || !self.content.lists(&needed.repository, &Reference::Digest(needed.digest))? {
+                    let cause = "which is deleted or was not known in time";
+                    content.problems.push(format!("{name}@{} goes without its image {needed}, {cause}", image.digest));
+                }
+            }
         }
         Ok(())
     }

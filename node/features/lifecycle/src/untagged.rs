@@ -211,7 +211,10 @@ impl Lifecycle {
         for (digest, pushed) in candidates {
             if (run.stop)() || !survey.is_current() {
                 break;
-            } else if guards.keeps(digest, *pushed) || self.is_pulled_since(repository, digest, began).await? {
+            } else if guards.keeps(digest, *pushed)
+                || self.is_pulled_since(repository, digest, began).await?
+                || survey.is_needed_now(repository, digest).await?
+            {
                 run.tally.kept += 1;
             } else if let Some(why) = guards.doubt() {
                 run.tally.undecided += 1;

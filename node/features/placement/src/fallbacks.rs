@@ -110,6 +110,8 @@ impl Placement {
         let mut versions = Vec::new();
         for (digest, written) in history {
             if self.content.lists(name, &Reference::Digest(digest))? {
+                // Only its manifest tells whether a version is a deployment, which a site serves only with its images.
+                self.content.fetch_needed_manifests(name, digest).await?;
                 let parts = self.content.platform_parts(name, digest).await?;
                 for &digest in &parts.all {
                     let part = ImagePart {

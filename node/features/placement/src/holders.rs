@@ -241,7 +241,11 @@ impl Placement {
     }
 
     async fn survey_holders(&self, image: ReadableImage, reach: Reach) -> Result<ImageHolders, ArtifactError> {
-        let ReadableImage { scope, name, digest, parts, forbidden, .. } = image;
+        let ReadableImage { scope, name, digest, mut parts, forbidden, .. } = image;
+        // Only its manifest names the images of a deployment.
+        if reach != Reach::Here && !self.content.fetch_needed_manifests(&name, digest).await?.is_empty() {
+            parts = Arc::new(self.content.platform_parts(&name, digest).await?);
+        }
         let roster = self.site.records().present();
         let mut surveyed = vec![(self.store.meta().author(), self.site.name(), None)];
         for site in self.site.site_states().await.sites.into_iter().filter(|site| !site.here) {

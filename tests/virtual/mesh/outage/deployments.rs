@@ -97,12 +97,34 @@ fn without_a_policy_the_first_version_is_served_on_demand_and_a_pull_brings_the_
     [&first.api, &first.web].into_iter().for_each(|image| until_stored(&sites.shop, image));
     sites.until_complete();
 
+    run(&sites.hub, "project edit library --set complete_pulls=false");
     let second = release(&sites.hub, "latest", "2");
     sites.sync();
     assert_eq!(served(&sites.shop), first.digest);
     until_served(&sites.shop, &second);
     sites.cut();
     assert_serves_images(&sites.shop, &second);
+}
+
+#[virtual_fleet::test]
+fn a_version_that_was_served_goes_back_only_in_an_outage() {
+    let mut sites = Sites::with(&[]);
+    run(&sites.hub, "project edit library --set complete_pulls=false");
+    let [first, second] = ["1", "2"].map(|version| {
+        let release = release(&sites.hub, "latest", version);
+        sites.sync();
+        assert_eq!(served(&sites.shop), release.digest);
+        release
+    });
+    // The earlier version becomes whole only now.
+    assert_serves_images(&sites.shop, &first);
+    sites.shop.stop();
+    sites.shop.restart();
+    sites.sync();
+    until_served(&sites.shop, &second);
+    assert!(!run(&sites.shop, "why pull library/deploy:latest")["then"].to_string().contains("until that image"));
+    sites.cut();
+    assert_eq!(served(&sites.shop), first.digest);
 }
 
 #[virtual_fleet::test]
@@ -119,6 +141,13 @@ fn a_site_waits_only_for_the_platforms_of_its_policy() {
         sites.until_complete();
         assert_eq!([0, 1].map(|child| stores(&sites.shop, &children[child].layers[0])), [false, true]);
     }
+    let (unfit, _) = index(&sites.hub, API, "3", "3", &["amd64"]);
+    deploy(&sites.hub, DEPLOY, "latest", &[(API, &unfit)]);
+    wait::until("the failure", SOON, || {
+        let row = row_of_shop(&run(&sites.hub, "rollout library/deploy:latest --site shop"));
+        (row["state"] == "failing" && row["reason"].as_str()?.contains("for none of")).then_some(())
+    });
+    assert_eq!(served(&sites.shop), last);
     sites.cut();
     assert_eq!(served(&sites.shop), last);
 }
@@ -138,6 +167,15 @@ fn a_canary_and_a_rollback_move_the_whole_application() {
     sites.cut();
     assert_eq!(served(&sites.shop), first.digest);
     assert_serves_images(&sites.shop, &first);
+}
+
+#[virtual_fleet::test]
+fn the_block_of_an_image_ends_the_canary_of_its_deployment() {
+    let (sites, first) = with_first_release();
+    let second = release(&sites.hub, "next", "2");
+    run(&sites.hub, "tag move library/deploy:latest --to next --at shop --wait");
+    run(&sites.hub, &format!("artifact block {} --reason miner", second.web.digest));
+    until_served(&sites.shop, &first);
 }
 
 #[virtual_fleet::test]
@@ -224,6 +262,14 @@ fn a_list_opens_no_image_and_does_not_tell_whether_one_exists() {
     assert_eq!(refusal(&eve, "vault/app", &foreign.digest), refusal(&eve, "vault/app", &absent));
     assert!(refusal(&node.admin(), "vault/app", &foreign.digest).contains("outside the project shop"));
     send(&eve, "shop/deploy", "latest", &format!("shop/deploy@{}", own.digest)).expect(201);
+
+    // A message names only the deployment's own entries, since its reader may have no right to what those name.
+    let chart = deploy(&node, "shop/chart", "1", &[("shop/secret", &closed.digest)]);
+    deploy(&node, "shop/deploy", "umbrella", &[("shop/chart", &chart)]);
+    run(&node, &format!("artifact block {} --reason miner", closed.digest));
+    let why = node.admin().get("/api/v2.0/mesh/projects/shop/why-pull?image=shop/deploy:umbrella").expect(200).text();
+    assert!(why.contains("an image of its entry shop/chart@") && !why.contains("secret"), "{why}");
+
     let copy = cli(&node, "artifact copy shop/deploy:latest vault/deploy:latest").everything();
     assert!(copy.contains("outside the project vault"), "{copy}");
 }

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use gates::{EvidenceSource, Refusal, RefusalKind};
 use protocol::{Digest, Reference, RepositoryName};
 
+use super::fallback::Fallback;
 use super::needs::UnmetNeed;
 use crate::Registry;
 
@@ -97,6 +98,8 @@ pub struct Availability {
     pub versions: Vec<LocalVersion>,
     /// The result without the uplink.
     pub offline: Result<Digest, PullObstacle>,
+    /// Whether the newest version is a deployment that waits for its images, so that the uplink makes no difference.
+    pub waits: bool,
 }
 
 impl Availability {
@@ -105,7 +108,7 @@ impl Availability {
         match (&self.offline, self.versions.first()) {
             (Err(PullObstacle::Excluded(_) | PullObstacle::CatchingUp | PullObstacle::DeletedUpstream), _)
             | (_, None) => self.offline.clone(),
-            (Ok(earlier), Some(newest)) if newest.need.is_some() => Ok(*earlier),
+            (Ok(earlier), Some(_)) if self.waits => Ok(*earlier),
             (_, Some(newest)) => newest.obstacle.clone().map_or(Ok(newest.digest), Err),
         }
     }
@@ -148,6 +151,7 @@ impl Registry {
         source: EvidenceSource,
     ) -> Result<Availability, ArtifactError> {
         let (cache, mut digests, mut is_deleted) = (self.cache.proxied(name), Vec::new(), false);
+        let mut waits = false;
         match reference {
             Reference::Digest(digest) => digests.push(*digest),
             Reference::Tag(tag) => {
@@ -156,7 +160,9 @@ impl Registry {
                     digests.push(overridden);
                 } else if let Some(newest) = self.newest_version(name, tag)? {
                     digests.push(newest);
-                    digests.extend(self.fallback_for(name, tag, newest).await?.map(|it| it.digest));
+                    let fallback = self.fallback_for(name, tag, newest).await?;
+                    waits = fallback.as_ref().is_some_and(Fallback::ignores_uplink);
+                    digests.extend(fallback.map(|it| it.digest));
                 }
             }
         }
@@ -178,7 +184,7 @@ impl Registry {
             (None, Some(served)) => served.obstacle.clone().map_or(Ok(served.digest), Err),
             (None, None) => Err(if cache.is_some() { PullObstacle::NotStored } else { PullObstacle::Unknown }),
         };
-        Ok(Availability { versions, offline })
+        Ok(Availability { versions, offline, waits })
     }
 
     async fn parts_for_gates(

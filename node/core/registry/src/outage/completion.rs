@@ -301,10 +301,13 @@ impl Registry {
             // Otherwise it was evicted or deleted since the pull.
             None => parts.parts.first().is_some_and(|manifest| manifest.is_here),
         };
+        let is_awaited_deployment = image.tag.is_some() && !parts.needed.is_empty();
         Ok(is_current
             && self.clock.now().since(image.since) < GIVE_UP
             && self.projects.keeps_name(image.scope, &name.project())?
-            && (self.is_switched_on(name, COMPLETE_PULLS) || self.content.is_pushed_here(name, &image.digest)?)
+            && (self.is_switched_on(name, COMPLETE_PULLS)
+                || is_awaited_deployment
+                || self.content.is_pushed_here(name, &image.digest)?)
             && self.projects.check_region(name).is_ok()
             && !self.gates.is_denied(&image.digest))
     }

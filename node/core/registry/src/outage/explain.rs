@@ -197,7 +197,7 @@ impl Registry {
             let need = pull.versions.first().and_then(|version| version.need.as_ref());
             notes.extend(need.map(|need| format!("it is a deployment, and {need}")));
             notes.extend(fallback.map(|digest| match since {
-                _ if need.is_some() => {
+                _ if pull.waits => {
                     format!("the earlier version {digest} is served until that image can be pulled here")
                 }
                 Some(since) => {

@@ -3,9 +3,9 @@
 //! A deployment does not depend on the uplink for that: its tag stays at the earlier version until all its images are here.
 //!
 //! The versions come from the tag's records, or from the cache's index. So every way in which an image arrives counts,
-//! and nothing is written for it.
+//! and nothing is written for it. Only a deployment is noted when it is first served, in `needs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +39,9 @@ const MAX_VERSIONS: usize = 1000;
 /// Further versions that are searched for more platforms, once one is whole for some.
 const MAX_PARTIAL: usize = 8;
 
+/// Earlier deployments that are searched, besides the one that was served last. Each costs a walk over all its images.
+const MAX_DEPLOYMENTS: usize = 32;
+
 /// Most stale tags that are remembered for the status.
 const MAX_STALE: usize = 10_000;
 
@@ -57,8 +60,17 @@ enum Awaited {
     Parts,
     /// It is whole, and only lacks a signature or a verdict.
     Evidence,
-    /// It is a deployment, and one of its images can't be pulled here.
+    /// It is a deployment, and one of its images has yet to arrive, or its signature or verdict.
     Images,
+    /// It is a deployment with an image that no download makes usable.
+    Repair,
+}
+
+impl Fallback {
+    /// Whether it is served also while the newest version could be fetched.
+    pub(super) fn ignores_uplink(&self) -> bool {
+        matches!(self.awaits, Awaited::Images | Awaited::Repair)
+    }
 }
 
 /// The manifest served for a tag.
@@ -144,7 +156,7 @@ impl Registry {
         match fallback {
             Some(fallback) if fallback.awaits == Awaited::Evidence => return None,
             Some(fallback)
-                if fallback.awaits == Awaited::Images
+                if fallback.ignores_uplink()
                     || served.warning.is_some()
                     || !self.can_fetch(request, newest, &fallback).await =>
             {
@@ -163,6 +175,9 @@ impl Registry {
             None => self.outage.settled.insert(key),
         }
         self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
+        if !request.permit.ignores_pulls() && self.has_moved(name, tag, newest, None).unwrap_or(false) {
+            logged(name, self.note_served(name, tag, newest).await.map_err(ArtifactError::from));
+        }
         None
     }
 
@@ -210,15 +225,20 @@ impl Registry {
         picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
     }
 
-    /// What an image lacks, if an earlier version may stand in for that.
+    /// What an image lacks, if an earlier version may stand in for that. `served` is the tag's last deployment here.
     async fn awaited(
         &self,
         name: &RepositoryName,
         digest: Digest,
         image: &ImageParts,
+        served: Option<Digest>,
     ) -> Result<Option<Awaited>, ArtifactError> {
         Ok(match self.obstacle(name, image, 0).await? {
-            Some(PullObstacle::Needs(_)) => Some(Awaited::Images),
+            // The machines run this version already. Going back is left to an outage, as for any image.
+            Some(PullObstacle::Needs(need)) if need.is_download() && served == Some(digest) => Some(Awaited::Parts),
+            Some(PullObstacle::Needs(need)) => {
+                Some(if need.awaits_uplink() { Awaited::Images } else { Awaited::Repair })
+            }
             Some(PullObstacle::NotStored | PullObstacle::PartlyStored) => Some(Awaited::Parts),
             Some(PullObstacle::Refused(it)) if it.kind != RefusalKind::Final => {
                 (!self.content.is_pushed_here(name, &digest)?).then_some(Awaited::Evidence)
@@ -243,8 +263,10 @@ impl Registry {
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Digest,
-        Fallback { digest, platforms, awaits }: Fallback,
+        fallback: Fallback,
     ) -> Option<Served> {
+        let cause = if fallback.ignores_uplink() { "waits for its images" } else { "can't be fetched" };
+        let Fallback { digest, platforms, awaits } = fallback;
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
             .content
@@ -252,16 +274,19 @@ impl Registry {
             .await
             .ok()?;
         self.gates.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;
-        let cause = if awaits == Awaited::Images { "waits for its images" } else { "can't be fetched" };
         served.warning = Some(format!("the tag's newest version {newest} {cause}: serving an earlier version"));
 
         let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
         self.remember_stale((&repository, tag), digest, newest, since);
         self.audit.audit_fallback(permit, tag, (digest, newest), id);
         self.tag_fallbacks.inc();
-        let completes =
-            awaits != Awaited::Evidence && !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
-        if let Some(scope) = permit.project().filter(|_| completes) {
+        let completes = match awaits {
+            Awaited::Parts => self.is_switched_on(&repository, COMPLETE_PULLS),
+            // No client asks for these images, so the tag would never move.
+            Awaited::Images => true,
+            Awaited::Evidence | Awaited::Repair => false,
+        };
+        if let Some(scope) = permit.project().filter(|_| completes && !permit.ignores_pulls()) {
             let (digest, tag) = (newest, Some(tag.clone()));
             self.request_completion(Completion { scope, repository, digest, platforms, tag, since, is_pulled: false });
         }
@@ -334,13 +359,21 @@ impl Registry {
             })
             .await;
         let Some(parts) = known.ok().filter(|it| it.obstacle.is_none()).map(|it| it.parts) else { return false };
-        let blobs: Vec<_> = parts.missing().map(|part| part.digest).collect();
-        match (cache, blobs.last()) {
-            (_, None) => true,
-            // A registry keeps the blobs of its manifests, so one request tells whether its storage can be reached.
-            (Some(cache), Some(blob)) => matches!(self.cache.size_there(cache, blob).await, Ok(Some(_))),
-            (None, Some(_)) => self.transfers.are_available(name, blobs).await,
+        let mut missing = BTreeMap::<_, Vec<_>>::new();
+        for part in parts.missing() {
+            missing.entry(parts.repository_of(part, name)).or_default().push(part.digest);
         }
+        for (repository, blobs) in missing {
+            let is_available = match (cache, blobs.last()) {
+                // A registry keeps the blobs of its manifests, so one request tells whether its storage can be reached.
+                (Some(cache), Some(blob)) => matches!(self.cache.size_there(cache, blob).await, Ok(Some(_))),
+                _ => self.transfers.are_available(repository, blobs).await,
+            };
+            if !is_available {
+                return false;
+            }
+        }
+        true
     }
 
     /// Whether a tag may be served at an earlier version at all.
@@ -395,14 +428,35 @@ impl Registry {
         }
         let platforms = self.platforms_here(name).await?;
         let image = self.content.parts_for(name, newest, &platforms, Purpose::Run).await?;
-        let Some(awaits) = self.awaited(name, newest, &image).await? else { return Ok(None) };
+        let served = if image.needed.is_empty() { None } else { self.served_deployment(name, tag)? };
+        let Some(awaits) = self.awaited(name, newest, &image, served).await? else { return Ok(None) };
         let mut versions = match cached {
             Some(versions) => versions,
             None => self.valid_versions(name, tag)?.into_iter().map(|(digest, _)| digest).collect(),
         };
         versions.retain(|digest| *digest != newest);
+        if !image.needed.is_empty() {
+            versions = self.few_deployments(name, versions, served)?;
+        }
         let best = self.best_version(name, newest, versions, platforms).await?;
         Ok(best.map(|best| Fallback { awaits, ..best }))
+    }
+
+    /// The first few of a tag's versions that are stored here, and the one that was served last.
+    fn few_deployments(
+        &self,
+        name: &RepositoryName,
+        versions: Vec<Digest>,
+        served: Option<Digest>,
+    ) -> Result<Vec<Digest>, ArtifactError> {
+        let mut few = Vec::new();
+        for digest in versions {
+            let is_due = few.len() < MAX_DEPLOYMENTS || Some(digest) == served;
+            if is_due && self.store.meta().manifest(name, &Reference::Digest(digest))?.is_some() {
+                few.push(digest);
+            }
+        }
+        Ok(few)
     }
 
     async fn best_version(
@@ -435,7 +489,7 @@ impl Registry {
                     for (platform, image) in
                         self.content.pull_parts_by_platform(name, newest, &platforms, Purpose::Run).await?
                     {
-                        if self.awaited(name, newest, &image).await?.is_some() {
+                        if self.awaited(name, newest, &image, None).await?.is_some() {
                             lacking.insert(platform);
                         } else if image.is_whole() {
                             served.insert(platform);

@@ -14,13 +14,15 @@ use crate::Registry;
 const MAX_SEARCHED: usize = 32;
 
 impl Registry {
-    /// Whether a canary is over: its version is blocked, deleted, or was withdrawn after the canary was ordered. Each
-    /// site decides that by itself, also before an authority has removed the override.
+    /// Whether a canary is over: its version, or an image that this names, is blocked or deleted, or the version was
+    /// withdrawn after the canary was ordered. Each site decides that by itself, also before an authority has
+    /// removed the override.
     pub fn has_lapsed(&self, name: &RepositoryName, canary: &TagOverride) -> Result<bool, MetaError> {
         let (Some(digest), Ok(tag), false) = (canary.digest, canary.tag.parse(), canary.hold) else { return Ok(false) };
         Ok(self.gates.is_denied(&digest)
             || self.store.meta().tag_line(name, &tag)?.withdrawn_at(&digest) >= Some(canary.updated)
-            || self.store.meta().deleted_manifest(name, &digest)?.is_some())
+            || self.store.meta().deleted_manifest(name, &digest)?.is_some()
+            || self.names_withdrawn_image(name, digest)?)
     }
 
     /// Removes the canaries that are over.

@@ -23,6 +23,7 @@ use storage::error::InternalError;
 use storage::meta::{ListingRange, TagVersion};
 
 use super::confirmation::Deletions;
+use super::needed::NeededImages;
 use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
 use crate::Lifecycle;
@@ -60,6 +61,7 @@ pub(crate) struct RetentionSurvey {
     rules: Arc<RetentionRules>,
     fingerprint: [u8; 32],
     pulls: SitePulls,
+    needed: NeededImages,
     /// The time of the last query to the sites, on the monotonic clock.
     asked: Option<Duration>,
     /// In a dry run, the images that tags in conflict name.
@@ -127,6 +129,7 @@ impl RetentionSurvey {
             rules,
             fingerprint,
             pulls: SitePulls::default(),
+            needed: NeededImages::default(),
             asked: None,
             disputed: BTreeMap::new(),
             guarded: BTreeMap::new(),
@@ -300,6 +303,9 @@ impl RetentionSurvey {
             tokio::task::coop::consume_budget().await;
         }
 
+        self.needed.update(&self.lifecycle, &self.project).await?;
+        self.needed.add(&self.lifecycle, std::mem::take(&mut self.pulls.needed), "a deployment at another site")?;
+
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
         let missing = self.lifecycle.model.read(|snapshot| missing_label(snapshot, &self.project));
@@ -321,7 +327,7 @@ impl RetentionSurvey {
             rules: Arc::clone(&self.rules),
             pulls,
             in_use: Arc::clone(&self.pulls.in_use),
-            needed: self.needed_in(name)?,
+            needed: self.needed.of(name).cloned().unwrap_or_default(),
             fallbacks,
             previous,
             unchecked,
@@ -335,19 +341,14 @@ impl RetentionSurvey {
         Ok((judging, images))
     }
 
-    /// The images of a repository that deployments name, each with one of those. A platform goes along with its index, so
-    /// the index counts as named too.
-    fn needed_in(&self, name: &RepositoryName) -> Result<BTreeMap<Digest, String>, InternalError> {
-        let mut needed = self.pulls.needed.get(name).cloned().unwrap_or_default();
-        let mut open = Vec::from_iter(needed.clone());
-        while let Some((digest, deployment)) = open.pop() {
-            for index in self.lifecycle.store.meta().parents_of(name, &digest, MAX_PARENTS)? {
-                if needed.insert(index, deployment.clone()).is_none() {
-                    open.push((index, deployment.clone()));
-                }
-            }
-        }
-        Ok(needed)
+    /// Whether a deployment names an image, also one that has been pushed since the repository was evaluated.
+    pub(crate) async fn is_needed_now(
+        &mut self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, InternalError> {
+        self.needed.update(&self.lifecycle, &self.project).await?;
+        Ok(self.needed.of(name).is_some_and(|needed| needed.contains_key(digest)))
     }
 
     /// Adds verdicts to the totals.
@@ -468,7 +469,7 @@ impl RepositoryJudging {
                 .then(|| "a tag override needs it".to_owned()),
             KeepReason::Rollback => among(&self.previous, "a rollback of its tag goes back to it"),
             KeepReason::InUse => among(&self.in_use, "in use at a site, by its last answer"),
-            KeepReason::Deployment => self.needed.get(&image.digest).map(|it| format!("needed by the deployment {it}")),
+            KeepReason::Deployment => self.needed.get(&image.digest).map(|it| format!("needed by {it}")),
             KeepReason::Fallback => {
                 among(&self.fallbacks, "a site serves it while it can't get the tag's newest version")
             }
@@ -505,9 +506,6 @@ impl RepositoryJudging {
         let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
-            // Other sites report the images of their deployments as pulled, which says less.
-            let is_needed = self.needed.contains_key(&image.digest);
-            let by_rule = by_rule.filter(|why| !(is_needed && matches!(why, KeptBecause::Pulled(_))));
             let reason = self.kept_by(image, by_rule, policy, Some(&immutable));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))

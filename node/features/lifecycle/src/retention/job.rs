@@ -193,6 +193,11 @@ async fn delete(
         }
         let (mut batch, mut size) = (Vec::new(), 0);
         while let Some(verdict) = doomed.pop_if(|_| size < BATCH) {
+            if survey.is_needed_now(name, &verdict.digest).await.unwrap_or(true) {
+                (verdict.kept, verdict.reason) =
+                    (true, "needed by a deployment that was pushed during the run".to_owned());
+                continue;
+            }
             size += 1 + verdict.tags.len();
             batch.push(verdict);
         }

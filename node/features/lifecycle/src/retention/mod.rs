@@ -7,6 +7,7 @@ mod executions;
 pub(crate) mod harbor_form;
 mod harbor_policy;
 pub(crate) mod job;
+mod needed;
 mod schedule;
 mod site_pulls;
 

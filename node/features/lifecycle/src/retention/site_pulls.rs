@@ -12,6 +12,7 @@ use base::cost::Mutex;
 use base::workers::slot_pools::without_slot;
 use base::workers::yield_now;
 use model::ProjectEntry;
+use protocol::deployment::NeededImage;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::retention::LastPulls;
@@ -35,6 +36,9 @@ const PULLS: PeerProtocol<Question, Frame> = PeerProtocol {
     route: Route::Separate,
     timeout: Duration::from_secs(120),
 };
+
+/// Stands in place of an age for an image that a deployment names. As a pull it would displace real ones in the rules.
+const NEEDED: u64 = u64::MAX;
 
 const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::MAX };
 
@@ -70,8 +74,8 @@ pub(super) struct SitePulls {
     pub(super) last: BTreeMap<RepositoryName, LastPulls>,
     /// The versions that the sets of any site protect, by its last answer.
     pub(super) in_use: Arc<BTreeSet<Digest>>,
-    /// The images that the deployments at this site name, by repository, each with one such deployment.
-    pub(super) needed: BTreeMap<RepositoryName, BTreeMap<Digest, String>>,
+    /// The images that the deployments at other sites name.
+    pub(super) needed: BTreeSet<NeededImage>,
     /// The sites that did not answer, and without which nothing is deleted.
     pub(super) awaited: Vec<String>,
     /// The other sites that did not answer.
@@ -83,8 +87,12 @@ pub(super) struct SitePulls {
 impl SitePulls {
     fn add(&mut self, answer: Vec<Ages>, now: Timestamp) {
         for (repository, ages) in answer {
-            let known = self.last.entry(repository).or_default();
+            let known = self.last.entry(repository.clone()).or_default();
             for (digest, age) in ages {
+                if age == NEEDED {
+                    self.needed.insert(NeededImage { repository: repository.clone(), digest });
+                    continue;
+                }
                 let at = Timestamp(now.0.saturating_sub(age.saturating_mul(1000)));
                 known.entry(digest).and_modify(|last| *last = at.max(*last)).or_insert(at);
             }
@@ -120,21 +128,18 @@ impl Lifecycle {
         Ok(pulls)
     }
 
-    /// The images that the deployments at this site name, as in [`SitePulls::needed`].
-    async fn needed_here(
-        &self,
-        project: &ProjectEntry,
-    ) -> Result<BTreeMap<RepositoryName, BTreeMap<Digest, String>>, InternalError> {
-        let mut needed = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for (name, deployments) in self.content.stored_deployments(&project.name).await? {
-            for (digest, images) in deployments {
-                for image in images {
-                    let of_repository = needed.entry(image.repository).or_default();
-                    of_repository.entry(image.digest).or_insert_with(|| format!("{name}@{digest}"));
-                }
-            }
+    /// The images that the deployments at this site name. No record has their lists, and a peer may lack their manifests.
+    async fn needed_here(&self, project: &ProjectEntry) -> Result<Vec<Ages>, InternalError> {
+        let deployments = self.content.stored_deployments(&project.name).await?;
+        let mut needed = BTreeMap::<_, BTreeSet<_>>::new();
+        for image in deployments.into_values().flat_map(BTreeMap::into_values).flatten() {
+            needed.entry(image.repository).or_default().insert((image.digest, NEEDED));
         }
-        Ok(needed)
+        let mut frames = Vec::new();
+        for (repository, ages) in needed {
+            frames.extend(Vec::from_iter(ages).chunks(IN_FRAME).map(|part| (repository.clone(), part.to_vec())));
+        }
+        Ok(frames)
     }
 
     /// The pulls at this site in the form of all sites' responses.
@@ -143,7 +148,7 @@ impl Lifecycle {
         project: &ProjectEntry,
         within: Duration,
     ) -> Result<SitePulls, InternalError> {
-        let mut pulls = SitePulls { needed: self.needed_here(project).await?, ..SitePulls::default() };
+        let mut pulls = SitePulls::default();
         pulls.add(self.pulls_here(project, within.as_secs()).await?, self.clock.now());
         Ok(pulls)
     }
@@ -184,7 +189,6 @@ impl Lifecycle {
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
         pulls.add(self.pulls_here(project, question.within).await?, self.clock.now());
-        pulls.needed = self.needed_here(project).await?;
         let without = self.sites_done_without(project);
         for (site, name) in silent {
             let is_passed_over = !without.is_empty() && roster.is_one_of(&site, &without);
@@ -231,11 +235,7 @@ impl Lifecycle {
         let pulls = {
             let _turn = self.pull_reports.acquire().await.map_err(io::Error::other)?;
             let mut pulls = self.pulls_here(&project, within).await.map_err(io::Error::other)?;
-            // No record has a deployment's list, and the peer may lack its manifest. So its images count as in use.
-            for (repository, images) in self.needed_here(&project).await.map_err(io::Error::other)? {
-                let ages = Vec::from_iter(images.into_keys().map(|digest| (digest, 0)));
-                pulls.extend(ages.chunks(IN_FRAME).map(|part| (repository.clone(), part.to_vec())));
-            }
+            pulls.extend(self.needed_here(&project).await.map_err(io::Error::other)?);
             pulls
         };
         let end = Frame::End(self.retention_fingerprint(&project));

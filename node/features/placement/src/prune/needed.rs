@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use content::{ArtifactError, PlacementView, Remover};
+use content::{ArtifactError, KeepReason, PlacementView, Remover};
 use model::ProjectEntry;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
@@ -44,9 +44,13 @@ impl Placement {
         let deployments = self.content.stored_deployments(&project.name).await?;
         let placement = view.for_project(project);
         let mut open = Vec::new();
-        for name in deployments.keys() {
+        for (name, own) in &deployments {
             let stored = self.stored_blobs(name, None).await?;
-            let mut reasons = self.keep_reasons((view, &placement), name, &stored, (remover, unused_for)).await?;
+            let mut reasons = match self.keep_reasons((view, &placement), name, &stored, (remover, unused_for)).await {
+                // One repository that can't be judged must not stop the removers in all others.
+                Err(ArtifactError::TooMany { .. }) => Vec::from_iter(own.keys().map(|it| (*it, KeepReason::Unchecked))),
+                reasons => reasons?,
+            };
             let in_sets = self.kept_versions(project.scope).await?.into_iter().filter(|it| it.repository == *name);
             reasons.extend(in_sets.map(|it| (it.digest, it.reason())));
             reasons.retain(|(_, reason)| remover.respects(*reason));

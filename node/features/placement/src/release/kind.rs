@@ -122,6 +122,8 @@ impl GovernedResource for TagOverrideKind {
         assign(&mut item.repository, &change.repository);
         assign(&mut item.tag, &change.tag);
         assign(&mut item.sites, &change.sites);
+        // Only administrators get here. One who sets the rank means it to count.
+        item.yields &= change.priority.is_none_or(|priority| priority == item.priority);
         assign(&mut item.priority, &change.priority);
         assign(&mut item.hold, &change.hold);
         let digest =

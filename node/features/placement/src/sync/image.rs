@@ -145,8 +145,8 @@ fn failed(error: &FetchError) -> Outcome {
 
 /// Adds to the failure of a deployment the first image that it lacks.
 fn with_missing_image(outcome: Outcome, parts: &ImageParts) -> Outcome {
-    match (outcome, parts.missing().find_map(|part| parts.needed_image_of(part))) {
-        (Outcome::Failed(state, why), Some(image)) => Outcome::Failed(state, format!("its image {image}: {why}")),
+    match (outcome, parts.missing().find_map(|part| parts.describe(part.needed?))) {
+        (Outcome::Failed(state, why), Some(image)) => Outcome::Failed(state, format!("{image}: {why}")),
         (outcome, _) => outcome,
     }
 }
