@@ -62,9 +62,8 @@ def a_tag_waits_for_its_images(world: World) -> None:
     hq.write("till/Chart.yaml", "apiVersion: v2\nname: till\nversion: 0.1.0\n")
     hq.write("till/templates/pod.yaml", POD)
     hq.type("helm template", fill={"images=$": "export images=$"})
-    for words in ("printf", "helm package", "helm push", "tag add"):
+    for words in ("printf", "helm package", "helm push", "tag add", "policy create chart"):
         hq.type(words)
-    hq.run("portolan replication policy create chart --project shop --repository till --tag prod --to tier=store")
     hq.run("portolan rollout shop/till:prod --wait")
     hq.run("portolan artifact delete shop/menu:2.0 --yes")
     hq.eventually("portolan rollout shop/till:prod | grep 'its image shop/menu@.* is deleted'")

@@ -87,6 +87,13 @@ impl Model {
         }
     }
 
+    /// Notes a restore. It brings back all tags of its delete, also over a push that its site has not heard of.
+    pub(crate) fn note_restore(&mut self, site: Site, project: Project, effect: Effect) {
+        if effect != Effect::Refused {
+            self.tags.retain(|(other, _), (pushed_at, _)| *other != project || *pushed_at == site);
+        }
+    }
+
     /// Notes that a tag may change at any later time.
     pub(crate) fn doubt_tag(&mut self, project: Project, tag: Tag) {
         self.tags.remove(&(project, tag));

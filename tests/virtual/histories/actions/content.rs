@@ -109,6 +109,7 @@ pub(super) fn delete_tag(world: &mut World, at: Site, project: Project, tag: Tag
 pub(super) fn restore_tag(world: &mut World, at: Site, project: Project, tag: Tag) -> Reply {
     let request = json!({ "repository": project.repository(), "tag": tag.name() });
     let reply = world.send(at, "POST", "mesh/node/undelete", &request);
+    world.model.note_restore(at, project, reply.effect);
     note_tag_change(world, project, tag, reply)
 }
 
@@ -129,7 +130,10 @@ pub(super) fn delete_image(world: &mut World, at: Site, project: Project, image:
     reply
 }
 
-pub(super) fn restore_image(world: &World, at: Site, project: Project, image: u8) -> Reply {
+pub(super) fn restore_image(world: &mut World, at: Site, project: Project, image: u8) -> Reply {
     let repository = project.repository();
-    world.command(at, &format!("recycle-bin restore {repository}@{}", Image::new(repository, image).digest))
+    let reply =
+        world.command(at, &format!("recycle-bin restore {repository}@{}", Image::new(repository, image).digest));
+    world.model.note_restore(at, project, reply.effect);
+    reply
 }

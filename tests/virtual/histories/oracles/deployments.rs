@@ -13,14 +13,14 @@ use crate::images::{self, Image};
 use crate::names::{Project, Site};
 use crate::world::World;
 
-/// The time for which a site goes on with a version of which an image has just been blocked or deleted.
-const REVIEW: Duration = Duration::from_secs(35);
+/// The time in which a change that arrives between two pulls of the oracle takes effect.
+const SECOND_TRY: Duration = Duration::from_secs(3);
 
 /// The time in which a site reports a change to the authorities, also a metered one.
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) fn check_served(world: &World, site: Site) -> Result<(), String> {
-    projects(world).into_iter().try_for_each(|project| retry(REVIEW, || check_project(world, site, project)))
+    projects(world).into_iter().try_for_each(|project| retry(SECOND_TRY, || check_project(world, site, project)))
 }
 
 /// Each site that the first authority's `rollout` counts for a deployment has its images.

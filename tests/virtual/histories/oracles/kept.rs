@@ -20,7 +20,7 @@ impl Kept {
     /// Asks retention's dry run and the sets of images in use. The sites must agree.
     pub(crate) fn read(world: &World, project: Project) -> Self {
         let preview = world.get(Site::Hq, &format!("projects/{}/retention-preview", project.name())).json();
-        let kept = items(&preview["verdicts"]).iter().filter(|verdict| verdict["kept"] == true);
+        let kept = items(&preview["verdicts"]).iter().filter(|it| it["kept"] == true && it["repository"] == "app");
         // Each remover has its own period for a young image without a tag.
         let kept = kept.filter(|verdict| !verdict["reason"].to_string().contains("an index may follow"));
         let images =

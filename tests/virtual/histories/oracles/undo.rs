@@ -15,7 +15,7 @@ const PAUSES: [u64; 4] = [3, 8, 20, 45];
 const MAX_NAMED: usize = 6;
 
 /// Parts of the paths, and of the places in answers, that describe the copies at sites.
-const OF_COPIES: [&str; 9] = [
+const OF_COPIES: [&str; 10] = [
     "/rollout",
     "/sites?",
     "/placement/",
@@ -25,6 +25,8 @@ const OF_COPIES: [&str; 9] = [
     "/contents",
     "/mesh/missing",
     "/reach/",
+    // A site knows the type of an image once it has the manifest.
+    "/type",
 ];
 
 /// Whether a changed value says that a site has more than before, or less; `None` if it says neither.
@@ -34,6 +36,7 @@ fn is_gain(place: &str, [old, new]: &[Value; 2]) -> Option<bool> {
         "month_bytes" | "total_storage_consumption" => Some(new.as_u64() > old.as_u64()),
         "stored" if old.is_number() => Some(new.as_u64() > old.as_u64()),
         "here" | "is_whole" => new.as_bool(),
+        "state" if old == "not_pulled" => Some(true),
         "held" if old.is_string() => Some(old == "lacks" || old == "partly" && new != "lacks"),
         _ => None,
     }

@@ -186,8 +186,10 @@ fn a_deployment_with_a_blocked_or_deleted_image_is_not_served_and_fails_its_roll
         let second = release(hub, "next", "2");
         run(hub, "tag move library/deploy:latest --to next --wait");
         run(hub, "rollout library/deploy:latest --wait");
+        assert_eq!(served(shop), second.digest);
         run(hub, &format!("artifact {command} {WEB}@{}", second.web.digest));
-        until_served(shop, &first);
+        sites.sync();
+        assert_eq!(served(shop), first.digest);
         for flags in ["", " --site shop"] {
             wait::until("the failure", SOON, || {
                 let row = row_of_shop(&run(hub, &format!("rollout library/deploy:latest{flags}")));

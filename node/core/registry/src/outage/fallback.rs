@@ -265,8 +265,12 @@ impl Registry {
         newest: Digest,
         fallback: Fallback,
     ) -> Option<Served> {
-        let cause = if fallback.ignores_uplink() { "waits for its images" } else { "can't be fetched" };
         let Fallback { digest, platforms, awaits } = fallback;
+        let cause = match awaits {
+            Awaited::Parts | Awaited::Evidence => "can't be fetched",
+            Awaited::Images => "waits for its images",
+            Awaited::Repair => "names an image that can't be pulled",
+        };
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
             .content
@@ -383,13 +387,15 @@ impl Registry {
             && self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
     }
 
-    /// Whether a tag has earlier versions, and its newest lacks parts here. An error counts as yes.
+    /// Whether a tag has earlier versions, and its newest lacks parts here or is a deployment, whose images can be blocked
+    /// or deleted at any time. An error counts as yes.
     async fn may_gain_fallback(&self, name: &RepositoryName, tag: &Tag, newest: Digest) -> bool {
         let has_moved =
             self.cached_versions(name, tag).and_then(|cached| self.has_moved(name, tag, newest, cached.as_deref()));
         has_moved.unwrap_or(true)
             && self.may_fall_back(name, tag)
-            && self.lacks_parts(name, newest).await.unwrap_or(true)
+            && (self.lacks_parts(name, newest).await.unwrap_or(true)
+                || !self.content.images_named_by(name, newest).is_ok_and(|images| images.is_empty()))
     }
 
     /// The versions of a tag that a cache knows; `None` if the tag was pushed.

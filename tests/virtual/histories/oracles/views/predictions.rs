@@ -141,11 +141,13 @@ fn retention(world: &World, view: View, action: &Action) -> Option<Verdict> {
     virtual_fleet::advance(std::time::Duration::from_secs(5));
     let preview = view.read(&world.admin(at), &[project.name()], "").ok()?;
     Some(Box::new(move |world, reply| {
-        let route = format!("projects/{}/repositories/app/artifacts", project.name());
-        let exists = |digest: &str| world.get(at, &format!("{route}/{digest}")).status != Some(404);
+        let exists = |verdict: &Value| {
+            let artifact = format!("{}/artifacts/{}", text(&verdict["repository"]), text(&verdict["digest"]));
+            world.get(at, &format!("projects/{}/repositories/{artifact}", project.name())).status != Some(404)
+        };
         let verdicts = items(&preview["verdicts"]).iter().filter(|_| reply.is_done());
         let wrong: BTreeSet<_> =
-            verdicts.filter(|it| (it["kept"] == true) != exists(text(&it["digest"]))).map(Value::to_string).collect();
+            verdicts.filter(|it| (it["kept"] == true) != exists(it)).map(Value::to_string).collect();
         if wrong.is_empty() { Ok(()) } else { Err(format!("the run does the opposite of {wrong:?}")) }
     }))
 }
