@@ -15,7 +15,7 @@ const PAUSES: [u64; 4] = [3, 8, 20, 45];
 const MAX_NAMED: usize = 6;
 
 /// Parts of the paths, and of the places in answers, that describe the copies at sites.
-const OF_COPIES: [&str; 10] = [
+const OF_COPIES: [&str; 12] = [
     "/rollout",
     "/sites?",
     "/placement/",
@@ -24,6 +24,8 @@ const OF_COPIES: [&str; 10] = [
     "/why-pull",
     "/contents",
     "/mesh/missing",
+    "/mesh/search",
+    "/mesh/why",
     "/reach/",
     // A site knows the type of an image once it has the manifest.
     "/type",
@@ -32,7 +34,8 @@ const OF_COPIES: [&str; 10] = [
 /// Whether a changed value says that a site has more than before, or less; `None` if it says neither.
 fn is_gain(place: &str, [old, new]: &[Value; 2]) -> Option<bool> {
     match place.rsplit('/').next()? {
-        "missing_bytes" => Some(new.as_u64() < old.as_u64()),
+        // A site that gains moves to another row, so a greater number in one row is no sign of a loss.
+        "missing_bytes" | "unread" => (new.as_u64() < old.as_u64()).then_some(true),
         "month_bytes" | "total_storage_consumption" => Some(new.as_u64() > old.as_u64()),
         "stored" if old.is_number() => Some(new.as_u64() > old.as_u64()),
         "here" | "is_whole" => new.as_bool(),
