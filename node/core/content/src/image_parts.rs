@@ -18,6 +18,7 @@ use storage::meta::StoredManifest;
 use crate::Content;
 use crate::errors::ArtifactError;
 use crate::foreign_layers::UnclaimedLayer;
+use crate::indexes::vouching_indexes;
 use crate::manifests::ManifestError;
 
 /// Most manifests of one image: the largest index, and three accessories for each of its children.
@@ -203,7 +204,7 @@ pub enum Purpose {
     Attested,
     /// All that clients request.
     Pull,
-    /// Also other variants, all referrers and cosign's attachments.
+    /// Also other variants, all referrers, cosign's attachments, and the signatures of the indexes above the image.
     Placement,
     /// The same as [`Self::Pull`] without needed images, which were pushed by themselves.
     Push,
@@ -437,6 +438,7 @@ impl Content {
         queue.push(image, PartRole::Runtime, false);
         let (cache, mut matched) = (self.cache.proxied(name), None::<Vec<_>>);
         let mut parents = BTreeMap::new();
+        let mut vouching = BTreeSet::new();
         while let Some((digest, role, is_accessory)) = queue.pop() {
             if !purpose.includes(role) || !manifests.insert(digest) {
                 continue;
@@ -471,6 +473,11 @@ impl Content {
                 }
                 continue;
             };
+            if vouching.contains(&digest) {
+                // The other platforms of such an index are no parts of this image.
+                contents.children.clear();
+                contents.matched = None;
+            }
             let ManifestContents { size, mut is_here, config, children, .. } = contents;
             let is_attestation = role == PartRole::Attestation && !is_accessory;
             let mut attached = Vec::new();
@@ -478,6 +485,11 @@ impl Content {
                 contents.blobs.retain(|(blob, _)| Some(*blob) == config);
             } else if is_attestation || purpose.includes_attachments() {
                 attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS)?;
+            }
+            if digest == image && cache.is_none() && purpose == Purpose::Placement {
+                vouching = vouching_indexes(self.store.meta(), name, image)?;
+                vouching.retain(|index| !attached.contains(index));
+                attached.extend(&vouching);
             }
             if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
                 let referrers = self.cache.known_referrers(cache, &digest).await;

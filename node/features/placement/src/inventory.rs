@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::workers::yield_now;
-use content::{ArtifactError, ManifestPushes, PlacementView};
+use content::{ArtifactError, ManifestPushes, PlacementView, indexes_of};
 use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
@@ -24,9 +24,6 @@ use crate::sync::cached::bare_image;
 
 /// Most images, and most tags, of one repository.
 const MAX_IMAGES: usize = 500_000;
-
-/// Most indexes that are listed for one image.
-const MAX_INDEXES: usize = 10_000;
 
 /// Most images behind a policy's newest whose kind a site finds out. The newest chart may be among them.
 const LOOK_BACK: usize = 64;
@@ -351,14 +348,4 @@ fn own_tags<'a>(
         }
     }
     Ok((!is_attached || !tags.is_empty()).then_some(tags))
-}
-
-/// The indexes that name a manifest, directly or through others, by digest.
-pub(crate) fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
-    let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
-    while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
-        let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len())?;
-        open.extend(parents.into_iter().filter(|parent| found.insert(*parent)));
-    }
-    Ok(Vec::from_iter(found))
 }

@@ -57,6 +57,24 @@ fn an_image_comes_with_its_platforms_and_later_signatures_and_is_repaired() {
 }
 
 #[virtual_fleet::test]
+fn one_platform_of_an_index_comes_with_the_later_signature_of_that_index() {
+    let hub = TestNode::with(setup(None));
+    let shop = join(&hub, "shop", &[]);
+    let web = hub.admin();
+    let arm = image(&web, APP, "1-arm", 200_000);
+    let amd = image(&web, APP, "1-amd", 200_000);
+    let index = push::index(&[&arm.manifest, &amd.manifest]).to_string().into_bytes();
+    push::manifest(&web, APP, "1", &index).expect(201);
+    run(&hub, "replication policy create arm --to shop --repository app --tag 1-arm");
+    assert_eq!(settled(&hub, "arm")[0]["held"], 1);
+
+    let signature = image(&web, APP, &format!("{}.sig", digest_of(&index).replace(':', "-")), 200_000);
+    assert_eq!(settled(&hub, "arm")[0]["held"], 1);
+    assert!(stores(&shop, &signature));
+    assert!(!blob_file(&shop, &amd.layers[0]).exists());
+}
+
+#[virtual_fleet::test]
 fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     let hub = TestNode::with(setup(None));
     let web = hub.admin();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::workers::yield_now;
-use content::{ArtifactError, ImagePart, KeepReason, PartRole, PlacementView, Remover, SMALL_BLOB};
+use content::{ArtifactError, ImagePart, KeepReason, PartRole, PlacementView, Remover, SMALL_BLOB, indexes_of};
 use gates::{EvidenceSource, RefusalKind};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
@@ -16,7 +16,7 @@ use storage::meta::{ManifestLocation, MetaError};
 
 use super::needed::NeededImages;
 use crate::Placement;
-use crate::inventory::{RepositoryInventory, indexes_of};
+use crate::inventory::RepositoryInventory;
 
 /// Most images of a repository that are searched for the predecessors of missing ones.
 const MAX_FORERUNNERS: usize = 256;

@@ -145,14 +145,19 @@ impl Placement {
         Ok(())
     }
 
-    /// Adds the manifests that the changed ones belong to: their indexes and their subjects, and so on upwards.
+    /// Adds the manifests that the changed ones belong to: their indexes and their subjects, and so on upwards. The
+    /// signature of an index also belongs to the images below that index.
     pub(super) async fn with_owners(&self, name: &RepositoryName, mut recheck: Recheck) -> Result<Recheck, MetaError> {
         let Recheck::Parts(parts) = &recheck else { return Ok(recheck) };
         let (meta, mut next) = (self.store.meta(), Vec::from_iter(parts.iter().copied()));
+        let mut signed = Vec::new();
         while let Some(digest) = next.pop() {
-            let mut owners = meta.parents_of(name, &digest, MAX_TRACKED + 1)?;
-            owners.extend(meta.artifact(name, &Reference::Digest(digest))?.and_then(|view| view.subject));
+            let mut owners = Vec::from_iter(meta.artifact(name, &Reference::Digest(digest))?.and_then(|it| it.subject));
             owners.extend(meta.tags_of(name, &digest, MAX_TRACKED)?.iter().filter_map(|it| attached_to(&it.name)));
+            if !meta.accessories_of(name, &digest, 1)?.is_empty() {
+                signed.push(digest);
+            }
+            owners.extend(meta.parents_of(name, &digest, MAX_TRACKED + 1)?);
             for owner in owners {
                 if !recheck.includes(&owner) {
                     recheck.add(Some(owner));
@@ -160,6 +165,15 @@ impl Placement {
                 }
             }
             base::workers::yield_now().await;
+        }
+        while let Some(index) = signed.pop() {
+            let (_, children) = self.transfers.recorded_parts(name, &index)?;
+            for child in children {
+                if !recheck.includes(&child) {
+                    recheck.add(Some(child));
+                    signed.push(child);
+                }
+            }
         }
         Ok(recheck)
     }
