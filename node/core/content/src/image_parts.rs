@@ -204,11 +204,11 @@ pub enum Purpose {
     Attested,
     /// All that clients request.
     Pull,
-    /// Also other variants, all referrers, cosign's attachments, and the signatures of the indexes above the image.
+    /// Also other variants, all referrers, cosign's attachments, and the referrers of other indexes that name its platforms.
     Placement,
     /// The same as [`Self::Pull`] without needed images, which were pushed by themselves.
     Push,
-    /// The same as [`Self::Placement`] without needed images, whose copies are made and counted by themselves.
+    /// The same as [`Self::Placement`] without other indexes and needed images, whose copies are made and counted by themselves.
     Copy,
 }
 
@@ -473,7 +473,7 @@ impl Content {
                 }
                 continue;
             };
-            if vouching.contains(&digest) {
+            if is_accessory && vouching.contains(&digest) {
                 // The other platforms of such an index are no parts of this image.
                 contents.children.clear();
                 contents.matched = None;
@@ -486,10 +486,11 @@ impl Content {
             } else if is_attestation || purpose.includes_attachments() {
                 attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS)?;
             }
-            if digest == image && cache.is_none() && purpose == Purpose::Placement {
-                vouching = vouching_indexes(self.store.meta(), name, image)?;
-                vouching.retain(|index| !attached.contains(index));
-                attached.extend(&vouching);
+            if purpose == Purpose::Placement && cache.is_none() && !is_accessory && role <= PartRole::Alternative {
+                let mut above = vouching_indexes(self.store.meta(), name, digest)?;
+                above.retain(|index| !attached.contains(index));
+                attached.extend(&above);
+                vouching.extend(above);
             }
             if let Some(cache) = cache.as_ref().filter(|_| is_attestation && is_here) {
                 let referrers = self.cache.known_referrers(cache, &digest).await;

@@ -150,12 +150,17 @@ impl Placement {
     pub(super) async fn with_owners(&self, name: &RepositoryName, mut recheck: Recheck) -> Result<Recheck, MetaError> {
         let Recheck::Parts(parts) = &recheck else { return Ok(recheck) };
         let (meta, mut next) = (self.store.meta(), Vec::from_iter(parts.iter().copied()));
-        let mut signed = Vec::new();
+        let mut below = BTreeSet::new();
         while let Some(digest) = next.pop() {
             let mut owners = Vec::from_iter(meta.artifact(name, &Reference::Digest(digest))?.and_then(|it| it.subject));
             owners.extend(meta.tags_of(name, &digest, MAX_TRACKED)?.iter().filter_map(|it| attached_to(&it.name)));
-            if !meta.accessories_of(name, &digest, 1)?.is_empty() {
-                signed.push(digest);
+            let is_signed = !meta.accessories_of(name, &digest, 1)?.is_empty();
+            let mut indexes = Vec::from_iter(is_signed.then_some(digest));
+            while let Some(index) = indexes.pop().filter(|_| below.len() <= MAX_TRACKED) {
+                let (_, mut children) = self.transfers.recorded_parts(name, &index)?;
+                children.retain(|child| below.insert(*child));
+                owners.extend(&children);
+                indexes.extend(children);
             }
             owners.extend(meta.parents_of(name, &digest, MAX_TRACKED + 1)?);
             for owner in owners {
@@ -165,15 +170,6 @@ impl Placement {
                 }
             }
             base::workers::yield_now().await;
-        }
-        while let Some(index) = signed.pop() {
-            let (_, children) = self.transfers.recorded_parts(name, &index)?;
-            for child in children {
-                if !recheck.includes(&child) {
-                    recheck.add(Some(child));
-                    signed.push(child);
-                }
-            }
         }
         Ok(recheck)
     }
