@@ -48,10 +48,13 @@ fn every_reading_command_asks_the_named_site() {
     });
     let mut commands = reading(&Cli::command(), "");
     assert!(commands.len() > 100);
+    let list = dir.path("images.txt");
+    std::fs::write(&list, "team/a:v1\n").unwrap();
+    let words = ["team/a:v1", "team/a", "1", list.to_str().unwrap()];
     commands.retain(|command| {
         let forms =
             ["", " {}", " --project team"].map(|more| format!("{command}{more}").replace("--sites {}", "--sites 1"));
-        let mut lines = forms.iter().flat_map(|it| ["team/a:v1", "team/a", "1"].map(|word| it.replace("{}", word)));
+        let mut lines = forms.iter().flat_map(|it| words.map(|word| it.replace("{}", word)));
         !lines.any(|line| {
             parsed(&format!("{line} --yes --site shop-7 --data {}", dir.root().display()));
             requests.try_iter().last().is_some_and(|head| head.contains("shop-7"))
