@@ -52,8 +52,8 @@ fn every_reading_command_asks_the_named_site() {
     std::fs::write(&list, "team/a:v1\n").unwrap();
     let words = ["team/a:v1", "team/a", "1", list.to_str().unwrap()];
     commands.retain(|command| {
-        let forms =
-            ["", " {}", " --project team"].map(|more| format!("{command}{more}").replace("--sites {}", "--sites 1"));
+        let forms = ["", " {}", " --project team", " --host docker.io"]
+            .map(|more| format!("{command}{more}").replace("--sites {}", "--sites 1"));
         let mut lines = forms.iter().flat_map(|it| words.map(|word| it.replace("{}", word)));
         !lines.any(|line| {
             parsed(&format!("{line} --yes --site shop-7 --data {}", dir.root().display()));
