@@ -61,8 +61,6 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
     let head = shop.web().send("HEAD", &blob_at(&layered.layers[0]), &[], b"").expect(200);
     assert_eq!(head.header("content-length"), "100000");
     shop.web().get(&blob_at(&paged[0].config)).expect(404);
-    let why = shop.cli(&["why", "pull", "library/app:index"]).everything();
-    assert!(why.contains("lacks 4 of the image's 4 parts: available from"), "{why}");
     let label = here.post_json("/api/v2.0/labels", &json!({ "name": "old", "scope": "g" })).expect(201);
     let label: u32 = label.header("location").rsplit('/').next().unwrap().parse().unwrap();
     here.post_json(&format!("{artifacts}/deleted/labels"), &json!({ "id": label })).expect(200);
@@ -84,8 +82,10 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
         alike(&target);
     }
     assert_eq!(paged.map(|image| stores(&shop, &image.manifest)), [false, true]);
-    // This reads the manifest too, which could name the images of a deployment.
+    // These two read the manifest too, which could name the images of a deployment.
     assert_eq!(said(&shop, &["mesh", "image", "library/app:index"])["incomplete"], json!(["shop"]));
+    let why = shop.cli(&["why", "pull", "library/app:index"]).everything();
+    assert!(why.contains("lacks 1 of the image's 4 parts: available from"), "{why}");
     assert_eq!(shop.web().get(&blob_at(&layered.layers[0])).expect(200).body, layered.layers[0]);
     wait::until("the manifest that pins the layer", SOON, || stores(&shop, &layered.manifest).then_some(()));
     let mount = format!("/v2/library/other/blobs/uploads/?from={APP}&mount={}", digest_of(&mounted.config));
