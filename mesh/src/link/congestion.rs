@@ -3,6 +3,8 @@
 //! The window is the path's delivery rate times its least round trip plus a small allowance for queueing. So random loss
 //! does not slow a link, a modem's queue stays short, and other traffic that fills the queue pushes this link back. Cubic
 //! takes over on a LAN, where delay is mostly noise, and while a client waits behind somebody else's queue.
+//!
+//! Only the path shrinks the window. A sender that runs out of data, or that a busy machine wakes late, learns nothing about it.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -11,6 +13,8 @@ use std::time::{Duration, Instant};
 
 use quinn::congestion::{Controller, ControllerFactory, Cubic, CubicConfig};
 use quinn_proto::RttEstimator;
+
+use super::lateness::Lateness;
 
 /// The name of this controller, for operators.
 pub const QUIC_CONTROLLER: &str = "delay";
@@ -54,6 +58,8 @@ pub(super) struct Shared {
     pub(super) is_urgent: AtomicBool,
     /// The bytes that the peer has acknowledged.
     pub(super) delivered: AtomicU64,
+    /// The bytes that may be in flight. quinn's statistics have the window of the pacer instead.
+    pub(super) window: AtomicU64,
     /// The size of the send buffer once the link carries blobs, or 0.
     pub(super) bulk_window: AtomicU64,
 }
@@ -112,6 +118,7 @@ pub(super) struct DelayWindow {
     loss_sample: (u64, u64),
     crowded_rounds: u32,
     cubic: Option<Cubic>,
+    lateness: Lateness,
 }
 
 impl DelayWindow {
@@ -129,7 +136,20 @@ impl DelayWindow {
             loss_sample: (0, 0),
             crowded_rounds: 0,
             cubic: None,
+            lateness: Lateness::default(),
         }
+    }
+
+    fn base_rtt(&self) -> Duration {
+        self.least_rtts.into_iter().min().unwrap_or_default()
+    }
+
+    /// The bytes that may be in flight.
+    fn flight_limit(&self) -> u64 {
+        let cubic = self.cubic.as_ref().map(Cubic::window);
+        let is_lan = self.base_rtt() < LAN;
+        let window = cubic.map_or(self.window, |cubic| if is_lan { cubic } else { cubic.max(self.window) });
+        window.clamp(SPARE_PACKETS * u64::from(self.mtu), MAX_WINDOW)
     }
 
     fn best_rate(&self) -> f64 {
@@ -143,7 +163,13 @@ impl DelayWindow {
         self.round.least_rtt = self.round.least_rtt.min(rtt);
         self.round.acked += bytes;
         self.round.is_app_limited |= is_app_limited;
-        if matches!(self.phase, Phase::Startup(_)) && !is_app_limited {
+        if !is_app_limited {
+            let round_trip = self.round.least_rtt;
+            self.lateness.has_data(now, self.flight_limit(), round_trip, self.mtu);
+        }
+        // A window that the sender does not use is not tested by the path, so it must not grow.
+        let is_used = !is_app_limited && self.window < 2 * self.lateness.last_flight();
+        if matches!(self.phase, Phase::Startup(_)) && is_used {
             self.window = (self.window + bytes).min(MAX_WINDOW);
         }
         if sent >= self.round.start {
@@ -153,33 +179,42 @@ impl DelayWindow {
     }
 
     fn end_round(&mut self, round: &Round, now: Instant) {
-        let base = self.least_rtts.into_iter().min().unwrap_or_default();
+        let base = self.base_rtt();
         let is_urgent = self.shared.is_urgent.load(Ordering::Relaxed);
         let allowance = QUEUE.min(base).max(base / 4).mul_f64(if is_urgent { URGENT } else { 1.0 });
-        let queue = round.least_rtt.saturating_sub(base);
+        let was_late = self.lateness.end_round(now.saturating_duration_since(round.start));
+        // A late sender also reads its acknowledgements late, and that is no queue of the path.
+        let unqueued = base + self.lateness.estimate();
+        let queue = round.least_rtt.saturating_sub(unqueued);
+        let overflows = self.check_losses(round);
+        if overflows {
+            self.lateness.back_off();
+        }
+        let is_path_idle = !overflows && queue < allowance / 2;
+        let is_sender_limited = round.is_app_limited || was_late && is_path_idle;
         let (before, time) = (self.best_rate(), now.saturating_duration_since(round.start).max(base));
         let rate = round.acked as f64 / time.as_secs_f64().max(1e-6);
-        if rate > before || !round.is_app_limited && self.phase != Phase::Drain {
+        if rate > before || !is_sender_limited && self.phase != Phase::Drain {
             self.rates.rotate_right(1);
             self.rates[0] = rate;
         }
-        let overflows = self.check_losses(round);
         self.crowded_rounds = if queue > 2 * allowance { self.crowded_rounds + 1 } else { 0 };
         let competes =
             is_urgent && (self.crowded_rounds >= CROWDED_ROUNDS || self.cubic.is_some() && queue > allowance / 2);
         self.use_cubic(base < LAN || competes, now);
-        let path = self.best_rate() * (base + allowance.mul_f64(self.headroom)).as_secs_f64();
+        let path = self.best_rate() * (unqueued + allowance.mul_f64(self.headroom)).as_secs_f64();
         let steady = path as u64 + SPARE_PACKETS * u64::from(self.mtu);
         (self.phase, self.window) = match self.phase {
-            Phase::Startup(_) if round.is_app_limited && !overflows && queue < allowance / 2 => return,
-            Phase::Startup(flat) if flat < 3 && !overflows && queue < allowance / 2 => {
+            Phase::Startup(_) if is_sender_limited && is_path_idle => return,
+            Phase::Startup(flat) if flat < 3 && is_path_idle => {
                 (Phase::Startup(if rate > 1.2 * before { 0 } else { flat + 1 }), self.window)
             }
-            Phase::Steady if !round.is_app_limited && now > self.drained + DRAIN_EVERY.max(DRAIN_ROUNDS * base) => {
+            Phase::Steady if !is_sender_limited && now > self.drained + DRAIN_EVERY.max(DRAIN_ROUNDS * base) => {
                 self.least_rtts.rotate_right(1);
                 (self.least_rtts[0], self.drained) = (round.least_rtt, now);
                 (Phase::Drain, steady / 2)
             }
+            Phase::Steady if was_late && is_path_idle => (Phase::Steady, steady.max(self.window)),
             // An empty queue means that the path has spare capacity.
             Phase::Steady
                 if !round.is_app_limited
@@ -217,6 +252,10 @@ impl DelayWindow {
 }
 
 impl Controller for DelayWindow {
+    fn on_sent(&mut self, now: Instant, bytes: u64, _last_packet_number: u64) {
+        self.lateness.sent(now, bytes);
+    }
+
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
         if let Some(cubic) = &mut self.cubic {
             cubic.on_ack(now, sent, bytes, app_limited, rtt);
@@ -224,7 +263,13 @@ impl Controller for DelayWindow {
         self.acked(now, sent, bytes, app_limited);
     }
 
+    fn on_end_acks(&mut self, _now: Instant, in_flight: u64, _app_limited: bool, _largest_acked: Option<u64>) {
+        self.lateness.set_in_flight(in_flight);
+        self.shared.window.store(self.flight_limit(), Ordering::Relaxed);
+    }
+
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
+        self.lateness.lost(lost_bytes);
         self.round.lost += lost_bytes;
         if is_persistent {
             // The link was down, and may have come back as another one.
@@ -240,10 +285,7 @@ impl Controller for DelayWindow {
     }
 
     fn window(&self) -> u64 {
-        let cubic = self.cubic.as_ref().map(Cubic::window);
-        let is_lan = self.least_rtts.iter().any(|rtt| *rtt < LAN);
-        let window = cubic.map_or(self.window, |cubic| if is_lan { cubic } else { cubic.max(self.window) });
-        window.clamp(SPARE_PACKETS * u64::from(self.mtu), MAX_WINDOW)
+        self.lateness.paced_window(self.flight_limit(), self.mtu)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -260,70 +302,5 @@ impl Controller for DelayWindow {
 }
 
 #[cfg(test)]
-mod tests {
-
-    use std::collections::VecDeque;
-
-    use protocol::rng::SeededRandom;
-
-    use super::*;
-
-    const PACKET: u64 = 1400;
-
-    /// Sends for a minute through a drop-tail queue. Returns, for the last 40 seconds, the share of the link that was
-    /// used, the share of the packets that overflowed, and the mean time in the queue in ms.
-    #[expect(clippy::disallowed_methods, reason = "quinn counts time from an instant; only differences matter")]
-    fn send(mbit: f64, rtt_ms: u64, queue_ms: u64, loss_percent: usize) -> (f64, f64, f64) {
-        let (start, mut random) = (Instant::now(), SeededRandom::new([1; 32]));
-        let (mut control, per_packet) =
-            (DelayWindow::new(start, 1400), Duration::from_secs_f64(PACKET as f64 / 125e3 / mbit));
-        let (rtt, limit) = (Duration::from_millis(rtt_ms), Duration::from_millis(queue_ms));
-        let (mut in_flight, mut free_at, mut credit) = (VecDeque::<(Instant, Instant, bool)>::new(), start, 0.0_f64);
-        let (mut carried, mut dropped, mut queued) = (0.0, 0.0, 0.0);
-        for ms in 0..60_000 {
-            let (now, weight) = (start + Duration::from_millis(ms), f64::from(ms >= 20_000));
-            while let Some((_, sent, is_lost)) = in_flight.pop_front_if(|(due, ..)| *due <= now) {
-                if is_lost {
-                    control.on_congestion_event(now, sent, false, PACKET)
-                } else {
-                    control.acked(now, sent, PACKET, false)
-                }
-            }
-            // quinn paces at 1.25 windows a round trip.
-            let step =
-                1.25 * control.window() as f64 / (rtt + free_at.saturating_duration_since(now)).as_millis() as f64;
-            credit = (credit + step).min(2.0 * step + PACKET as f64);
-            while (in_flight.len() as u64 + 1) * PACKET <= control.window() && credit >= PACKET as f64 {
-                let wait = free_at.saturating_duration_since(now);
-                credit -= PACKET as f64;
-                if wait > limit {
-                    dropped += weight;
-                } else {
-                    free_at = now + wait + per_packet;
-                    (carried, queued) = (carried + weight, queued + weight * wait.as_secs_f64() * 1e3);
-                }
-                in_flight.push_back((free_at + rtt, now, wait > limit || random.below(100) < loss_percent));
-            }
-        }
-        (carried * per_packet.as_secs_f64() / 40.0, dropped / (carried + dropped), queued / carried)
-    }
-
-    #[test]
-    fn it_fills_a_link_of_any_kind_and_keeps_its_queue_short() {
-        for (mbit, rtt, queue, loss) in [
-            (10.0, 50, 50, 0),
-            (10.0, 50, 50, 5),
-            (100.0, 600, 600, 5),
-            (5.0, 30, 1000, 0),
-            (0.5, 200, 2000, 1),
-            (20.0, 30, 4, 0),
-        ] {
-            let (share, overflow, wait) = send(mbit, rtt, queue, loss);
-            let is_short = wait < 100.0_f64.max(rtt as f64 * 0.7);
-            assert!(
-                share > 0.9 && overflow < 0.1 && is_short,
-                "{mbit} {rtt} {queue} {loss}: {share} {overflow} {wait}"
-            );
-        }
-    }
-}
+#[path = "congestion_tests.rs"]
+mod tests;

@@ -10,6 +10,7 @@ mod end;
 pub mod frame;
 mod keep_alive;
 mod lane;
+mod lateness;
 pub mod memory;
 mod meter;
 pub mod quic;

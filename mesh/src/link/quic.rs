@@ -71,7 +71,7 @@ impl Carrier {
 
     pub(super) fn prepare_bulk(&self, is_urgent: bool, limits: &LinkLimits) {
         self.1.is_urgent.store(is_urgent, Ordering::Relaxed);
-        let wanted = (2 * self.0.stats().path.cwnd).min(limits.for_downloads().window.into());
+        let wanted = (2 * self.1.window.load(Ordering::Relaxed)).min(limits.for_downloads().window.into());
         let window = wanted.max(send_window(limits));
         self.1.bulk_window.store(window, Ordering::Relaxed);
         self.0.set_send_window(window);
