@@ -116,6 +116,11 @@ impl ImageParts {
         !self.parts.is_empty() && self.unmatched.is_empty() && self.unfit.is_empty() && self.missing().next().is_none()
     }
 
+    /// The digests of the parts, and of the manifests that nobody has pushed.
+    fn into_digests(self) -> BTreeSet<Digest> {
+        self.parts.iter().map(|part| part.digest).chain(self.unpushed).collect()
+    }
+
     /// The parts that are not here.
     pub fn missing(&self) -> impl Iterator<Item = &ImagePart> {
         self.parts.iter().filter(|part| !part.is_here)
@@ -156,8 +161,10 @@ impl ImageParts {
 /// The parts of an image by platform, used to evaluate a peer's response about them.
 #[derive(Clone, Debug, Default)]
 pub struct PlatformParts {
-    /// Every digest that a pull may request.
+    /// Every part, for all platforms.
     pub all: Vec<Digest>,
+    /// Those that belong to signatures, SBOMs and other referrers.
+    pub accessories: BTreeSet<Digest>,
     by_platform: BTreeMap<String, Vec<(Digest, PartRole)>>,
 }
 
@@ -169,6 +176,7 @@ impl PlatformParts {
         Self {
             by_platform: [(ANY_PLATFORM.to_owned(), all.iter().map(|it| (*it, PartRole::Runtime)).collect())].into(),
             all,
+            accessories: BTreeSet::new(),
         }
     }
 
@@ -205,6 +213,7 @@ pub enum Purpose {
     /// All that clients request.
     Pull,
     /// Also other variants, all referrers, cosign's attachments, and the referrers of other indexes that name its platforms.
+    /// Every view calls an image stored at a site only if these are there, because a gate may need any of them.
     Placement,
     /// The same as [`Self::Pull`] without needed images, which were pushed by themselves.
     Push,
@@ -369,9 +378,16 @@ impl Content {
     }
 
     /// The parts of an image for the platforms of its index, and for those that policies name.
-    pub async fn platform_parts(&self, name: &RepositoryName, digest: Digest) -> Result<PlatformParts, ArtifactError> {
-        let all = self.parts_of(name, digest).await?.into_iter().collect();
-        let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new(), Purpose::Pull).await?;
+    pub async fn platform_parts(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        purpose: Purpose,
+    ) -> Result<PlatformParts, ArtifactError> {
+        let whole = self.parts_for(name, digest, &BTreeSet::new(), purpose).await?;
+        let accessories = whole.parts.iter().filter(|part| part.is_accessory).map(|part| part.digest).collect();
+        let all = Vec::from_iter(whole.into_digests());
+        let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new(), purpose).await?;
         if found.get(ANY_PLATFORM).is_none_or(|image| !image.needed.is_empty()) {
             let (rules, project) =
                 (self.model.placement_rules(), self.model.read(|it| it.project(&name.project()).cloned()));
@@ -380,18 +396,18 @@ impl Content {
             let pulled = self.pulled_platforms_in(name, &digest).await?.into_iter().map(|(platform, _)| platform);
             named.extend(pulled.filter(|platform| plain_platform(platform) != platform));
             if !named.is_empty() {
-                found.extend(self.pull_parts_by_platform(name, digest, &named, Purpose::Pull).await?);
+                found.extend(self.pull_parts_by_platform(name, digest, &named, purpose).await?);
             }
         }
         found.retain(|_, image| image.unmatched.is_empty() && image.unpushed.is_empty());
         let digests = |image: ImageParts| image.parts.iter().map(|part| (part.digest, part.role)).collect();
-        Ok(PlatformParts { all, by_platform: found.into_iter().map(|(name, it)| (name, digests(it))).collect() })
+        let by_platform = found.into_iter().map(|(name, it)| (name, digests(it))).collect();
+        Ok(PlatformParts { all, accessories, by_platform })
     }
 
     /// Returns every digest that a pull of an image may request, for all platforms.
     pub async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ArtifactError> {
-        let found = self.pull_parts(name, digest, &BTreeSet::new()).await?;
-        Ok(found.parts.iter().map(|part| part.digest).chain(found.unpushed).collect())
+        Ok(self.pull_parts(name, digest, &BTreeSet::new()).await?.into_digests())
     }
 
     /// The platforms of an index that is stored here, each with its child.

@@ -13,7 +13,8 @@ const MAX_VOUCHING: usize = 256;
 
 /// The indexes that name a manifest, directly or through others, by digest.
 pub fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
-    let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
+    let mut found = BTreeSet::new();
+    let mut open = vec![digest];
     while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
         let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len())?;
         open.extend(parents.into_iter().filter(|parent| found.insert(*parent)));

@@ -111,7 +111,8 @@ impl Bundles {
         let (view, mut content) = (self.content.placement_view().await, Content::default());
         self.check_policies(order, &view)?;
         let mut unmatched = order.request.images.iter().collect::<BTreeSet<_>>();
-        let (mut repositories, mut all) = (self.store.meta().walk_repositories(None), Vec::new());
+        let mut repositories = self.store.meta().walk_repositories(None);
+        let mut all = Vec::new();
         while let Some(name) = repositories.next().await? {
             yield_now().await;
             let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());

@@ -112,7 +112,7 @@ impl Placement {
             if self.content.lists(name, &Reference::Digest(digest))? {
                 // Only its manifest tells whether a version is a deployment, which a site serves only with its images.
                 self.content.fetch_needed_manifests(name, digest).await?;
-                let parts = self.content.platform_parts(name, digest).await?;
+                let parts = self.content.platform_parts(name, digest, Purpose::Pull).await?;
                 for &digest in &parts.all {
                     let part = ImagePart {
                         digest,

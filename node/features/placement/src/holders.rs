@@ -23,6 +23,7 @@ pub struct ReadableImage {
     scope: ScopeId,
     name: RepositoryName,
     digest: Digest,
+    purpose: Purpose,
     parts: Arc<PlatformParts>,
     /// For each part, whether this site has it.
     here: Arc<[bool]>,
@@ -40,6 +41,8 @@ pub struct Parts {
     platforms: BTreeSet<String>,
     /// Whether it has every part, or all platforms to which its policies limit the repository.
     is_whole: bool,
+    /// Whether it would be whole without signatures and other referrers.
+    is_whole_without_accessories: bool,
 }
 
 /// An image at one site.
@@ -67,20 +70,38 @@ impl Parts {
     /// `had` has one flag per entry of `parts.all`. `wanted` are the platforms of the site's policies; empty means all.
     pub fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
         let held: BTreeSet<_> = parts.all.iter().zip(had).filter_map(|(part, had)| had.then_some(part)).collect();
-        let mut platforms = parts.whole_platforms(Purpose::Pull, |part| held.contains(part));
-        let (all, had) = (parts.all.len(), held.len());
-        let is_whole =
-            if wanted.is_empty() || !parts.has_platforms() { had == all } else { wanted.is_subset(&platforms) };
+        let is_whole_with = |has: &dyn Fn(&Digest) -> bool| {
+            if wanted.is_empty() || !parts.has_platforms() {
+                parts.all.iter().all(has)
+            } else {
+                wanted.is_subset(&parts.whole_platforms(Purpose::Pull, has))
+            }
+        };
+        let is_held = |part: &Digest| held.contains(part);
+        let is_held_or_accessory = |part: &Digest| held.contains(part) || parts.accessories.contains(part);
+        let mut platforms = parts.whole_platforms(Purpose::Pull, is_held_or_accessory);
         platforms.remove(ANY_PLATFORM);
-        Self { all, had, manifest: held.contains(image), platforms, is_whole }
+        // An accessory may be here without its image, and is then no beginning of that image.
+        let is_own = |part: &&Digest| !parts.accessories.contains(*part);
+        Self {
+            all: parts.all.iter().filter(is_own).count(),
+            had: held.iter().copied().filter(is_own).count(),
+            manifest: held.contains(image),
+            platforms,
+            is_whole: is_whole_with(&is_held),
+            is_whole_without_accessories: is_whole_with(&is_held_or_accessory),
+        }
     }
 
     /// Describes the missing parts and when they will be fetched; `None` if the image is complete.
     pub fn lack(self) -> Option<(Lack, String)> {
-        let Self { all, had, manifest, platforms, is_whole } = self;
+        let Self { all, had, manifest, platforms, is_whole, is_whole_without_accessories } = self;
         let platforms = some(platforms.iter().map(String::as_str));
         if is_whole {
             None
+        } else if is_whole_without_accessories {
+            let reason = "the image is there, but not all of its signatures and other referrers; a policy or a prefetch brings them";
+            Some((Lack::SomeParts, reason.into()))
         } else if had == all {
             Some((Lack::SomeParts, "the index has no image for a platform of the site's policies".into()))
         } else if !platforms.is_empty() {
@@ -116,18 +137,19 @@ impl Placement {
         (permit, permission): (&ProjectPermit, Permission),
         name: RepositoryName,
         reference: Reference,
+        purpose: Purpose,
     ) -> impl Future<Output = Result<ReadableImage, ArtifactError>> + Send + use<> {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
             let digest = this.store.meta().artifact(&name, &reference)?.ok_or(ArtifactError::UnknownArtifact)?.digest;
-            let parts = Arc::new(this.content.platform_parts(&name, digest).await?);
+            let parts = Arc::new(this.content.platform_parts(&name, digest, purpose).await?);
             let here = this.site.has(&scope, &parts.all).await?.into();
             // The name may have passed to another project while this was queued.
             let is_same = this.store.meta().scope(&name.project())? == Some(scope);
             let forbidden = this.projects.check_region(&name).err().map(|refusal| refusal.to_string());
             is_same
-                .then_some(ReadableImage { scope, name, digest, parts, here, forbidden })
+                .then_some(ReadableImage { scope, name, digest, purpose, parts, here, forbidden })
                 .ok_or(ArtifactError::UnknownArtifact)
         }
     }
@@ -241,10 +263,10 @@ impl Placement {
     }
 
     async fn survey_holders(&self, image: ReadableImage, reach: Reach) -> Result<ImageHolders, ArtifactError> {
-        let ReadableImage { scope, name, digest, mut parts, forbidden, .. } = image;
+        let ReadableImage { scope, name, digest, purpose, mut parts, forbidden, .. } = image;
         // Only its manifest names the images of a deployment.
         if reach != Reach::Here && !self.content.fetch_needed_manifests(&name, digest).await?.is_empty() {
-            parts = Arc::new(self.content.platform_parts(&name, digest).await?);
+            parts = Arc::new(self.content.platform_parts(&name, digest, purpose).await?);
         }
         let roster = self.site.records().present();
         let mut surveyed = vec![(self.store.meta().author(), self.site.name(), None)];
@@ -256,7 +278,8 @@ impl Placement {
         let states = self.images_at(&keys, &[(scope, &name, digest, &*parts)], reach).await?;
         // A site that does not answer may have any part.
         let may_have = |at: usize| states.iter().any(|it| it.had.as_ref().is_none_or(|had| had.get(at) == Some(&true)));
-        let anywhere = Vec::from_iter((0..parts.all.len()).map(may_have));
+        let own = (0..parts.all.len()).filter(|at| !parts.accessories.contains(&parts.all[*at]));
+        let anywhere = Vec::from_iter(own.map(may_have));
         let mut sites =
             Vec::from_iter(surveyed.into_iter().zip(states).map(|((_, site, seen), it)| holder(site, it, seen)));
         if forbidden.is_none()
@@ -338,5 +361,18 @@ mod tests {
             );
         }
         assert_eq!(holder("shop".into(), at_site(Err(Reason::Offline)), Some(9)).seen, Some(9));
+    }
+
+    #[test]
+    fn an_image_is_whole_only_with_its_signature_and_is_not_begun_by_it() {
+        let parts = [Digest::sha256(b"manifest"), Digest::sha256(b"layer"), Digest::sha256(b"signature")];
+        let mut image = PlatformParts::without_index(parts.to_vec());
+        image.accessories.insert(parts[2]);
+        let told = |had: [bool; 3]| Parts::of(&image, &had, &parts[0], &BTreeSet::new()).told();
+        assert_eq!(told([true, true, true]), ("whole", None));
+        assert_eq!(told([true, false, true]).0, "lacks");
+        let (state, reason) = told([true, true, false]);
+        assert_eq!(state, "partly");
+        assert!(reason.unwrap().contains("signatures"));
     }
 }

@@ -57,6 +57,7 @@ use tokio::sync::watch;
 use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
+pub use content::Purpose;
 pub use holders::{ImageAtSite, Lack, Parts};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;

@@ -95,7 +95,8 @@ impl ImageWalk {
             return Ok(None);
         }
         let (scope, repository) = (self.scope, self.repository.clone());
-        let (mut images, mut size) = (Vec::new(), 0);
+        let mut images = Vec::new();
+        let mut size = 0;
         while size < BATCH_PARTS {
             let by_digest = |digest| (digest, format!("{repository}@{digest}"));
             let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));

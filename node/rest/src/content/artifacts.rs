@@ -9,6 +9,7 @@ use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, Copied, READ
 use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, VisibleModel};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use placement::Purpose;
 use protocol::{Reference, Timestamp};
 use scanning::{OverviewParts, REPORT_TYPES, is_same_type};
 use server::Response;
@@ -295,7 +296,7 @@ pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
     let (permit, reference) = (req.permit_repository(READ_ARTIFACT, &name)?, reference(req)?);
     let services = req.call.services();
-    let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference);
+    let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference, Purpose::Placement);
     let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
     let turn = crate::forwarding::turn_to_ask_all(req.call).await?;
     let mut holders = services.placement.holders(&image, placement::Reach::Unreported, turn).await?;

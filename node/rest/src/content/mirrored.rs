@@ -2,6 +2,7 @@
 
 use api_types::images::{PullExplanation, PullUpstream};
 use auth::policy::{Permission, ProjectPermit, Resource, Verb};
+use placement::Purpose;
 use protocol::{Reference, RepositoryName};
 use registry::{ManifestError, WhyPull};
 use server::{Response, list_queries};
@@ -132,7 +133,7 @@ async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
             let pull = Permission::new(Resource::Repository, Verb::Pull);
             let overridden = services.registry.overridden_version(&repository, &tag).await?;
             let reference = overridden.map_or_else(|| Reference::Tag(tag.clone()), Reference::Digest);
-            let image = services.placement.readable_image((permit, pull), repository.clone(), reference);
+            let image = services.placement.readable_image((permit, pull), repository.clone(), reference, Purpose::Pull);
             let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
             let turn = if names_sites { Some(crate::forwarding::turn_to_ask_all(req.call).await?) } else { None };
             services.placement.why_from_sites(&image, turn).await?

@@ -1,4 +1,4 @@
-//! What pipelines and clusters do with the one tag of a project's deployments.
+//! The actions of pipelines and clusters on the one tag of a project's deployments.
 
 use serde_json::json;
 use tests::replay;

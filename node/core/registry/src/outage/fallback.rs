@@ -54,7 +54,7 @@ pub struct Fallback {
     awaits: Awaited,
 }
 
-/// What the newest version of a tag lacks.
+/// The content that the newest version of a tag lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
     Parts,
@@ -225,7 +225,7 @@ impl Registry {
         picture.alone.is_some() || !self.site.administers() && !heard.any(|site| roster.administers(&site.key))
     }
 
-    /// What an image lacks, if an earlier version may stand in for that. `served` is the tag's last deployment here.
+    /// The content that an image lacks, if an earlier version may stand in for that. `served` is the tag's last deployment here.
     async fn awaited(
         &self,
         name: &RepositoryName,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use auth::policy::FleetPermit;
 use base::workers::yield_now;
-use content::{ArtifactError, PlatformParts};
+use content::{ArtifactError, PlatformParts, Purpose};
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Timestamp};
 use storage::meta::{
@@ -52,7 +52,8 @@ impl Admin {
             let NewestImages { images: found, mut more } = this.newest_tags().await?;
             let (mut images, mut room) = (Vec::new(), MAX_PARTS);
             for image in found {
-                let parts = match this.content.platform_parts(&image.repository, image.artifact.digest).await {
+                let parts = this.content.platform_parts(&image.repository, image.artifact.digest, Purpose::Placement);
+                let parts = match parts.await {
                     Ok(parts) => Some(parts).filter(|parts| parts.all.len() <= room),
                     Err(ArtifactError::TooMany { .. }) => None,
                     Err(error) => return Err(error),

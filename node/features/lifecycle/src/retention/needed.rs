@@ -1,7 +1,6 @@
 //! The images that a project's deployments name, for a run that deletes images. State: [`NeededImages`], for one run.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use model::ProjectEntry;
 use protocol::deployment::NeededImage;
@@ -10,9 +9,6 @@ use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
 
 use crate::Lifecycle;
-
-/// The most indexes of one manifest that are kept with it.
-const MAX_PARENTS: usize = 10_000;
 
 /// The needed images by repository, each with the words for one deployment that names it.
 #[derive(Debug, Default)]
@@ -62,12 +58,12 @@ impl NeededImages {
     ) -> Result<(), InternalError> {
         for NeededImage { repository, digest } in images {
             let known = self.images.entry(repository.clone()).or_default();
-            let mut open = vec![digest];
-            while let Some(digest) = open.pop() {
-                if let Entry::Vacant(entry) = known.entry(digest) {
-                    entry.insert(deployment.to_owned());
-                    open.extend(lifecycle.store.meta().parents_of(&repository, &digest, MAX_PARENTS)?);
-                }
+            if known.contains_key(&digest) {
+                continue;
+            }
+            let indexes = content::indexes_of(lifecycle.store.meta(), &repository, digest)?;
+            for needed in indexes.into_iter().chain([digest]) {
+                known.entry(needed).or_insert_with(|| deployment.to_owned());
             }
         }
         Ok(())
