@@ -1,9 +1,11 @@
 //! A site that stores only the manifests of the images it uses: connected, and cut off.
 
 use serde_json::json;
+use tests::image::digest_of;
 use tests::mesh::APP;
 use tests::mesh::on_demand::{REPOSITORIES, SIGNATURE, blob_at, counts, large, sign, until_in_step};
-use tests::mesh::prune::stores;
+use tests::mesh::prune::{pull, run, stores};
+use tests::push::PushedImage;
 
 use super::*;
 
@@ -91,4 +93,41 @@ fn an_undelete_says_when_the_site_lacks_layers() {
             (counts(&hub)["tags"] == 1 && counts(&hub)["manifests"] == 1).then_some(())
         });
     }
+}
+
+#[virtual_fleet::test]
+fn a_platform_is_stored_with_every_signed_index_above_it() {
+    let hub = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    let web = hub.admin();
+    let platform = large(&web, "one");
+    let other = large(&web, "other");
+    let index = |tag: &str, body: Value| {
+        let manifest = body.to_string().into_bytes();
+        push::manifest(&web, APP, tag, &manifest).expect(201);
+        PushedImage { digest: digest_of(&manifest), manifest, config: Vec::new(), layers: Vec::new() }
+    };
+    let direct = index("direct", push::index(&[&platform.manifest, &other.manifest]));
+    let inner = index("inner", push::index(&[&platform.manifest]));
+    let mut nested = push::index(&[]);
+    nested["manifests"] = json!([push::descriptor(push::INDEX, &inner.manifest)]);
+    let outer = index("outer", nested);
+    let signatures = [&direct, &outer].map(|index| sign(&web, index, "ci"));
+    until_in_step(&shop, &hub);
+    let states_at_shop = || {
+        let holders = run(&hub, "mesh image library/app:one");
+        let holder = holders["sites"].as_array().unwrap().iter().find(|it| it["site"] == "shop").unwrap();
+        let explained = run(&hub, "why stored library/app:one --at shop");
+        [holder["state"].clone(), explained["sites"][0]["held"].clone()]
+    };
+
+    pull(&shop, APP, &platform);
+    assert_eq!(states_at_shop(), ["partly", "partly"]);
+
+    run(&hub, "replication policy create one --project library --tag one --to shop");
+    run(&hub, "rollout library/app:one --wait --timeout 120s");
+    assert_eq!(states_at_shop(), ["whole", "whole"]);
+    let manifests = [&direct, &inner, &outer].map(|index| &index.manifest);
+    assert!(manifests.into_iter().chain(&signatures).all(|bytes| stores(&shop, bytes)));
+    assert!(!stores(&shop, &other.layers[0]));
 }
