@@ -86,6 +86,7 @@ async fn import(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), crate::q::flag);
     let is_dry_run = is_dry_run.ok_or_else(|| error::unprocessable("dry_run must be true or false"))?;
     let mut import = call.services().bundles.import_bundle(req.administrator()?, is_dry_run, &call.id);
+    req.body.mark_authorised();
     while let Some(piece) = req.body.next().await? {
         import.feed(piece).await?;
     }

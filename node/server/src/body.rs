@@ -30,6 +30,7 @@ use crate::budget::{MemoryBudget, MemoryShare};
 use crate::buffer_pool::{Block, Blocks};
 use crate::error::Error;
 use crate::following::Following;
+use crate::http2::RequestBody;
 use crate::nodes::link::ForwardedBody;
 use crate::sendfile::{CachedPart, PartQueue};
 use crate::traffic::Exchange;
@@ -71,8 +72,10 @@ pub enum BodyError {
 /// The source of a request's bytes.
 #[derive(Debug)]
 pub enum Source {
-    /// A connection.
-    Wire(Incoming),
+    /// An HTTP/1.1 connection.
+    Http1(Incoming),
+    /// A stream of an HTTP/2 connection.
+    Http2(RequestBody),
     /// Memory, for requests made in the process itself.
     Memory(Bytes),
     /// Another site that passes a request on.
@@ -116,7 +119,15 @@ impl Receiving {
         match &self.source {
             Source::Memory(bytes) => !bytes.is_empty(),
             Source::Relayed(pieces) => !pieces.is_closed() || !pieces.is_empty(),
-            Source::Wire(incoming) => !http_body::Body::is_end_stream(incoming),
+            Source::Http1(incoming) => !http_body::Body::is_end_stream(incoming),
+            Source::Http2(stream) => !stream.is_at_end(),
+        }
+    }
+
+    /// Declares that the caller has the right to upload this body, so that the windows of HTTP/2 may grow for it.
+    pub fn mark_authorised(&mut self) {
+        if let Source::Http2(stream) = &mut self.source {
+            stream.mark_authorised();
         }
     }
 
@@ -127,7 +138,7 @@ impl Receiving {
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             let began = tokio::time::Instant::now();
-            let frame = match &mut self.source {
+            let data = match &mut self.source {
                 Source::Memory(bytes) => {
                     let all = std::mem::take(bytes);
                     self.taken += all.len() as u64;
@@ -140,12 +151,17 @@ impl Receiving {
                     self.taken += piece.as_ref().map_or(0, Bytes::len) as u64;
                     return Ok(piece);
                 }
-                Source::Wire(incoming) => tokio::time::timeout(self.idle, incoming.frame()).await,
+                Source::Http1(incoming) => {
+                    let frame = tokio::time::timeout(self.idle, incoming.frame()).await.map_err(|_| stalled())?;
+                    // Trailers are ignored.
+                    frame.transpose().map_err(|error| broken(&error))?.map(|it| it.into_data().unwrap_or_default())
+                }
+                Source::Http2(stream) => {
+                    let data = tokio::time::timeout(self.idle, stream.next()).await.map_err(|_| stalled())?;
+                    data.map_err(|error| broken(&error))?
+                }
             };
-            let Ok(frame) = frame else { return Err(stalled()) };
-            let Some(frame) = frame.transpose().map_err(|e| broken(&e))? else { return Ok(None) };
-            // Trailers are ignored.
-            let Ok(data) = frame.into_data() else { continue };
+            let Some(data) = data else { return Ok(None) };
             if self.trickles(began.elapsed(), data.len()) {
                 return Err(stalled());
             }

@@ -5,26 +5,28 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::TaskScope;
 use http::Request;
 use hyper::body::Incoming;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use crate::body::Source;
 use crate::client::Peer;
 use crate::connection_limits::{Intake, NoSlot, Place};
 use crate::counted::Counted;
+use crate::http2::{self, Http2Server, WindowBudget};
 use crate::nodes::{NodeTls, inbound};
 use crate::respond::respond;
 use crate::sendfile::{PartQueue, SendfileStream};
@@ -36,19 +38,6 @@ use crate::{AppState, Origin, Surface};
 const TLS_BUFFER: usize = 128 * 1024;
 /// Largest head of an HTTP/1.1 request, and largest block read of a body.
 const HTTP1_BUFFER: usize = 128 * 1024;
-/// Largest list of headers over HTTP/2.
-const HTTP2_HEADERS: u32 = 32 * 1024;
-/// Most concurrent streams of an HTTP/2 connection, and of an extra connection of its address. Each can hold an unread
-/// response.
-const HTTP2_STREAMS: (u32, u32) = (100, 8);
-/// Streams a client may reset before they were accepted, and those we reset for its faults (rapid reset).
-const HTTP2_RESETS: usize = 20;
-/// The flow-control windows of a stream and of a connection.
-const HTTP2_WINDOWS: (u32, u32) = (1 << 20, 2 << 20);
-/// The send buffer size of one stream.
-const HTTP2_SEND: usize = 256 * 1024;
-/// The interval and the timeout of HTTP/2 keep-alive pings.
-const HTTP2_PING: Duration = Duration::from_secs(20);
 /// Samples of a connection's activity in each idle timeout.
 const SAMPLES: u32 = 10;
 /// The longest drain before an upgrade. No connection is accepted meanwhile, and clients retry a transfer that was cut.
@@ -93,6 +82,7 @@ pub(super) struct ListenerState {
     pub(super) nodes: Option<NodeTls>,
     pub(super) scope: TaskScope,
     pub(super) intake: Intake,
+    pub(super) window_budget: WindowBudget,
     pub(super) times: Times,
     pub(super) telemetry_elsewhere: bool,
     pub(super) peers: Option<PeerAcceptor>,
@@ -244,22 +234,11 @@ impl ListenerState {
     {
         let metrics = Arc::clone(self.apps.get().metrics());
         metrics.connections.inc();
-        let builder = builder(h2, place.is_extra, Streams(self.scope.clone()));
-        let stream = TokioIo::new(Counted::new(stream, Arc::clone(&origin.traffic)));
-        let (apps, of, is_of_node) = (self.apps.clone(), Arc::clone(&origin), self.nodes.is_some());
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (app, of) = (apps.get(), Arc::clone(&of));
-            async move {
-                Ok::<_, std::convert::Infallible>(if is_of_node {
-                    inbound::answer(app, of, request.map(Source::Wire)).await
-                } else {
-                    respond(app, of, request.map(Source::Wire)).await
-                })
-            }
-        });
-        let mut connection = Box::pin(builder.serve_connection(stream, service));
+        let stream = Counted::new(stream, Arc::clone(&origin.traffic));
+        let closing = Notify::new();
+        let mut connection = Box::pin(self.serve(stream, h2, &origin, place.is_extra, &closing));
         let ended = tokio::select! {
-            ended = &mut connection => ended.map_err(|error| error.to_string()),
+            ended = &mut connection => ended,
             () = only_when_woken(place.evicted()) => {
                 metrics.refused("evicted");
                 Err("closed to make room for another client".into())
@@ -269,7 +248,7 @@ impl ListenerState {
                 if why == End::Idle || (why == End::Unused && h2 == Some(true)) {
                     metrics.refused("idle");
                 }
-                connection.as_mut().graceful_shutdown();
+                closing.notify_one();
                 self.wind_down(connection, why).await
             }
         };
@@ -280,12 +259,77 @@ impl ListenerState {
         drop(place);
     }
 
-    /// Waits for a connection to shut down, with a timeout that depends on the reason.
-    async fn wind_down<C, E>(&self, connection: C, why: End) -> Result<(), String>
+    /// Serves requests in the client's protocol. After `closing`, the running ones finish and no new one is accepted.
+    async fn serve<S>(
+        &self,
+        mut stream: Counted<S>,
+        h2: Option<bool>,
+        origin: &Arc<Origin>,
+        is_extra: bool,
+        closing: &Notify,
+    ) -> Result<(), String>
     where
-        C: Future<Output = Result<(), E>>,
-        E: std::fmt::Display,
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
+        let mut closing = pin!(only_when_woken(closing.notified()));
+        let is_http2 = match h2 {
+            Some(is_http2) => is_http2,
+            None => tokio::select! {
+                found = stream.starts_with(http2::PREFACE) => found.map_err(|error| error.to_string())?,
+                () = &mut closing => return Ok(()),
+            },
+        };
+        if is_http2 {
+            let server = self.http2_server(origin, is_extra);
+            return Box::pin(server.serve(stream, closing)).await.map_err(|error| error.to_string());
+        }
+        let service = service_fn(|request: Request<Incoming>| {
+            let app = self.apps.get();
+            let origin = Arc::clone(origin);
+            let is_of_node = self.nodes.is_some();
+            async move {
+                Ok::<_, std::convert::Infallible>(if is_of_node {
+                    inbound::answer(app, origin, request.map(Source::Http1)).await
+                } else {
+                    respond(app, origin, request.map(Source::Http1)).await
+                })
+            }
+        });
+        let mut connection = Box::pin(http1_builder().serve_connection(TokioIo::new(stream), service));
+        let ended = tokio::select! {
+            biased;
+            () = closing => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+            ended = &mut connection => ended,
+        };
+        ended.map_err(|error| error.to_string())
+    }
+
+    fn http2_server(&self, origin: &Arc<Origin>, is_extra: bool) -> Http2Server {
+        let apps = self.apps.clone();
+        let traffic = Arc::clone(&origin.traffic);
+        let origin = Arc::clone(origin);
+        let is_of_node = self.nodes.is_some();
+        Http2Server {
+            handler: Box::new(move |request| {
+                if is_of_node {
+                    inbound::answer(apps.get(), Arc::clone(&origin), request)
+                } else {
+                    Box::pin(respond(apps.get(), Arc::clone(&origin), request))
+                }
+            }),
+            scope: self.scope.clone(),
+            clock: Arc::clone(self.apps.get().clock()),
+            traffic,
+            budget: self.window_budget.clone(),
+            is_extra,
+        }
+    }
+
+    /// Waits for a connection to shut down, with a timeout that depends on the reason.
+    async fn wind_down(&self, connection: impl Future<Output = Result<(), String>>, why: End) -> Result<(), String> {
         let limit = match why {
             End::Stopping if self.apps.get().readiness().is_restarting() => self.times.drain.min(RESTART_DRAIN),
             End::Stopping => self.times.drain,
@@ -296,7 +340,7 @@ impl ListenerState {
             }
         };
         match tokio::time::timeout(limit, connection).await {
-            Ok(ended) => ended.map_err(|error| error.to_string()),
+            Ok(ended) => ended,
             Err(_) => Err("closed after the shutdown timeout".into()),
         }
     }
@@ -354,11 +398,10 @@ fn evaluate(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
     (unused && now.active == 0).then_some(End::Unused)
 }
 
-/// Every bound on the two protocols. A time limit without a timer would be silently no limit.
-fn builder(h2: Option<bool>, is_extra: bool, streams: Streams) -> auto::Builder<Streams> {
-    let mut builder = auto::Builder::new(streams);
+/// Every bound on HTTP/1.1.
+fn http1_builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
     builder
-        .http1()
         // `watch` times out heads. hyper would set a timer for each request.
         .header_read_timeout(None)
         .title_case_headers(true)
@@ -368,38 +411,6 @@ fn builder(h2: Option<bool>, is_extra: bool, streams: Streams) -> auto::Builder<
         .half_close(false)
         .keep_alive(true);
     builder
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(HTTP2_PING)
-        .keep_alive_timeout(HTTP2_PING)
-        .max_concurrent_streams(if is_extra { HTTP2_STREAMS.1 } else { HTTP2_STREAMS.0 })
-        .max_header_list_size(HTTP2_HEADERS)
-        .max_pending_accept_reset_streams(HTTP2_RESETS)
-        .max_local_error_reset_streams(HTTP2_RESETS * 8)
-        .max_send_buf_size(HTTP2_SEND)
-        .initial_stream_window_size(HTTP2_WINDOWS.0)
-        .initial_connection_window_size(HTTP2_WINDOWS.1);
-    match h2 {
-        Some(true) => builder.http2_only(),
-        Some(false) => builder.http1_only(),
-        None => builder,
-    }
-}
-
-/// Runs the streams of HTTP/2 connections in the scope that owns them.
-#[derive(Clone, Debug)]
-struct Streams(TaskScope);
-
-impl<F> hyper::rt::Executor<F> for Streams
-where
-    F: Future + Send + 'static,
-    F::Output: Send,
-{
-    fn execute(&self, stream: F) {
-        self.0.spawn("stream", async move {
-            stream.await;
-        });
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use bytes::Bytes;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::traffic::Traffic;
 
@@ -18,6 +19,8 @@ const LINGER: (Duration, Duration, usize) = (Duration::from_millis(500), Duratio
 pub(super) struct Counted<S> {
     inner: S,
     traffic: Arc<Traffic>,
+    /// The first bytes of the input, if they were read to tell the protocol.
+    peeked: Bytes,
     closing: Option<Closing>,
 }
 
@@ -55,9 +58,14 @@ impl Closing {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Counted<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.peeked.is_empty() {
+            let length = self.peeked.len().min(buf.remaining());
+            buf.put_slice(&self.peeked.split_to(length));
+            return Poll::Ready(Ok(()));
+        }
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
-        self.traffic.moved(buf.filled().len() - before);
+        self.traffic.received(buf.filled().len() - before);
         polled
     }
 }
@@ -100,9 +108,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Counted<S> {
     }
 }
 
+impl<S: AsyncRead + Unpin> Counted<S> {
+    /// Whether the input begins with `prefix`. Later reads still return all of the input.
+    pub(super) async fn starts_with(&mut self, prefix: &[u8]) -> io::Result<bool> {
+        let mut start = vec![0; prefix.len()];
+        let mut length = 0;
+        while length < prefix.len() && prefix.starts_with(&start[..length]) {
+            match self.read(&mut start[length..]).await? {
+                0 => break,
+                read => length += read,
+            }
+        }
+        start.truncate(length);
+        self.peeked = start.into();
+        Ok(self.peeked == prefix)
+    }
+}
+
 impl<S> Counted<S> {
     pub(super) const fn new(inner: S, traffic: Arc<Traffic>) -> Self {
-        Self { inner, traffic, closing: None }
+        Self { inner, traffic, peeked: Bytes::new(), closing: None }
     }
 
     fn count(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {

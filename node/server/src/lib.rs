@@ -21,6 +21,7 @@ pub mod credentials;
 pub mod error;
 mod following;
 mod health;
+mod http2;
 pub mod list_queries;
 pub mod nodes;
 mod operator;

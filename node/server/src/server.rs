@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::connection_limits::Intake;
 use crate::connections::{Apps, ListenerState, PeerAcceptor, Times};
+use crate::http2::WindowBudget;
 use crate::nodes::NodeTls;
 use crate::tls::TlsError;
 use crate::{AppState, Surface, operator, tls};
@@ -206,12 +207,14 @@ impl Server {
             let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
             socket.listen(BACKLOG).map_err(|source| BindError::Address { address, source })
         };
+        let window_budget = WindowBudget::default();
         for (listener, intake) in self.listeners {
             let admission = ListenerState {
                 apps: apps.clone(),
                 nodes: None,
                 scope: scope.clone(),
                 intake,
+                window_budget: window_budget.clone(),
                 times: self.times,
                 telemetry_elsewhere,
                 peers: self.peers.clone(),

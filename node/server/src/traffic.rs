@@ -21,6 +21,7 @@ use crate::trace::RequestTrace;
 pub struct Traffic {
     clock: Arc<dyn Clock>,
     moved: AtomicU64,
+    received: AtomicU64,
     requests: AtomicU64,
     active: AtomicUsize,
     unread: AtomicBool,
@@ -51,6 +52,7 @@ impl Traffic {
         Arc::new(Self {
             clock,
             moved: AtomicU64::new(0),
+            received: AtomicU64::new(0),
             requests: AtomicU64::new(0),
             active: AtomicUsize::new(0),
             unread: AtomicBool::new(false),
@@ -66,6 +68,17 @@ impl Traffic {
         if let Some(meter) = self.meter.get() {
             meter.segments(bytes);
         }
+    }
+
+    /// Counts bytes from the client.
+    pub(super) fn received(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.moved(bytes);
+    }
+
+    /// Returns the bytes from the client so far.
+    pub(super) fn bytes_received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
     }
 
     /// Records that a request was answered before its body was fully read, so the connection will close with unread

@@ -21,6 +21,7 @@ mod deletes;
 mod desk;
 mod explanations;
 mod history;
+mod http2;
 mod immutable;
 mod last_copy;
 mod limits;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::egress::Duplex;
@@ -10,7 +11,8 @@ use base::os::http_pool::{HttpPool, PoolSettings, streamed_body, whole_body};
 use base::os::outbound::OutboundError;
 use base::workers::TaskScope;
 use bytes::Bytes;
-use http::Request;
+use http::header::EXPECT;
+use http::{HeaderValue, Request};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::BoxBody;
 use rustls::ClientConfig;
@@ -86,12 +88,16 @@ impl Link {
     }
 
     /// Sends a request while its body arrives, which stays unread without a connection. The outer error is the client's.
-    pub(super) async fn stream(&self, request: Request<()>, body: &mut Receiving) -> Result<LeaderResponse, Error> {
+    pub(super) async fn stream(&self, mut request: Request<()>, body: &mut Receiving) -> Result<LeaderResponse, Error> {
+        let is_authorised = watch_authorisation(&mut request);
         let (chunks, upload) = streamed_body();
         let mut response = self.pool.send(request.map(|()| upload));
         let pump = async {
             let mut goes_on = chunks.reserve().await.is_ok();
             while goes_on {
+                if is_authorised.load(Ordering::Relaxed) {
+                    body.mark_authorised();
+                }
                 let chunk = body.next().await?;
                 let is_last = chunk.is_none();
                 goes_on = chunks.send(chunk).await.is_ok() && !is_last;
@@ -112,6 +118,18 @@ impl Link {
     }
 }
 
+/// Returns a flag that is set once the leader has authorised a push. A leader sends `100 Continue` when it starts to read
+/// a body, and below `/v2/` it reads none without the right to push.
+fn watch_authorisation(request: &mut Request<()>) -> Arc<AtomicBool> {
+    let is_authorised = Arc::new(AtomicBool::new(false));
+    if request.uri().path().starts_with("/v2/") {
+        let flag = Arc::clone(&is_authorised);
+        request.headers_mut().insert(EXPECT, HeaderValue::from_static("100-continue"));
+        hyper::ext::on_informational(request, move |_| flag.store(true, Ordering::Relaxed));
+    }
+    is_authorised
+}
+
 async fn connect(address: String, tls: Arc<ClientConfig>) -> io::Result<Box<dyn Duplex>> {
     let addresses = lookup_host(&address).await?.collect();
     let socket = dialler::connect(&RealClock::new(), addresses, TcpStream::connect).await?;
@@ -126,5 +144,36 @@ pub(super) fn io_error(error: OutboundError) -> io::Error {
         cause
     } else {
         io::Error::other(std::error::Error::source(&error).unwrap_or(&error).to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::body::Incoming;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_push_counts_as_authorised_once_the_leader_reads_its_body() {
+        const UPLOAD: &str = "/v2/app/blobs/uploads/1";
+        for (path, reads, expected) in [(UPLOAD, true, true), (UPLOAD, false, false), ("/service/token", true, false)] {
+            let (near_end, far_end) = tokio::io::duplex(1024);
+            let service = service_fn(async |request: Request<Incoming>| {
+                if reads {
+                    request.into_body().collect().await?;
+                }
+                Ok::<_, hyper::Error>(http::Response::new(String::new()))
+            });
+            let leader = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(far_end), service);
+            let (mut sender, follower) = hyper::client::conn::http1::handshake(TokioIo::new(near_end)).await.unwrap();
+            let mut request = Request::patch(path).body(()).unwrap();
+            let is_authorised = watch_authorisation(&mut request);
+            let exchange =
+                async move { sender.send_request(request.map(|()| "layer".to_owned())).await.unwrap().status() };
+            assert_eq!(tokio::join!(exchange, follower, leader).0, 200);
+            assert_eq!(is_authorised.load(Ordering::Relaxed), expected, "{path} {reads}");
+        }
     }
 }

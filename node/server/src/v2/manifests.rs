@@ -188,6 +188,7 @@ pub(super) async fn put(
         return Err(Error::too_large(MAX_BYTES as u64, "a manifest"));
     }
     let tenant = list_queries::tenant(call);
+    body.mark_authorised();
     let body = body.collect(length, "a manifest", (&call.app.collected, tenant)).await?;
     let push = registry::ManifestPush {
         reference: reference.clone(),

@@ -102,9 +102,9 @@ impl PreparedAnswer {
             body
         };
         let mut response = Response::new(body);
-        // The request id is added later, which would make a clone grow.
+        // The request id and the date are added later, which would make a clone grow.
         let headers = response.headers_mut();
-        headers.reserve(self.headers.len() + 1);
+        headers.reserve(self.headers.len() + 2);
         for (name, value) in &self.headers {
             headers.insert(name, value.clone());
         }

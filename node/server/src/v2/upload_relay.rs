@@ -112,6 +112,7 @@ async fn pass_on(call: &RequestContext, mut upload: UploadCall, body: &mut Recei
     let target = call.head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let head =
         RelayedRequest { method: call.method().to_string(), target, headers: chosen(call.headers(), &REQUEST_HEADERS) };
+    body.mark_authorised();
     upload.set_timeout(STEP);
     let mut sent = upload.send(&serde_json::to_vec(&head).map_err(Error::internal)?, false).await;
     // A refusal may come before the body has been read. It ends the stream, and is read below.

@@ -243,6 +243,7 @@ async fn append(
 ) -> Result<Writer, Error> {
     let claimed = chunk.map(ByteRange::len);
     let quota = call.registry().upload_quota(&writer.info().repository);
+    body.mark_authorised();
     while let Some(bytes) = body.next().await? {
         if let Some(claimed) = claimed.filter(|claimed| body.taken() > *claimed) {
             return Err(wrong_length(claimed, body.taken(), &writer));

@@ -1,0 +1,97 @@
+//! The request bodies of an HTTP/2 connection. They tell its [windows](super::windows) how much is read and unread.
+
+use std::collections::HashMap;
+use std::sync::{Arc, MutexGuard};
+use std::task::Waker;
+
+use base::cost::Mutex;
+use bytes::Bytes;
+use h2::{FlowControl, RecvStream, StreamId};
+
+use crate::body::Source;
+
+/// The open bodies of one connection. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OpenBodies(Arc<Mutex<BodyTable>>);
+
+#[derive(Debug, Default)]
+pub(super) struct BodyTable {
+    streams: HashMap<StreamId, FlowControl>,
+    /// The number of bodies that are authorised uploads.
+    pub(super) uploads: usize,
+    /// The bytes that were read from such bodies.
+    pub(super) uploaded: u64,
+    /// The connection's waker, while it waits for unread bytes to go.
+    pub(super) paused: Option<Waker>,
+}
+
+impl BodyTable {
+    /// The bytes that have arrived and wait for their handlers.
+    pub(super) fn unread(&self) -> usize {
+        self.streams.values().map(FlowControl::used_capacity).sum()
+    }
+
+    fn resume(&mut self) {
+        if let Some(connection) = self.paused.take() {
+            connection.wake();
+        }
+    }
+}
+
+impl OpenBodies {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BodyTable> {
+        self.0.lock()
+    }
+
+    /// Returns the body of a new stream.
+    pub(super) fn open(&self, mut stream: RecvStream) -> Source {
+        if stream.is_end_stream() {
+            return Source::Memory(Bytes::new());
+        }
+        self.lock().streams.insert(stream.stream_id(), stream.flow_control().clone());
+        Source::Http2(RequestBody { stream, bodies: self.clone(), is_upload: false })
+    }
+}
+
+/// The body of a request over HTTP/2.
+#[derive(Debug)]
+pub struct RequestBody {
+    stream: RecvStream,
+    bodies: OpenBodies,
+    is_upload: bool,
+}
+
+impl RequestBody {
+    /// Lets the connection's windows grow until this body is dropped.
+    pub(crate) fn mark_authorised(&mut self) {
+        if !self.is_upload {
+            self.is_upload = true;
+            self.bodies.lock().uploads += 1;
+        }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.stream.is_end_stream()
+    }
+
+    /// Returns the next bytes, and lets the client send as many more. Trailers are ignored.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, h2::Error> {
+        let Some(data) = self.stream.data().await.transpose()? else { return Ok(None) };
+        self.stream.flow_control().release_capacity(data.len())?;
+        let mut bodies = self.bodies.lock();
+        if self.is_upload {
+            bodies.uploaded += data.len() as u64;
+        }
+        bodies.resume();
+        Ok(Some(data))
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        let mut bodies = self.bodies.lock();
+        bodies.streams.remove(&self.stream.stream_id());
+        bodies.uploads -= usize::from(self.is_upload);
+        bodies.resume();
+    }
+}
