@@ -329,6 +329,12 @@ fn run_simulated(
     Output { status, stdout, stderr }
 }
 
+/// Gives the calling thread a real-time priority. Without `chrt` or the right to do so, the thread stays as it is.
+pub fn raise_thread_priority(priority: u8) {
+    let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
+    let _ = Command::new("chrt").args(["--fifo", "--pid", &priority.to_string(), &thread]).output();
+}
+
 /// Runs a command that has to succeed, and returns its standard output.
 pub fn output(program: &str, arguments: &[&str]) -> String {
     let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();

@@ -55,6 +55,7 @@ pub struct FaultProxy {
 #[derive(Debug, Default)]
 struct Seen {
     hits: AtomicUsize,
+    round_trips: AtomicUsize,
     requests: Mutex<Vec<String>>,
 }
 
@@ -95,6 +96,12 @@ impl FaultProxy {
     /// The number of times that the current fault struck.
     pub fn hits(&self) -> usize {
         self.seen.hits.load(SeqCst)
+    }
+
+    /// The length of the longest chain of requests in which each began after the response to the one before. Requests
+    /// that are sent together count once, provided that [`Fault::Slow`] makes them overlap.
+    pub fn round_trips(&self) -> usize {
+        self.seen.round_trips.load(SeqCst)
     }
 
     /// Takes the method and target of each HTTP request since the last call.
@@ -151,10 +158,16 @@ impl Relay {
         server.set_nodelay(true).and(client.set_nodelay(true))?;
         let ((mut from_client, mut to_client), (mut from_server, mut to_server)) = (client.split(), server.split());
         let (is_answered, drops_response) = (AtomicBool::new(true), AtomicBool::new(false));
+        let round_trip = AtomicUsize::new(0);
         let requests = async {
             let mut piece = Vec::with_capacity(PIECE);
             while from_client.read_buf(&mut piece).await? > 0 {
-                let fault = if is_answered.swap(false, SeqCst) { self.fault_for(&piece) } else { Fault::None };
+                let fault = if is_answered.swap(false, SeqCst) {
+                    round_trip.store(self.seen.round_trips.load(SeqCst) + 1, SeqCst);
+                    self.fault_for(&piece)
+                } else {
+                    Fault::None
+                };
                 match fault {
                     Fault::None => {}
                     Fault::Away | Fault::DropRequest(_) => break,
@@ -173,6 +186,7 @@ impl Relay {
             let mut piece = Vec::with_capacity(PIECE);
             while from_server.read_buf(&mut piece).await? > 0 && !drops_response.load(SeqCst) {
                 is_answered.store(true, SeqCst);
+                self.seen.round_trips.fetch_max(round_trip.load(SeqCst), SeqCst);
                 to_client.write_all(&piece).await?;
                 piece.clear();
             }

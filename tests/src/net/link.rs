@@ -8,7 +8,6 @@ use std::{
     fmt,
     io::{self, PipeReader, PipeWriter},
     os::fd::AsFd as _,
-    process::Command,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::{Builder, JoinHandle},
     time::{Duration, Instant},
@@ -17,7 +16,6 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
-    thread::gettid,
 };
 use tappers::{Interface, Tun};
 
@@ -120,7 +118,7 @@ fn device(name: &str) -> io::Result<Tun> {
 /// Carries packets until the other end of `stop` is closed.
 fn carry(ends: &[Tun; 2], lanes: &Mutex<[Lane; 2]>, stop: &PipeReader) {
     // Without the program or the right the link still works, and counts the packets that are late.
-    let _ = Command::new("chrt").args(["--fifo", "--pid", "1", &gettid().as_raw_nonzero().to_string()]).output();
+    crate::process::raise_thread_priority(1);
     let begin = Instant::now();
     let ends = [ends[0].as_fd(), ends[1].as_fd()];
     let mut packet = [0; MTU];
