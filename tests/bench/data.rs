@@ -11,6 +11,8 @@ use serde_json::json;
 pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 /// The number of unique bytes at the end of each blob.
 const TAIL: usize = 16;
+/// The first bytes of a zstd frame.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// Distinct blobs of one length.
 pub(crate) struct Source {
@@ -115,11 +117,14 @@ impl Image {
                 "size": blob.len(),
             })
         };
+        let layer_descriptor = |layer: &Blob| {
+            descriptor(if layer.has_at(0, &ZSTD_MAGIC) { "layer.v1.tar+zstd" } else { "layer.v1.tar+gzip" }, layer)
+        };
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
             "config": descriptor("config.v1+json", &config),
-            "layers": layers.iter().map(|layer| descriptor("layer.v1.tar+gzip", layer)).collect::<Vec<_>>(),
+            "layers": layers.iter().map(layer_descriptor).collect::<Vec<_>>(),
         });
         let blobs = layers.into_iter().chain(std::iter::once(config)).collect();
         Self { blobs, manifest: manifest.to_string().into_bytes() }

@@ -61,19 +61,25 @@ pub(crate) fn idle(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Res
 /// The row `memory`.
 pub(crate) fn memory(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
     plan.announce(Row::Memory);
-    let mut bar = |way: &str, size: usize, limit: f64, sample: &Sample| {
-        let what = format!("{AT_ONCE} {way} of {}", Plan::size(size));
+    let mut bar = |what: &str, limit: f64, sample: &Sample| {
         let peak = Spread::of(std::iter::once(sample.anonymous_mib()));
-        report.bar(&what, "anonymous memory, peak", Bar::AtMost(limit), " MiB", peak);
+        report.bar(what, "anonymous memory, peak", Bar::AtMost(limit), " MiB", peak);
     };
-    let server = Server::start(ground, "pulls", Portolan)?;
-    let (server, sample) = pull_at_once(ground, server, &Source::new(8, plan.large).blob())?;
-    bar("pulls", plan.large, 48.0, &sample);
-    server.remove()?;
-    let server = Server::start(ground, "pushes", Portolan)?;
-    let sample = push_all(&server, AT_ONCE, &Source::new(9, plan.weighed).blobs(AT_ONCE), plan.style)?;
-    bar("pushes", plan.weighed, 80.0, &sample);
-    server.remove()
+    let pulls = format!("{AT_ONCE} pulls of {}", Plan::size(plan.large));
+    if plan.wants_case(&pulls) {
+        let server = Server::start(ground, "pulls", Portolan)?;
+        let (server, sample) = pull_at_once(ground, server, &Source::new(8, plan.large).blob())?;
+        bar(&pulls, 48.0, &sample);
+        server.remove()?;
+    }
+    let pushes = format!("{AT_ONCE} pushes of {}", Plan::size(plan.weighed));
+    if plan.wants_case(&pushes) {
+        let server = Server::start(ground, "pushes", Portolan)?;
+        let sample = push_all(&server, AT_ONCE, &Source::new(9, plan.weighed).blobs(AT_ONCE), plan.style)?;
+        bar(&pushes, 80.0, &sample);
+        server.remove()?;
+    }
+    Ok(())
 }
 
 /// Pushes the blob to one process and pulls it from the next, so that the push does not affect the memory measured.

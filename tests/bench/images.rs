@@ -18,7 +18,7 @@ use crate::load::{Sample, Totals, weigh};
 use crate::plan::{Plan, Row};
 use crate::process;
 use crate::report::{Bar, Report, Unit};
-use crate::server::Contestant::{Portolan, Registry, Zot};
+use crate::server::Contestant::{Portolan, Registry, SyncingZot, Zot};
 use crate::server::{Ground, PASSWORD, Server};
 
 /// Layers of the image.
@@ -80,9 +80,9 @@ const CONTAINERD: Script = Script {
     after_pull: &["images rm --sync NAME"],
 };
 
-/// The peak disk usage of either row: all images at three registries.
+/// The peak disk usage of either row: all images at four registries.
 pub(crate) const fn disk(plan: &Plan) -> usize {
-    3 * plan.rounds * LAYERS * plan.layer
+    4 * plan.rounds * LAYERS * plan.layer
 }
 
 /// The row `image`.
@@ -122,7 +122,7 @@ fn measure(
 ) -> io::Result<()> {
     let layer = plan.layer / script.divisor;
     plan.warm(ground)?;
-    let field = Field::start(ground, script.name, plan.contestants(&[Portolan, Registry, Zot]));
+    let field = Field::start(ground, script.name, plan.contestants(&[Portolan, Registry, Zot, SyncingZot]));
     let timed = |line: &str, server: &Server, round: usize| -> io::Result<Sample> {
         server.settle()?;
         weigh(server, || {
@@ -155,10 +155,10 @@ fn measure(
         fs::remove_dir_all(pulled)?;
         run(client, script.after_pull, server, round).map(|()| sample)
     };
-    let pulls = field.rounds(plan.rounds, |_| true, pull);
+    let pulls = field.rounds(plan.rounds, |who| who != SyncingZot, pull);
     for (way, series) in [("push", pushes), ("pull", pulls)] {
         let what = format!("{way} {LAYERS} layers of {} by {}", Plan::size(layer), script.name);
-        // Pushes have no bar: Portolan syncs, and zot does not.
+        // Pushes have their bar in the row `push-image`, where the client takes little of the time.
         report.comparison(&what, Unit::Bytes, (way == "pull").then_some(Bar::AtLeast(0.98)), &series);
     }
     field.remove()

@@ -39,11 +39,13 @@ mod pull;
 mod push;
 mod records;
 mod report;
+mod restore;
 mod rights;
 mod rows;
 mod scale;
 mod server;
 mod surveys;
+mod syncs;
 mod token;
 mod undo;
 mod upkeep;
@@ -57,7 +59,7 @@ fn main() -> ExitCode {
         Ok(None) => {
             println!("{USAGE}");
             ROWS.iter().for_each(|entry| println!("  {:14} {}", entry.name, entry.method));
-            println!("\nParts of links and deltas: {}", links::names());
+            println!("\nParts of links, distant and deltas: {}", links::names());
             return ExitCode::SUCCESS;
         }
         Err(error) => {

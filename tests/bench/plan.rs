@@ -17,9 +17,9 @@ Measures Portolan side by side with nginx, docker-registry and zot, in turns, an
 Usage: cargo bench-node [OPTIONS]
 
   --only ROW[,ROW]   only these rows; may be repeated
-  --part PART[,PART] only these parts of the rows links and deltas, which it selects; may be repeated
-  --case TEXT        of pulls, engines, links, deltas, leaves, fleet and both scale rows, only the cases whose name
-                     contains this; may be repeated
+  --part PART[,PART] only these parts of the rows links, distant and deltas, which it selects; may be repeated
+  --case TEXT        of pulls, engines, memory, links, distant, deltas, leaves, fleet and both scale rows, only the
+                     cases whose name contains this; may be repeated
   --record           write each row into docs/reference/benchmark-run.md of the current repository
   --rounds N         rounds of each measurement [5, with --quick 1]
   --seconds N        length of a server's turn in a timed measurement [2, with --quick 1]
@@ -27,7 +27,7 @@ Usage: cargo bench-node [OPTIONS]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
   --no-warm          don't fill the page cache before pushes
-  --logs DIR         keep the nodes' logs of the rows links, deltas, leaves and fleet there
+  --logs DIR         keep the nodes' logs of the rows links, distant, deltas, leaves and fleet there
   --dir DIR          where the servers' directories go, and charts without --record: a real disk [target/bench]
   --portolan FILE    the binary to measure [target/release/portolan]
   --against FILE     compare with another build, in place of the peers, in the pull and push rows;
@@ -62,6 +62,8 @@ pub(crate) struct Plan {
     pub(crate) layer: usize,
     /// Length of a blob pushed in the memory row.
     pub(crate) weighed: usize,
+    /// Images of the restore row.
+    pub(crate) restored: usize,
     /// Tags of the start row.
     pub(crate) tags: usize,
     /// Records of the records row.
@@ -92,7 +94,7 @@ pub(crate) struct Plan {
     pub(crate) dir: Option<PathBuf>,
     /// Whether the run uses smaller sizes than those of the bars.
     pub(crate) quick: bool,
-    /// The selection within the rows links and deltas.
+    /// The selection within the rows links, distant and deltas.
     pub(crate) links: links::Options,
     /// The selected rows. During a measurement, only the current one.
     pub(crate) rows: Vec<Row>,
@@ -169,6 +171,7 @@ impl Plan {
             pushes: scaled(1000, 64),
             layer: scaled(16 * MIB, MIB),
             weighed: scaled(256 * MIB, 4 * MIB),
+            restored: scaled(1000, 50),
             tags: scaled(100_000, 1000),
             records: records.unwrap_or(scaled(1_000_000, 20_000)),
             announced: scaled(200, 10),

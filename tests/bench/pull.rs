@@ -38,6 +38,7 @@ struct Objects<'a> {
     /// The length of the shortest.
     length: usize,
     connections: usize,
+    http2_bar: Option<Bar>,
     fill: &'a dyn Fn(&Server) -> io::Result<()>,
     path: &'a dyn Fn(&Server, usize) -> String,
 }
@@ -51,6 +52,7 @@ pub(crate) fn manifests(ground: &Ground, plan: &Plan, report: &mut Report) -> io
         count,
         length: 800,
         connections: MANIFEST_CLIENTS,
+        http2_bar: Some(Bar::AtLeast(0.9)),
         fill: &|server| fill_manifests(server, count),
         path: &|server, number| server.manifest_target(&tag(number)),
     };
@@ -66,6 +68,7 @@ pub(crate) fn small(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Re
         count: blobs.len(),
         length: plan.small,
         connections: SMALL_CLIENTS,
+        http2_bar: None,
         fill: &|server| fill(server, &blobs),
         path: &|server, number| server.blob_target(&blobs[number].digest),
     };
@@ -88,7 +91,8 @@ fn small_requests(ground: &Ground, plan: &Plan, report: &mut Report, objects: &O
             if is_h2 { generator::h2load(server, &load) } else { generator::wrk(server, &load) }
         };
         let series = field.rounds(plan.rounds, |_| true, round);
-        report.comparison(&what, Unit::Requests, (!is_h2).then_some(Bar::AtLeast(1.0)), &series);
+        let bar = if is_h2 { objects.http2_bar } else { Some(Bar::AtLeast(1.0)) };
+        report.comparison(&what, Unit::Requests, bar, &series);
         field.remove()?;
     }
     Ok(())

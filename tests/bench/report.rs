@@ -85,13 +85,21 @@ impl Report {
         self.row(&format!("| {what} | {against} | {}{unit} | {shown} | {verdict} |", bar.wanted()));
     }
 
+    /// A figure without a bar, if it could be measured.
+    pub(crate) fn figure(&mut self, what: &str, figure: &str, result: Option<Spread>) {
+        if let Some(result) = result {
+            self.row(&format!("| {what} | {figure} | – | {} | – |", ranged(result)));
+        }
+    }
+
     /// A finished row of the table of bars.
     pub(crate) fn row(&mut self, row: &str) {
         // Writing to a String can't fail.
         let _ = writeln!(self.bars, "{row}");
     }
 
-    /// Portolan's rate over that of the peer with the highest median, and the figures of all.
+    /// Portolan's rate over that of the peer with the highest median, and the figures of all. A zot that syncs
+    /// always gets a ratio, because it does the same work for a push.
     pub(crate) fn comparison(&mut self, what: &str, unit: Unit, bar: Option<Bar>, all: &[Series]) {
         // A peer that failed may have been the fastest, so it leaves the bar without a verdict.
         let median = |series: &Series| {
@@ -99,14 +107,25 @@ impl Report {
         };
         let peers = all.iter().filter(|series| !series.who.is_portolan());
         if let Some(peer) = peers.max_by(|one, other| median(one).total_cmp(&median(other))) {
-            let against = format!("rate / {}", peer.who.name());
-            match (bar, ratio(all, Contestant::Portolan, peer.who, unit.rate())) {
-                (Some(bar), result) => self.bar(what, &against, bar, " ×", result),
-                (None, Some(result)) => self.row(&format!("| {what} | {against} | – | {} | – |", ranged(result))),
-                (None, None) => {}
+            self.against(what, unit, bar, all, peer.who);
+            if peer.who != Contestant::SyncingZot {
+                self.against(what, unit, None, all, Contestant::SyncingZot);
             }
         }
         self.figures(what, unit, all);
+    }
+
+    /// Portolan's rate over that of one peer, if that peer takes part.
+    pub(crate) fn against(&mut self, what: &str, unit: Unit, bar: Option<Bar>, all: &[Series], peer: Contestant) {
+        if all.iter().all(|series| series.who != peer) {
+            return;
+        }
+        let figure = format!("rate / {}", peer.name());
+        let result = ratio(all, Contestant::Portolan, peer, unit.rate());
+        match bar {
+            Some(bar) => self.bar(what, &figure, bar, " ×", result),
+            None => self.figure(what, &figure, result),
+        }
     }
 
     /// The medians of all contestants of one measurement.

@@ -6,8 +6,8 @@ use crate::plan::Plan;
 use crate::report::Report;
 use crate::server::Ground;
 use crate::{
-    bucket, cluster, footprint, gate, history, images, links, listings, mesh, proxy, pull, push, records, rights,
-    scale, surveys, undo, upkeep,
+    bucket, cluster, footprint, gate, history, images, links, listings, mesh, proxy, pull, push, records, restore,
+    rights, scale, surveys, undo, upkeep,
 };
 
 const GIB: usize = 1 << 30;
@@ -23,8 +23,10 @@ pub(crate) enum Row {
     Cold,
     Upkeep,
     Undo,
+    Restore,
     PushLarge,
     PushSmall,
+    PushImage,
     Image,
     Engines,
     Idle,
@@ -51,6 +53,7 @@ pub(crate) enum Row {
     Failover,
     Proxy,
     Links,
+    Distant,
     Deltas,
     Leaves,
     Fleet,
@@ -142,6 +145,14 @@ pub(crate) const ROWS: &[Entry] = &[
         method: "A lone node deletes 1,000 and 10,000 tagged images and restores them, by Harbor's API. One run each.",
     },
     Entry {
+        row: Row::Restore,
+        name: "restore",
+        measure: restore::run,
+        disk: |_| GIB,
+        method: "Small images are restored from a back-up into an empty directory, once, and strace counts the syncs. \
+                 A layer, a configuration and a manifest are one blob each.",
+    },
+    Entry {
         row: Row::PushLarge,
         name: "push-large",
         measure: push::large,
@@ -153,8 +164,16 @@ pub(crate) const ROWS: &[Entry] = &[
         name: "push-small",
         measure: push::small,
         disk: |_| GIB,
-        method: "New bytes in each round, by the benchmark's own clients. Portolan syncs before each 201; zot does \
-                 not.",
+        method: "New bytes in each round, by the benchmark's own clients.",
+    },
+    Entry {
+        row: Row::PushImage,
+        name: "push-image",
+        measure: push::image,
+        disk: push::image_disk,
+        method: "The benchmark's own client pushes as Docker does: three layers at a time, then the configuration and \
+                 the manifest. A turn has four new images, and a latency is that of one. In further turns strace \
+                 counts the syncs of one image, up to the last 201. Needs root.",
     },
     Entry {
         row: Row::Image,
@@ -363,6 +382,16 @@ pub(crate) const ROWS: &[Entry] = &[
         measure: links::run,
         disk: |_| links::DISK as usize,
         method: "Images over thin, lossy and shared links, which are emulated. Needs root.",
+    },
+    Entry {
+        row: Row::Distant,
+        name: "distant",
+        measure: links::run,
+        disk: |_| 2 * GIB,
+        method: "A client pulls one layer through a site beside it, or straight from a central docker-registry, and \
+                 curl pushes one over TLS. A busy server runs for 1 ms in every 10. A pull that is unfinished after \
+                 30 s, or the smaller one after 10 s, counts with the bytes that it has. Each project of the commands \
+                 has a quota, a retention rule, a policy and a robot. At most three rounds. Needs root.",
     },
     Entry {
         row: Row::Deltas,

@@ -49,6 +49,8 @@ pub(crate) enum Contestant {
     Registry,
     /// zot, which by default does not sync.
     Zot,
+    /// zot with `commit: true`, which syncs each file that it writes.
+    SyncingZot,
 }
 
 impl Contestant {
@@ -61,6 +63,7 @@ impl Contestant {
             Self::Nginx => "nginx",
             Self::Registry => "docker-registry",
             Self::Zot => "zot",
+            Self::SyncingZot => "zot with syncs",
         }
     }
 
@@ -144,7 +147,7 @@ impl Server {
             Contestant::Nginx => nginx(home, &data, addr, variant.tls.as_deref())?,
             Contestant::OtherBuild => portolan(ground.against.as_ref().ok_or(io::ErrorKind::NotFound)?, &data, addr),
             Contestant::Registry => registry(home, &data, addr)?,
-            Contestant::Zot => zot(home, &data, addr)?,
+            Contestant::Zot | Contestant::SyncingZot => zot(home, &data, addr, who == Contestant::SyncingZot)?,
         };
         // The machine's own cloud settings must not reach a bucket client.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
@@ -189,7 +192,7 @@ impl Server {
             // A new site is ready only once it has all records.
             _ if self.variant.environment.iter().any(|(name, _)| name == "PORTOLAN__MESH__JOIN") => ("/livez", 200),
             Contestant::Portolan | Contestant::Follower | Contestant::OtherBuild => ("/readyz", 200),
-            Contestant::Registry | Contestant::Zot => ("/v2/", 200),
+            Contestant::Registry | Contestant::Zot | Contestant::SyncingZot => ("/v2/", 200),
             Contestant::Nginx => ("/", 403),
         };
         loop {
@@ -242,7 +245,7 @@ impl Server {
             Contestant::Registry => {
                 self.data.join("docker/registry/v2/blobs/sha256").join(&hex[..2]).join(&hex).join("data")
             }
-            Contestant::Zot => self.data.join(REPOSITORY).join("blobs/sha256").join(&hex),
+            Contestant::Zot | Contestant::SyncingZot => self.data.join(REPOSITORY).join("blobs/sha256").join(&hex),
             Contestant::Nginx => self.data.join("blobs").join(&hex),
         }
     }
@@ -319,9 +322,9 @@ fn registry(home: &Path, data: &Path, addr: SocketAddr) -> io::Result<Command> {
 }
 
 /// Without deduplication and collection, which is the fastest that zot can be.
-fn zot(home: &Path, data: &Path, addr: SocketAddr) -> io::Result<Command> {
+fn zot(home: &Path, data: &Path, addr: SocketAddr, syncs: bool) -> io::Result<Command> {
     let config = serde_json::json!({
-        "storage": { "rootDirectory": data, "dedupe": false, "gc": false },
+        "storage": { "rootDirectory": data, "dedupe": false, "gc": false, "commit": syncs },
         "http": { "address": addr.ip(), "port": addr.port().to_string(), "compat": ["docker2s2"] },
         "log": { "level": "error" },
     });

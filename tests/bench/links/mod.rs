@@ -1,6 +1,6 @@
-//! The rows `sizing`, `links`, `deltas`, `leaves`, `fleet` and `flash`: real nodes over emulated links ([`tests::net`]), with bytes counted
-//! on the wire. The nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network
-//! of its own.
+//! The rows `sizing`, `links`, `distant`, `deltas`, `leaves`, `fleet` and `flash`: real nodes over emulated links
+//! ([`tests::net`]), with bytes counted on the wire. The nodes are driven only by their command line and by HTTP. A part
+//! consists of cases, each in a network of its own.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
 
 use std::io;
@@ -21,6 +21,7 @@ use self::sheet::{Case, Sheet};
 mod bittorrent;
 mod cost;
 mod deltas;
+mod distant;
 mod flash;
 mod fleet;
 mod leaves;
@@ -49,7 +50,7 @@ const SET_UP: Duration = Duration::from_secs(120);
 type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 17] = [
+const PARTS: [Part; 20] = [
     ("sizing", Row::Sizing, sizing::run),
     ("swarm", Row::Links, swarm::run),
     ("uplink", Row::Links, uplink::run),
@@ -60,6 +61,9 @@ const PARTS: [Part; 17] = [
     ("trouble", Row::Links, trouble::run),
     ("regions", Row::Links, regions::run),
     ("cost", Row::Links, cost::run),
+    ("distant-pull", Row::Distant, distant::pull::run),
+    ("distant-push", Row::Distant, distant::push::run),
+    ("distant-commands", Row::Distant, distant::commands::run),
     ("delta-bytes", Row::Deltas, deltas::bytes),
     ("delta-fast", Row::Deltas, deltas::fast),
     ("delta-cost", Row::Deltas, deltas::cost),
@@ -77,8 +81,8 @@ pub(crate) fn names() -> String {
 /// The row's options on the command line.
 #[derive(Default)]
 pub(crate) struct Options {
-    /// Names of parts; all if there is none.
-    parts: Vec<&'static str>,
+    /// Parts with their rows. A row of which none is named runs whole.
+    parts: Vec<(&'static str, Row)>,
     /// The directory for the nodes' logs.
     pub(crate) logs: Option<PathBuf>,
 }
@@ -87,9 +91,9 @@ impl Options {
     /// Adds a part by its name, and returns its row.
     pub(crate) fn select(&mut self, name: &str) -> Result<Row, String> {
         let part = PARTS.iter().find(|(part, ..)| *part == name);
-        let (name, row, _) = part.ok_or_else(|| format!("no part is called {name}; there are {}", names()))?;
-        self.parts.push(name);
-        Ok(*row)
+        let &(name, row, _) = part.ok_or_else(|| format!("no part is called {name}; there are {}", names()))?;
+        self.parts.push((name, row));
+        Ok(row)
     }
 }
 
@@ -101,7 +105,8 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     }
     let Options { parts, logs, .. } = &plan.links;
     logs.iter().try_for_each(std::fs::create_dir_all)?;
-    let is_wanted = |(name, row, _): &Part| plan.wants(*row) && (parts.is_empty() || parts.contains(name));
+    let runs_whole = |row: Row| parts.iter().all(|(_, other)| *other != row);
+    let is_wanted = |&(name, row, _): &Part| plan.wants(row) && (runs_whole(row) || parts.contains(&(name, row)));
     for (name, _, part) in PARTS.into_iter().filter(is_wanted) {
         eprintln!("links: {name}");
         let (begin, rig) = (now(), Rig { ground, plan, sheet: Sheet::default() });

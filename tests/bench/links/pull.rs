@@ -8,6 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{Builder, sleep};
 use std::time::{Duration, Instant};
 
+use ::tests::net::Space;
+
 use super::site::{Site, Tagged};
 use crate::data::MANIFEST;
 use crate::http::Connection;
@@ -44,9 +46,15 @@ impl Pull {
 
     /// The same with several connections, each of which takes the next blob.
     pub(super) fn concurrent(site: &Site, tagged: &Tagged, connections: usize) -> Self {
+        Self::from_registry(&site.space, site.addr(), tagged, connections)
+    }
+
+    /// The same from any registry that speaks plain HTTP, by a client in `space`.
+    pub(super) fn from_registry(space: &Space, addr: SocketAddr, tagged: &Tagged, connections: usize) -> Self {
         let size = tagged.image.blobs.iter().rev().skip(1).map(|layer| layer.len()).sum();
         let pull = Self { begin: now(), size, progress: Arc::default() };
-        let (space, addr, tagged) = (site.space.clone(), site.addr(), tagged.clone());
+        let space = space.clone();
+        let tagged = tagged.clone();
         let (begin, progress) = (pull.begin, Arc::clone(&pull.progress));
         let client = move || {
             let outcome = std::thread::scope(|scope| {
@@ -82,6 +90,12 @@ impl Pull {
         }
         let percent = self.received() as u64 * 100 / self.size;
         self.outcome().cloned().unwrap_or_else(|| Err(format!("{percent} % after {} s", limit.as_secs())))
+    }
+
+    /// The client's bytes a second, from its start until it ends or is `limit` old.
+    pub(super) fn mean_rate(&self, limit: Duration) -> Result<f64, &str> {
+        let took = self.finish(limit).unwrap_or_else(|_| self.begin.elapsed());
+        self.error().map_or_else(|| Ok(self.received() as f64 / took.as_secs_f64()), Err)
     }
 
     /// The client's bytes a second, from `warm_up` after the first byte until the pull ends or `window` is over.

@@ -108,7 +108,8 @@ impl<'a> Sites<'a> {
         self.site(name, space, TestNode::with(Setup { config, ..setup }), data)
     }
 
-    fn setup(&self, space: &Space, invitation: Option<String>) -> (Setup, TempDir) {
+    /// The setup of a node without any mesh setting, and its data directory.
+    pub(super) fn setup(&self, space: &Space, invitation: Option<String>) -> (Setup, TempDir) {
         let data = tempfile::tempdir_in(self.disk).expect("the site's directory");
         let settings = [("PORTOLAN__SCAN__TRIVY", "off"), ("PORTOLAN__STORAGE__BALLAST", "1MiB")];
         let settings = settings.into_iter().chain(invitation.as_deref().map(|token| ("PORTOLAN__MESH__JOIN", token)));
@@ -226,6 +227,14 @@ impl Transport {
             Self::Tcp => "TCP",
         }
     }
+
+    /// Drops the other transport from and to a host.
+    pub(super) fn enforce(self, network: &Network, host: &Host) {
+        match self {
+            Self::Quic => network.drop_tcp(host),
+            Self::Tcp => network.drop_udp(host),
+        }
+    }
 }
 
 /// The hosts of a [`Pair`], before any node runs.
@@ -243,10 +252,8 @@ impl Topology {
     pub(super) fn new(shape: Shape, transport: Option<Transport>) -> Self {
         let network = Network::new(1);
         let (far, lan) = (network.backbone_host(), network.lan(shape));
-        match transport {
-            Some(Transport::Quic) => network.drop_tcp(&far),
-            Some(Transport::Tcp) => network.drop_udp(&far),
-            None => {}
+        if let Some(transport) = transport {
+            transport.enforce(&network, &far);
         }
         Self { near: lan.host(), network, lan, far }
     }

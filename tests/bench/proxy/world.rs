@@ -51,7 +51,7 @@ impl Drop for Home {
 pub(crate) struct Upstream {
     pub(crate) addr: SocketAddr,
     space: Space,
-    _daemon: Daemon,
+    daemon: Daemon,
     _home: Home,
 }
 
@@ -59,7 +59,11 @@ impl Upstream {
     pub(crate) fn start(ground: &Ground, space: &Space, address: Ipv4Addr) -> Self {
         let (home, addr) = (Home::new(ground, "upstream"), SocketAddr::from((address, PORT)));
         let daemon = registry(&home.0, addr, space, "");
-        Self { addr, space: space.clone(), _daemon: daemon, _home: home }
+        Self { addr, space: space.clone(), daemon, _home: home }
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.daemon.id()
     }
 
     /// Pushes an image, bypassing the rate limit.
