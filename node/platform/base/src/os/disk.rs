@@ -5,14 +5,17 @@
 //! - [`File::start_writeback`] is `posix_fadvise(DONTNEED)`: `sync_file_range` has no safe binding and this crate
 //!   forbids `unsafe`. On Linux the advice starts asynchronous write-back of the dirty pages of the range, then drops
 //!   the pages that are clean already; given once for bytes just written, next to nothing is clean.
+//! - [`FileSystem::sync_together`] is `syncfs` for many paths. Where that call is not known to flush the device and to
+//!   report errors, each path is also synced by itself.
 //! - [`FileSystem::rename_no_replace`] is `renameat2(RENAME_NOREPLACE)`; where the file system knows no such call, a
 //!   link and an unlink, which a crash may leave half done: both names, never none.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::io::{Access, DirEntry, EntryKind, File, FileSystem, Space};
@@ -20,6 +23,9 @@ use rustix::fs::{CWD, FallocateFlags, FlockOperation, RenameFlags};
 use rustix::io::Errno;
 
 use crate::cost::{CostUnit, spend};
+
+/// The most paths that are synced one by one, since a sync of the file system also waits for other programs.
+const MAX_SINGLE_SYNCS: usize = 8;
 
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,6 +143,33 @@ impl FileSystem for RealDisk {
         fs::File::open(path)?.sync_all()
     }
 
+    fn sync_together(&self, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
+        let are_many = files.len() + dirs.len() > MAX_SINGLE_SYNCS;
+        let mut synced_devices = BTreeMap::new();
+        for path in files.iter().chain(dirs) {
+            let file = match fs::File::open(path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
+            let device = file.metadata()?.dev();
+            if synced_devices.get(&device) == Some(&true) {
+                continue;
+            }
+            synced_devices.entry(device).or_insert_with(|| are_many && sync_file_system(&file));
+            // The first path is synced in any case: ext4 without a journal writes blocks after the flush of `syncfs`.
+            file.sync_all()?;
+        }
+        Ok(())
+    }
+
+    fn list_names(&self, path: &Path, prefix: &str) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(path)? {
+            names.extend(entry?.file_name().into_string().ok().filter(|name| name.starts_with(prefix)));
+        }
+        Ok(names)
+    }
+
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
@@ -182,6 +215,28 @@ impl FileSystem for RealDisk {
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         Ok(Arc::new(RealFile(file)))
     }
+}
+
+/// Writes back the file system of a file, and returns whether all of it is known to be durable. An error may concern
+/// another program's file, so it only counts as not knowing.
+#[cfg(target_os = "linux")]
+fn sync_file_system(file: &fs::File) -> bool {
+    /// The magic numbers of ext4, XFS, Btrfs, F2FS and tmpfs. FUSE and SMB do not pass the call on to their servers.
+    const LOCAL: [u32; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994];
+    /// The first version of Linux whose `syncfs` reports failed writes.
+    const FIRST_REPORTING: [u32; 2] = [5, 8];
+
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let version: Vec<u32> = release.split(['.', '-']).map_while(|number| number.parse().ok()).collect();
+    rustix::fs::syncfs(file).is_ok()
+        && version.as_slice() >= FIRST_REPORTING.as_slice()
+        && rustix::fs::fstatfs(file).is_ok_and(|found| LOCAL.contains(&(found.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sync_file_system(_: &fs::File) -> bool {
+    false
 }
 
 fn link_and_unlink(from: &Path, to: &Path) -> io::Result<()> {

@@ -15,7 +15,7 @@ use crate::hasher::BlobHasher;
 /// Bytes read at a time. It is also the size of a sealed chunk, so a change makes the next back-up copy all chunks anew.
 pub(super) const PIECE: usize = 1 << 20;
 
-/// The blobs under way at once, which hides the latency of a bucket or a sync.
+/// The blobs under way at once, which hides the latency of a bucket or a disk.
 const AT_ONCE: usize = 4;
 
 /// The same for blobs of up to [`SMALL`] bytes, whose time is nearly all latency.

@@ -107,10 +107,10 @@ impl BackupStore {
         let _writing = Marker::for_writing(&self.location, clock)?;
         let (mut present, directory) = (PresentBlobs::at(&self.location), source.directory());
         let copy = |(_, blob): &(usize, CopiedBlob)| {
-            directory.with_blob(blob, |file, _| self.location.put_file(&blob_name(&blob.digest), file, blob.row.size))
+            directory.with_blob(blob, |file, _| self.location.add_file(&blob_name(&blob.digest), file, blob.row.size))
         };
         let (mut new_blobs, mut new_bytes) = (0, 0);
-        let (state, mut contents) = source.copy_blobs(state, |blobs| {
+        let copied = source.copy_blobs(state, |blobs| {
             let (mut conditions, mut new) = (vec![Condition::Intact; blobs.len()], Vec::new());
             for (at, blob) in blobs.iter().enumerate() {
                 if !present.has(blob)? {
@@ -128,7 +128,11 @@ impl BackupStore {
                 }
             })?;
             Ok(conditions)
-        })?;
+        });
+        // The files are kept after a failure too, for the next back-up.
+        let flushed = self.location.flush();
+        let (state, mut contents) = copied?;
+        flushed?;
 
         contents.damaged.sort_unstable();
         // The first marker may have expired, and a blob been pruned since.

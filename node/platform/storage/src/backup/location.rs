@@ -14,6 +14,7 @@ use protocol::io::{Access, Entropy, EntryKind, File, FileSystem};
 use tokio::runtime::Handle;
 
 use super::copying::{BlobCheck, Sink, append_to, read_file};
+use super::parts::{Part, PendingParts};
 use super::source::Condition;
 use super::{BackupError, about, unless_absent};
 use crate::layout::OF_THE_DISK;
@@ -60,6 +61,7 @@ enum Medium {
 pub struct Location {
     medium: Medium,
     pub(super) io: BackupIo,
+    pending: Arc<PendingParts>,
 }
 
 impl Location {
@@ -77,14 +79,14 @@ impl Location {
 
     /// A folder, which is created by the first write.
     #[must_use]
-    pub const fn folder(path: PathBuf, io: BackupIo) -> Self {
-        Self { medium: Medium::Folder(path), io }
+    pub fn folder(path: PathBuf, io: BackupIo) -> Self {
+        Self { medium: Medium::Folder(path), io, pending: Arc::default() }
     }
 
     /// A bucket that is open already.
     #[must_use]
-    pub const fn bucket(bucket: Bucket, io: BackupIo) -> Self {
-        Self { medium: Medium::Bucket(bucket), io }
+    pub fn bucket(bucket: Bucket, io: BackupIo) -> Self {
+        Self { medium: Medium::Bucket(bucket), io, pending: Arc::default() }
     }
 
     /// The path of a folder.
@@ -124,34 +126,81 @@ impl Location {
         }
     }
 
-    /// Writes a local file and syncs its content. Its name is durable after [`Location::sync`].
-    pub(super) fn write_file<T>(
-        &self,
-        path: &Path,
-        fill: impl FnOnce(Sink<'_>) -> Result<T, BackupError>,
-    ) -> Result<T, BackupError> {
-        let (fs, part) = (&*self.io.fs, path.with_added_extension(self.io.random_name() + PART));
-        path.parent().map_or(Ok(()), |folder| fs.create_dir_all(folder).map_err(about(folder)))?;
-        let file = fs.open(&part, Access::CreateNew).map_err(about(path))?;
-        let mut append = append_to(path, &*file);
-        let written = fill(&mut |bytes| self.io.check_stop().and_then(|()| append(bytes))).and_then(|value| {
-            file.sync().and_then(|()| fs.rename(&part, path)).map_err(about(path))?;
-            Ok(value)
-        });
-        written.inspect_err(|_| drop(fs.remove_file(&part)))
+    /// Like [`Location::put`], for one of many files. In a folder it may appear only with [`Location::flush`].
+    pub(super) fn add(&self, name: &str, bytes: Vec<u8>) -> Result<(), BackupError> {
+        let Medium::Folder(root) = &self.medium else { return self.put(name, bytes) };
+        let ((), part) = self.write_part(&root.join(name), |sink| sink(&bytes))?;
+        self.add_part(part)
     }
 
-    /// Makes all names in a folder durable, down to `depth` levels below it. A bucket needs nothing.
+    /// The same for [`Location::put_file`].
+    pub(super) fn add_file(&self, name: &str, file: Arc<dyn File>, len: u64) -> Result<(), BackupError> {
+        let Medium::Folder(root) = &self.medium else { return self.put_file(name, file, len) };
+        let ((), part) = self.write_part(&root.join(name), |sink| read_file(Path::new(name), &*file, len, sink))?;
+        self.add_part(part)
+    }
+
+    /// The same for a part that is written already.
+    pub(super) fn add_part(&self, part: Part) -> Result<(), BackupError> {
+        self.pending.add(&*self.io.fs, part)
+    }
+
+    /// Syncs the content of all added files at once, and lets them appear.
+    pub(super) fn flush(&self) -> Result<(), BackupError> {
+        self.pending.flush(&*self.io.fs)
+    }
+
+    /// Writes a local file and syncs its content. Its name is durable after [`Location::sync`].
+    pub(super) fn write_file(
+        &self,
+        path: &Path,
+        fill: impl FnOnce(Sink<'_>) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let ((), part) = self.write_part(path, fill)?;
+        let alone = PendingParts::default();
+        alone.add(&*self.io.fs, part)?;
+        alone.flush(&*self.io.fs)
+    }
+
+    /// Writes a local file under a temporary name beside `target`.
+    pub(super) fn write_part<T>(
+        &self,
+        target: &Path,
+        fill: impl FnOnce(Sink<'_>) -> Result<T, BackupError>,
+    ) -> Result<(T, Part), BackupError> {
+        let fs = &*self.io.fs;
+        let path = target.with_added_extension(self.io.random_name() + PART);
+        target.parent().map_or(Ok(()), |folder| fs.create_dir_all(folder).map_err(about(folder)))?;
+        let file = fs.open(&path, Access::CreateNew).map_err(about(target))?;
+        let mut append = append_to(target, &*file);
+        let mut len = 0;
+        let filled = fill(&mut |bytes| {
+            len += bytes.len() as u64;
+            self.io.check_stop().and_then(|()| append(bytes))
+        });
+        let value = filled.inspect_err(|_| drop(fs.remove_file(&path)))?;
+        Ok((value, Part { path, target: target.to_owned(), len }))
+    }
+
+    /// Makes all added files durable, and all names in a folder, down to `depth` levels below it. A bucket needs nothing.
     pub(super) fn sync(&self, folder: &str, depth: usize) -> Result<(), BackupError> {
         let Medium::Folder(root) = &self.medium else { return Ok(()) };
-        let (fs, path) = (&*self.io.fs, root.join(folder));
-        if unless_absent(fs.sync_dir(&path)).map_err(about(&path))?.is_none() || depth == 0 {
-            return Ok(());
+        self.flush()?;
+        let mut folders = Vec::new();
+        self.collect_folders(root.join(folder), depth, &mut folders)?;
+        self.io.fs.sync_together(&[], &folders).map_err(about(root))
+    }
+
+    fn collect_folders(&self, path: PathBuf, depth: usize, folders: &mut Vec<PathBuf>) -> Result<(), BackupError> {
+        if depth > 0 {
+            for entry in unless_absent(self.io.fs.list(&path)).map_err(about(&path))?.unwrap_or_default() {
+                if entry.kind == EntryKind::Directory && !OF_THE_DISK.contains(&&*entry.name) {
+                    self.collect_folders(path.join(&entry.name), depth - 1, folders)?;
+                }
+            }
         }
-        let entries = fs.list(&path).map_err(about(&path))?;
-        let mut folders =
-            entries.iter().filter(|entry| entry.kind == EntryKind::Directory && !OF_THE_DISK.contains(&&*entry.name));
-        folders.try_for_each(|entry| self.sync(&join(folder, &entry.name), depth - 1))
+        folders.push(path);
+        Ok(())
     }
 
     /// Reads a file unless it is longer than `limit`. Returns its length, or `None` if it is absent.
@@ -276,8 +325,8 @@ impl Location {
                     unless_absent(self.io.fs.remove_file(&path)).map_err(about(&path))?;
                 }
                 let folders: BTreeSet<_> =
-                    names.iter().map(|name| name.rsplit_once('/').unwrap_or_default().0).collect();
-                folders.into_iter().try_for_each(|folder| self.sync(folder, 0))
+                    names.iter().map(|name| root.join(name.rsplit_once('/').unwrap_or_default().0)).collect();
+                self.io.fs.sync_together(&[], &Vec::from_iter(folders)).map_err(about(root))
             }
             Medium::Bucket(bucket) => self.wait(bucket.delete(names)),
         }

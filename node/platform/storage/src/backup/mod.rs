@@ -13,6 +13,7 @@ pub(crate) mod bucket_snapshots;
 mod copying;
 mod incremental;
 mod location;
+mod parts;
 mod restore;
 mod sealed_files;
 mod source;

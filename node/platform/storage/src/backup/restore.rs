@@ -11,15 +11,14 @@ use std::sync::Arc;
 use protocol::io::{Access, File, FileSystem};
 
 use super::archive::Unpack;
-use super::copying::in_parallel;
 use super::{BackupError, BackupReport, Progress, about, archive, each_file, unless_absent};
 use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::{InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
 use crate::meta::redb::{CopiedBlob, MetadataCopy, forget_bucket, mark_as_restored};
 
-/// Files that are synced together. Concurrent syncs share the flushes of the disk.
-const SYNC_BATCH: usize = 128;
+/// The most files that wait for one sync, which bounds the memory for their paths.
+const MAX_UNSYNCED: usize = 65_536;
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.
 pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
@@ -38,8 +37,8 @@ pub fn restore(
     progress: Progress<'_>,
 ) -> Result<BackupReport, BackupError> {
     fill_directory(fs, data, |metadata| {
-        Target { fs, data, metadata: Arc::clone(metadata), open: Vec::new(), folders: BTreeSet::new() }
-            .fill(input, progress)
+        let metadata = Arc::clone(metadata);
+        Target { fs, data, metadata, open: None, unsynced: Vec::new(), folders: BTreeSet::new() }.fill(input, progress)
     })
 }
 
@@ -100,8 +99,10 @@ struct Target<'a> {
     fs: &'a dyn FileSystem,
     data: &'a Path,
     metadata: Arc<dyn File>,
-    /// The files that need a sync. The last is being written.
-    open: Vec<(PathBuf, Arc<dyn File>)>,
+    /// The file that is being written.
+    open: Option<(PathBuf, Arc<dyn File>)>,
+    /// The files that need a sync. The metadata is not among them, since its last change syncs it.
+    unsynced: Vec<PathBuf>,
     /// Folders with new entries, which need a sync.
     folders: BTreeSet<PathBuf>,
 }
@@ -109,7 +110,6 @@ struct Target<'a> {
 impl Target<'_> {
     fn fill(&mut self, input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
         let report = archive::read(input, Some(self), progress)?;
-        self.sync_open_files()?;
         let blobs = self.data.join("blobs");
         let damaged: BTreeSet<_> = report.contents.damaged.iter().collect();
         let check = |CopiedBlob { digest, row, .. }: &CopiedBlob| {
@@ -126,19 +126,20 @@ impl Target<'_> {
         };
         MetadataCopy::open(Arc::clone(&self.metadata))?.each_blob_page(|page| page.iter().try_for_each(check))?;
         forget_bucket(Arc::clone(&self.metadata))?;
-        self.folders.iter().try_for_each(|folder| self.fs.sync_dir(folder).map_err(about(folder)))?;
+        let folders = Vec::from_iter(std::mem::take(&mut self.folders));
+        self.sync(&folders)?;
         Ok(report)
     }
 
-    fn sync_open_files(&mut self) -> Result<(), BackupError> {
-        in_parallel(&std::mem::take(&mut self.open), |_| 0, |(path, file)| file.sync().map_err(about(path)), |_, ()| ())
+    fn sync(&mut self, folders: &[PathBuf]) -> Result<(), BackupError> {
+        self.fs.sync_together(&std::mem::take(&mut self.unsynced), folders).map_err(about(self.data))
     }
 }
 
 impl Unpack for Target<'_> {
     fn begin(&mut self, name: &Path) -> Result<(), BackupError> {
-        if self.open.len() == SYNC_BATCH {
-            self.sync_open_files()?;
+        if self.unsynced.len() == MAX_UNSYNCED {
+            self.sync(&[])?;
         }
         for folder in name.ancestors().skip(1).map(|folder| self.data.join(folder)) {
             if self.folders.insert(folder.clone()) {
@@ -149,13 +150,14 @@ impl Unpack for Target<'_> {
         let file = if name == Path::new(METADATA) {
             Arc::clone(&self.metadata)
         } else {
+            self.unsynced.push(path.clone());
             self.fs.open(&path, Access::CreateNew).map_err(about(&path))?
         };
-        self.open.push((path, file));
+        self.open = Some((path, file));
         Ok(())
     }
 
     fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), BackupError> {
-        self.open.last().map_or(Ok(()), |(path, file)| file.write_all_at(bytes, at).map_err(about(path)))
+        self.open.as_ref().map_or(Ok(()), |(path, file)| file.write_all_at(bytes, at).map_err(about(path)))
     }
 }

@@ -175,7 +175,7 @@ impl SealedFiles {
         let sealed = self.sealer.seal(&*self.location.io.entropy, &purpose(name), &packed);
         let sealed = sealed.ok_or_else(|| BackupError::Output(std::io::ErrorKind::FileTooLarge.into()))?;
         let len = sealed.len() as u64;
-        self.location.put(name, sealed).map(|()| len)
+        self.location.add(name, sealed).map(|()| len)
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Vec<u8>, BackupError> {

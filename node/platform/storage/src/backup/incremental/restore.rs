@@ -112,11 +112,14 @@ impl BackupStore {
 
     fn restore_file(&self, blob: &CopiedBlob, data: &Path, disk: &Location) -> Result<bool, BackupError> {
         let path = blob_path(&data.join("blobs"), &blob.digest);
-        match disk.write_file(&path, |sink| self.read_blob(blob.digest, blob.row.size, sink))? {
-            Some(tree) if tree.is_empty() => Ok(true),
-            Some(tree) => disk.write_file(&tree_of(&path), |sink| sink(&tree)).map(|()| true),
-            None => disk.io.fs.remove_file(&path).map(|()| false).map_err(about(&path)),
+        let (tree, part) = disk.write_part(&path, |sink| self.read_blob(blob.digest, blob.row.size, sink))?;
+        let Some(tree) = tree else { return disk.io.fs.remove_file(&part.path).map(|()| false).map_err(about(&path)) };
+        disk.add_part(part)?;
+        if !tree.is_empty() {
+            let ((), part) = disk.write_part(&tree_of(&path), |sink| sink(&tree))?;
+            disk.add_part(part)?;
         }
+        Ok(true)
     }
 
     fn restore_object(
