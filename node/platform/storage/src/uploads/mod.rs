@@ -8,6 +8,7 @@
 //! [`StagedBlob`] proves that a file's bytes match a digest and are synced. Only this module creates one, and
 //! [`crate::blobs::BlobStore::commit`] accepts nothing else.
 
+mod buffers;
 mod file;
 mod record;
 mod session;
@@ -82,7 +83,7 @@ impl StagedBlob {
         &self.path
     }
 
-    /// The tree beside them, when the blob is larger than one group.
+    /// The unsynced tree beside them, when the blob is larger than one group.
     pub(crate) fn tree(&self) -> Option<&Path> {
         self.tree.as_deref()
     }
@@ -282,6 +283,13 @@ impl Uploads {
         let path = self.0.data_path(&self.0.new_id());
         let file = self.0.fs.open(&path, Access::CreateNew)?;
         self.0.fs.remove_file(&path).map(|()| file)
+    }
+
+    /// Returns random bytes.
+    pub(crate) fn nonce(&self) -> [u8; 8] {
+        let mut bytes = [0; 8];
+        self.0.entropy.fill(&mut bytes);
+        bytes
     }
 
     /// See [`DiskSpace::spare`].

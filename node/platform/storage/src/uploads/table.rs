@@ -20,6 +20,7 @@ use protocol::io::{Access, Clock, Entropy, EntryKind, File, FileSystem};
 use protocol::{Algorithm, ContentRoot, Digest, ProjectName, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
+use super::buffers::Buffers;
 use super::record::Record;
 use super::session::{NewUpload, SessionInfo, UploadId};
 use super::{OpenUploads, StagingError, UploadLimits};
@@ -41,7 +42,7 @@ pub(super) struct Home {
     pub(super) fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     pub(super) clock: Arc<dyn Clock>,
-    entropy: Arc<dyn Entropy>,
+    pub(super) entropy: Arc<dyn Entropy>,
     pub(super) scope: TaskScope,
     pub(super) health: Health,
     pub(super) room: DiskSpace,
@@ -49,8 +50,7 @@ pub(super) struct Home {
     table: Mutex<Table>,
     /// Notified whenever a claim ends.
     pub(super) released: Notify,
-    /// The slots for uploads that write in long batches.
-    pub(super) long_batches: Arc<tokio::sync::Semaphore>,
+    pub(super) buffers: Buffers,
 }
 
 #[derive(Debug, Default)]
@@ -175,8 +175,8 @@ impl Home {
         let OpenUploads { fs, dir, clock, entropy, scope, health, room, limits } = open;
         fs.create_dir_all(&dir)?;
         let (table, released) = (Mutex::default(), Notify::new());
-        let long_batches = Arc::new(tokio::sync::Semaphore::new(super::writer::LONG_WRITERS));
-        let home = Self { fs, dir, clock, entropy, scope, health, room, limits, table, released, long_batches };
+        let buffers = Buffers::new();
+        let home = Self { fs, dir, clock, entropy, scope, health, room, limits, table, released, buffers };
         home.recover()?;
         Ok(home)
     }

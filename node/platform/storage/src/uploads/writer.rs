@@ -1,7 +1,7 @@
 //! The async half of a writer: collects batches and hands them to the blocking half.
 //!
 //! While one batch is hashed and written on the blocking pool, the next one fills; a third waits. So an upload takes at
-//! most two batches of memory, a slow disk slows its client, and a client that sends nothing holds no thread. A blob
+//! most two of the node's buffers, a slow disk slows its client, and a client that sends nothing holds no thread. A blob
 //! that fits in one batch takes one hop to the pool in all. A crash loses what the pen has not checkpointed.
 
 use std::fmt;
@@ -10,33 +10,38 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use protocol::io::File;
 use protocol::{ContentRoot, Digest};
-use tokio::sync::OwnedSemaphorePermit;
 
+use super::buffers::{Buffer, SHORT};
 use super::file::UploadFile;
 use super::record::Record;
 use super::session::SessionInfo;
 use super::table::{Claim, Home, drain};
 use super::{StagedBlob, StagingError};
 
-/// Bytes per batch: whole groups of the tree, so that they are hashed in place.
-const BATCH: usize = 256 * 1024;
+/// The number of waits for the blocking pool after which an upload counts as fast, and asks for long buffers.
+const FAST_AFTER: u32 = 64;
 
-/// The batch size when more than [`CROWD`] sessions are open. Memory matters then, and the pool is busy anyway.
-const SHORT_BATCH: usize = BATCH / 2;
-const CROWD: u64 = 16;
+type Burst = Pin<Box<dyn Future<Output = Result<Box<UploadFile>, StagingError>> + Send + Sync>>;
 
-/// The batch size for a few uploads that arrive faster than they are written. The pool idles during each hand-over,
-/// which slows a lone upload.
-const LONG_BATCH: usize = 2 << 20;
-pub(super) const LONG_WRITERS: usize = 2;
-/// The number of waits for the pool after which an upload counts as fast.
-const FAST_AFTER: u32 = 32;
+/// Bytes that are written in one hop to the blocking pool. A batch is never empty.
+enum Batch {
+    Buffered(Buffer),
+    /// The caller's own bytes, while the node has no free buffer.
+    Direct(Bytes),
+}
 
-type Batch = Vec<u8>;
-type Burst = Pin<Box<dyn Future<Output = Result<(Box<UploadFile>, Batch), StagingError>> + Send + Sync>>;
+impl Batch {
+    /// Writes the bytes, and releases their memory before any wait for a sync.
+    fn write_to(self, upload_file: &mut UploadFile) -> Result<(), StagingError> {
+        match self {
+            Self::Buffered(buffer) => upload_file.write(buffer.bytes()),
+            Self::Direct(bytes) => upload_file.write(&bytes),
+        }
+    }
+}
 
 /// The exclusive writer of a session. Dropping it ends its blocking work after the current batch, and leaves the
 /// session at its last checkpoint.
@@ -47,14 +52,10 @@ pub struct Writer {
     limit: u64,
     info: SessionInfo,
     state: WriterState,
-    batch: Batch,
-    spare: Batch,
-    /// The length of its batches while it has no long ones.
-    full: usize,
+    batch: Option<Batch>,
     /// The number of times a batch was full before the previous one was written. `None` if checkpoints need short
     /// batches.
     waits: Option<u32>,
-    long_batches: Option<OwnedSemaphorePermit>,
     pub(crate) early: Option<Box<super::EarlyUpload>>,
 }
 
@@ -83,16 +84,13 @@ impl WriterState {
 impl Writer {
     pub(super) fn new(claim: Claim, record: Arc<Record>) -> Self {
         Self {
-            full: if claim.home.count() > CROWD { SHORT_BATCH } else { BATCH },
             home: Arc::clone(&claim.home),
             turn: claim.turn(),
             limit: claim.home.limits.max_blob,
             info: record.info.clone(),
             state: WriterState::Closed(claim, record),
-            batch: Batch::new(),
-            spare: Batch::new(),
+            batch: None,
             waits: Some(0),
-            long_batches: None,
             early: None,
         }
     }
@@ -166,7 +164,7 @@ impl Writer {
 
     /// Writes all appended bytes, and returns the offset up to which the file can be read.
     pub async fn flush(&mut self) -> Result<u64, StagingError> {
-        if !self.batch.is_empty() {
+        if self.batch.is_some() {
             self.hand_over().await?;
         }
         self.settle().await?;
@@ -202,17 +200,13 @@ impl Writer {
             return Err(StagingError::TooLarge { limit });
         }
         while !bytes.is_empty() {
-            // Long batches end at multiples of their length, as checkpoints do.
-            let begins = (self.info.offset - self.batch.len() as u64) % LONG_BATCH as u64;
-            let full = if self.long_batches.is_some() { LONG_BATCH - begins as usize } else { self.full };
-            let take = bytes.len().min(full - self.batch.len());
-            if self.batch.len() + take > protocol::tree::GROUP {
-                // Growing by steps would copy it, and leave holes in the heap.
-                self.batch.reserve_exact(full - self.batch.len());
+            if !self.is_batch_full() {
+                self.fill(&mut bytes);
             }
-            self.batch.extend_from_slice(&bytes.split_to(take));
-            self.info.offset += take as u64;
-            if self.batch.len() == full {
+            if matches!(self.batch, Some(Batch::Direct(_))) {
+                // The caller reads no further bytes while these are in memory.
+                self.flush().await?;
+            } else if self.is_batch_full() {
                 self.record_wait().await?;
                 self.hand_over().await?;
             }
@@ -227,20 +221,39 @@ impl Writer {
         Ok(())
     }
 
-    /// Counts a wait if the last batch is not written yet, and asks for long batches after enough of them.
+    fn is_batch_full(&self) -> bool {
+        match &self.batch {
+            None => false,
+            Some(Batch::Buffered(buffer)) => buffer.is_full_at(self.info.offset),
+            Some(Batch::Direct(_)) => true,
+        }
+    }
+
+    /// Moves the first of `bytes` into the batch, which is not full.
+    fn fill(&mut self, bytes: &mut Bytes) {
+        if self.batch.is_none() {
+            let is_fast = self.waits.is_some_and(|waits| waits >= FAST_AFTER);
+            self.batch = self.home.buffers.lend(is_fast).map(Batch::Buffered);
+        }
+        if let Some(Batch::Buffered(buffer)) = &mut self.batch {
+            let taken = buffer.fill(bytes, self.info.offset);
+            bytes.advance(taken);
+            self.info.offset += taken as u64;
+        } else {
+            let piece = bytes.split_to(bytes.len().min(SHORT));
+            self.info.offset += piece.len() as u64;
+            self.batch = Some(Batch::Direct(piece));
+        }
+    }
+
+    /// Counts a wait if the last batch is not written yet.
     async fn record_wait(&mut self) -> Result<(), StagingError> {
-        let (WriterState::Writing(burst), Some(waits), None) = (&mut self.state, &mut self.waits, &self.long_batches)
-        else {
-            return Ok(());
-        };
+        let (WriterState::Writing(burst), Some(waits)) = (&mut self.state, &mut self.waits) else { return Ok(()) };
         if let Poll::Ready(outcome) = std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
             self.state = WriterState::Gone;
             return self.put_down(outcome);
         }
         *waits = waits.saturating_add(1);
-        if *waits >= FAST_AFTER {
-            self.long_batches = Arc::clone(&self.home.long_batches).try_acquire_owned().ok();
-        }
         Ok(())
     }
 
@@ -249,14 +262,13 @@ impl Writer {
         self.home.record_progress(&self.info);
         self.settle().await?;
         let state = std::mem::replace(&mut self.state, WriterState::Gone);
-        let mut batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
+        let batch = self.batch.take();
         let home = Arc::clone(&self.home);
         let work = move || {
             let mut upload_file = state.upload_file()?;
-            upload_file.write(&batch)?;
+            batch.map_or(Ok(()), |batch| batch.write_to(&mut upload_file))?;
             *upload_file = upload_file.keep_pace()?;
-            batch.clear();
-            Ok((upload_file, batch))
+            Ok(upload_file)
         };
         let mut burst: Burst = Box::pin(async move { home.blocking("write upload", work).await });
         // Polled once, so that it runs while the next batch fills.
@@ -277,10 +289,8 @@ impl Writer {
         Ok(())
     }
 
-    fn put_down(&mut self, outcome: Result<(Box<UploadFile>, Batch), StagingError>) -> Result<(), StagingError> {
-        let (upload_file, spare) = outcome?;
-        self.state = WriterState::Open(upload_file);
-        self.spare = spare;
+    fn put_down(&mut self, outcome: Result<Box<UploadFile>, StagingError>) -> Result<(), StagingError> {
+        self.state = WriterState::Open(outcome?);
         Ok(())
     }
 
@@ -307,13 +317,10 @@ impl Writer {
     ) -> Result<T, StagingError> {
         self.settle().await?;
         let state = std::mem::replace(&mut self.state, WriterState::Gone);
-        let batch = std::mem::take(&mut self.batch);
+        let batch = self.batch.take();
         let work = move || {
             let mut upload_file = state.upload_file()?;
-            if !batch.is_empty() {
-                upload_file.write(&batch)?;
-            }
-            drop(batch);
+            batch.map_or(Ok(()), |batch| batch.write_to(&mut upload_file))?;
             last(*upload_file)
         };
         let outcome = self.home.blocking("finish upload", work).await;

@@ -214,3 +214,37 @@ async fn a_project_that_fills_the_table_gives_places_to_others() {
     }
     assert!(!push("flood", 99).await && test_disk.uploads.count() == 10);
 }
+
+#[tokio::test]
+async fn stalled_uploads_share_one_bound_of_buffers_and_stop_no_other() {
+    use crate::uploads::buffers::{MAX_SHORT, SHORT};
+
+    let test_disk = TestDisk::new();
+    let buffers = &test_disk.uploads.0.buffers;
+    let mut stalled = Vec::new();
+    for _ in 0..2 * MAX_SHORT {
+        let mut writer = test_disk.uploads.begin_unlisted(SHA256).unwrap();
+        writer.append(Bytes::from_static(b"a start")).await.unwrap();
+        stalled.push(writer);
+    }
+    assert_eq!(buffers.allocated(), MAX_SHORT * SHORT);
+
+    // The upload begins without a buffer, and gets one in the middle of a batch.
+    let bytes = content(700_000);
+    let mut writer = test_disk.uploads.begin_unlisted(SHA256).unwrap();
+    writer.append(Bytes::copy_from_slice(&bytes[..300_000])).await.unwrap();
+    assert_eq!(buffers.allocated(), MAX_SHORT * SHORT);
+    stalled.remove(0);
+    writer.append(Bytes::copy_from_slice(&bytes[300_000..])).await.unwrap();
+    check(&writer.finish(&Digest::sha256(&bytes)).await.unwrap(), &bytes);
+
+    drop(stalled);
+    assert_eq!(buffers.allocated(), 2 * SHORT, "an idle node gives the memory back");
+}
+
+#[test]
+fn fast_uploads_get_at_most_eighteen_mebibytes_of_buffers() {
+    let buffers = crate::uploads::buffers::Buffers::new();
+    let _lent = Vec::from_iter(std::iter::from_fn(|| buffers.lend(true)).take(1000));
+    assert_eq!(buffers.allocated(), 18 << 20);
+}
