@@ -253,6 +253,16 @@ mod tests {
     use crate::os::scratch::Scratch;
 
     #[test]
+    fn many_paths_are_synced_together_and_absent_ones_are_skipped() {
+        let dir = Scratch::new();
+        let files = Vec::from_iter((0..2 * MAX_SINGLE_SYNCS).map(|number| dir.path(&format!("file-{number}"))));
+        files[1..].iter().for_each(|path| fs::write(path, b"bytes").unwrap());
+        RealDisk.sync_together(&files, &[dir.root().to_owned()]).unwrap();
+        assert!(RealDisk.sync_together(&[files[1].join("below a file")], &[]).is_err());
+        assert_eq!(RealDisk.list_names(dir.root(), "file-2").unwrap(), ["file-2"]);
+    }
+
+    #[test]
     fn a_file_is_private_and_read_where_it_was_written() {
         let dir = Scratch::new();
         RealDisk.create_dir_all(&dir.path("a/b")).unwrap();

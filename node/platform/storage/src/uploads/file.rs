@@ -21,6 +21,9 @@ use crate::hasher::BlobHasher;
 /// Bytes between two writeback hints. Each also checks for free space.
 const WRITEBACK: u64 = 8 << 20;
 
+/// Bytes between the hints before that. The sync of a small layer then finds most of it written.
+const EARLY_WRITEBACK: u64 = 1 << 20;
+
 /// Bytes of tree buffered before they are written, which cover 16 MiB of content.
 const NODES: usize = 16 * 1024;
 
@@ -216,10 +219,13 @@ impl UploadFile {
         if self.nodes.len() >= NODES || self.is_shared {
             self.write_nodes()?;
         }
-        if self.offset - self.hinted >= WRITEBACK {
+        let is_early = self.hinted < WRITEBACK;
+        if self.offset - self.hinted >= if is_early { EARLY_WRITEBACK } else { WRITEBACK } {
             self.data.start_writeback(self.hinted, self.offset - self.hinted);
             self.hinted = self.offset;
-            self.claim.home.check_room()?;
+            if self.offset >= WRITEBACK {
+                self.claim.home.check_room()?;
+            }
         }
         Ok(())
     }
@@ -266,7 +272,7 @@ impl UploadFile {
         Ok(self.saved.info.clone())
     }
 
-    /// Ends the session: compares, then syncs.
+    /// Ends the session: compares, then syncs the bytes. The blob engine decides when the tree is synced.
     pub(super) fn finish(mut self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         self.claim.home.check_health()?;
         let actual = self.digest(expected.algorithm())?;
@@ -313,11 +319,10 @@ impl UploadFile {
 
     fn sync(&self) -> io::Result<()> {
         self.saved.sync.wait()?;
-        if let Some(file) = &self.tree_file {
-            if file.len()? > self.nodes_at {
-                file.set_len(self.nodes_at)?;
-            }
-            file.sync()?;
+        if let Some(file) = &self.tree_file
+            && file.len()? > self.nodes_at
+        {
+            file.set_len(self.nodes_at)?;
         }
         self.data.sync()
     }

@@ -1,5 +1,8 @@
 //! Incremental back-ups into a folder of a second simulated disk.
 
+use std::sync::atomic::AtomicUsize;
+
+use base::os::intercepted::{Call, Intercepted, Interceptor};
 use storage::backup::{BackupIo, BackupStore, Location, RestoreTarget, TakenBackup};
 
 use super::*;
@@ -8,18 +11,26 @@ const FOLDER: &str = "/backups";
 
 impl Original {
     fn backups(&self, disk: &SimDisk) -> BackupStore {
+        self.backups_on(disk.file_system())
+    }
+
+    fn backups_on(&self, fs: Arc<dyn FileSystem>) -> BackupStore {
         let (entropy, runtime) = (Environment::real().entropy, self.runtime.handle().clone());
-        let io = BackupIo { fs: disk.file_system(), entropy, runtime, should_stop: Arc::new(|| false) };
+        let io = BackupIo { fs, entropy, runtime, should_stop: Arc::new(|| false) };
         BackupStore::new(Location::folder(FOLDER.into(), io), &self.opened.secret)
     }
 
     /// `meanwhile` runs after each new blob.
     fn add_backup(&self, disk: &SimDisk, meanwhile: impl Fn()) -> Result<TakenBackup, BackupError> {
+        self.add_backup_to(&self.backups(disk), meanwhile)
+    }
+
+    fn add_backup_to(&self, backups: &BackupStore, meanwhile: impl Fn()) -> Result<TakenBackup, BackupError> {
         let fs = self.disk.file_system();
         let snapshot =
             || self.runtime.block_on(self.opened.snapshots.take(self.clock.now())).map_err(|e| e.to_string());
         let source = BackupSource { fs: &*fs, data: Path::new(DATA), snapshot: &snapshot, bucket: None };
-        self.backups(disk).take(&source, &self.clock, &mut |_| meanwhile())
+        backups.take(&source, &self.clock, &mut |_| meanwhile())
     }
 
     /// The numbers of all back-ups, each of which must be intact.
@@ -128,4 +139,60 @@ fn damage_in_any_file_is_found_and_a_restore_leaves_out_only_a_damaged_blob() {
             state.after
         );
     }
+}
+
+/// The number of calls that sync.
+#[derive(Clone, Debug, Default)]
+struct SyncCount(Arc<AtomicUsize>);
+
+impl Interceptor for SyncCount {
+    fn around<T>(&self, call: Call, _: &Path, run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.0.fetch_add(matches!(call, Call::Sync | Call::SyncDir).into(), Ordering::SeqCst);
+        run()
+    }
+}
+
+#[test]
+fn syncs_of_back_ups_and_restores_do_not_grow_with_the_blobs_and_cover_them_all() {
+    let syncs_with = |blobs: u8| {
+        let node = Original::with(&[&[7; 70_000]]);
+        (0..blobs).for_each(|blob| node.push(&[blob]));
+        let disk = SimDisk::new();
+        let count = SyncCount::default();
+        let fs = Arc::new(Intercepted(count.clone(), disk.file_system()));
+        let syncs_since = || {
+            assert!(disk.crash_states(2).all(|state| state.disk.contents() == disk.contents()));
+            count.0.swap(0, Ordering::SeqCst)
+        };
+        let backups = node.backups_on(fs.clone());
+        node.add_backup_to(&backups, || ()).unwrap();
+        let of_backup = syncs_since();
+        let target = RestoreTarget { data: Path::new("/from-folder"), bucket: None, key: None };
+        backups.restore(None, target, &mut |_| ()).unwrap();
+        let of_folder = syncs_since();
+        let (file, _) = node.back_up(|_| ()).unwrap();
+        backup::restore(&*fs, Path::new("/from-file"), &mut file.as_slice(), &mut |_| ()).unwrap();
+        [of_backup, of_folder, syncs_since()]
+    };
+    let few = syncs_with(1);
+    let many = syncs_with(30);
+    // A larger database may grow once more.
+    assert!(few.iter().zip(many).all(|(few, many)| many <= few + 2), "{few:?}, then {many:?}");
+}
+
+#[test]
+fn back_up_after_a_power_cut_reuses_no_torn_file() {
+    let node = Original::with(&[b"layer"]);
+    let disk = SimDisk::new();
+    disk.record();
+    node.add_backup(&disk, || ()).unwrap();
+    let mut named = 0;
+    for state in disk.crash_states(4) {
+        let files = state.disk.contents();
+        if let Some((_, bytes)) = files.iter().find(|(path, _)| path.ends_with(Digest::sha256(b"layer").hex())) {
+            assert_eq!(bytes, b"layer", "after {}", state.after);
+            named += 1;
+        }
+    }
+    assert!(named > 0);
 }
