@@ -114,7 +114,7 @@ async fn survey(call: ApiContext, matched: Matched) -> Result<Response, Error> {
 }
 
 /// Answers a read, unless the name of its project passes to another project meanwhile.
-async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
+pub(crate) async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
     let (handler, mut nothing) = (matched.route.handler, Receiving::nothing());
     let key = matched.project(call.headers()).ok().flatten();
     let project = call.authorizer().visible(&call.principal, |seen| match key? {

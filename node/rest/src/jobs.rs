@@ -35,7 +35,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
     "listJobSchedules" => ApiRequest::json(&jobs(req)?.schedules()),
         get("/mesh/job-schedules", "mesh", Administrator, "The kinds of jobs and their schedules at this site.")
-            .gives(of::<Vec<JobSchedule>>);
+            .gives(of::<Vec<JobSchedule>>).batched();
     "getJobSchedule" => ApiRequest::json(&jobs(req)?.schedule(kind(req))?),
         get("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "The schedule of a kind of job.")
             .gives(of::<JobSchedule>).dry_run();

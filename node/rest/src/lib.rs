@@ -8,6 +8,7 @@
 
 mod access_keys;
 mod audit;
+mod batch;
 mod bundle;
 mod changes;
 mod console;

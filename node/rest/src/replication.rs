@@ -36,7 +36,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .pages(of::<ReplicationTask>).with(&[text("sort"), text("status"), text("resource_type")]).list_queries();
     "getReplicationLog" => log(req),
         get("/replication/executions/{execution_id}/tasks/{task_id}/log", "replication", system(Replication, Read), "The log of a task.")
-            .text();
+            .text().batched();
 };
 
 fn number(req: &ApiRequest<'_>, name: &str) -> Result<u64, Error> {

@@ -65,7 +65,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .pages(of::<RetentionTask>).of_named();
     "getRetentionTaskLog" => log(req),
         get("/retentions/{retention_id}/executions/{eid}/tasks/{tid}", "Retention", Handler, "What a run did with each image of a repository, and why.")
-            .text().of_named();
+            .text().of_named().batched();
     "previewRetention" => preview(req).await,
         get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
             .with(PREVIEW).gives(of::<RetentionPreview>).list_queries().predicts();

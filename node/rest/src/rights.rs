@@ -21,7 +21,8 @@ A [fleet viewer](../how-to/governance.md#let-a-help-desk-see-the-fleet) has `fle
 ";
 
 const RULES: &str = "The rules begin with the route's effect. [Read-only mode](harbor-compatibility.md#read-only-mode) refuses `change` and `membership`.
-A route with a dry run can be tried by `POST /mesh/dry-runs/requests`. A response that quotes content passes no site outside that content's regions.
+A route with a dry run can be tried by `POST /mesh/dry-runs/requests`. One marked \"batch\" can be [read with others](api.md#many-reads-in-one-request).
+A response that quotes content passes no site outside that content's regions.
 
 ";
 
@@ -74,6 +75,7 @@ fn rules(route: &Route) -> String {
     let notes = [
         (route.rules.ignores_read_only, ", also in read-only mode"),
         (route.rules.has_dry_run, ", dry run"),
+        (crate::batch::takes(route), ", batch"),
         (route.quotes() != Quotes::Nothing, ", quotes content"),
     ];
     let effect = format!("{:?}", route.rules.effect).to_lowercase();

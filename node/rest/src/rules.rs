@@ -81,6 +81,8 @@ rules! {
     ignores_read_only: bool = false, despite_read_only() => true;
     /// A dry run takes it. The handler stays in its task, and asks [`model::is_dry_run`] before any effect outside the model.
     has_dry_run: bool = false, dry_run() => true;
+    /// A batch takes this read, and runs it on its copy of the model, as it does with the reads that a dry run takes.
+    is_batched: bool = false, batched() => true;
     /// The request itself goes to the audit log, because it writes no value that would.
     is_audited: bool = false, audited() => true;
     /// It may change an account, though its tag is not `user` or `robot`. So it is sent only to authorities.
@@ -113,6 +115,11 @@ impl RouteSpec {
     /// Whether it is a view: a route that shows a state, or predicts. Each needs a reader in `tests/virtual/histories`.
     pub fn is_view(&self) -> bool {
         self.rules.shows_state || self.rules.predicts
+    }
+
+    /// Whether it is a read that a batch answers from its copy of the model.
+    pub fn reads_snapshot(&self) -> bool {
+        self.method == "GET" && (self.rules.has_dry_run || self.rules.is_batched)
     }
 
     /// The content that the response may quote. By default, a query about a repository quotes that.

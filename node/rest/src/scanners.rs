@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
             .gives(of::<ScannerAdapterMetadata>);
     "getScannerOfProject" => of_project(req).await,
         get("/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Read), "The scanner of a project, without its URL. `{}` if that is the built-in one and this site has none.")
-            .gives(of::<ScannerRegistration>);
+            .gives(of::<ScannerRegistration>).batched();
     "setScannerOfProject" => choose(req).await,
         put(Effect::Change, "/projects/{project_name_or_id}/scanner", "project", on_project(Scanner, Create), "Chooses the scanner of a project.")
             .takes(of::<ProjectScanner>, NO_PROJECT).dry_run();

@@ -73,6 +73,7 @@ pub fn all() -> &'static [Route] {
             crate::oidc::ROUTES,
             jobs::ROUTES,
             crate::dry_runs::ROUTES,
+            crate::batch::ROUTES,
             crate::gc::ROUTES,
             crate::job_service::ROUTES,
             crate::preheat::ROUTES,
@@ -124,7 +125,7 @@ const LISTED: &[Route] = routes! { |req|
             .gives(of::<Statistic>).list_queries();
     "listProjects" => project::list(req).await,
         get("/projects", "project", Handler, "The projects that the caller may see.")
-            .lists(of::<Project>).with(&[Param::text("name", Names::Nothing), Param::flag("public"), Param::text("owner", Names::Nothing), Param::flag("with_detail")]);
+            .lists(of::<Project>).with(&[Param::text("name", Names::Nothing), Param::flag("public"), Param::text("owner", Names::Nothing), Param::flag("with_detail")]).batched();
     "headProject" => project::head(req),
         head("/projects", "project", LoggedIn, "Whether a project with this name exists.")
             .with(&[Param::needed("project_name", Names::Project)]);
@@ -477,7 +478,7 @@ const LISTED: &[Route] = routes! { |req|
             .lists(of::<OwnedRobot>);
     "getGroupMembers" => groups::get_group_members(req),
         get("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Read), "The local accounts in a group.")
-            .gives(of::<GroupMembers>);
+            .gives(of::<GroupMembers>).batched();
     "setGroupMembers" => groups::set_group_members(req).await,
         put(Effect::Change, "/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Update), "Sets the local accounts in a group.")
             .takes(of::<GroupMembers>, NO_PROJECT).of_all_sites().dry_run();

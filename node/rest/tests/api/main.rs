@@ -4,6 +4,7 @@
 
 mod all_robots;
 mod audit;
+mod batch;
 mod behind;
 mod bodies;
 mod cached;

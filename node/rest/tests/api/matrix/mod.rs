@@ -3,6 +3,7 @@
 //! tables do not allow (`model.rs`). `PORTOLAN_REWRITE_DOCS=1` rewrites the file.
 
 mod audited;
+mod batched;
 mod model;
 mod world;
 

@@ -164,6 +164,16 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("range", _) => text(&["hour"]),
         ("sites" | "cursor" | "until", _) => text(&["9-"]),
         ("override", _) => vec![world.digest.to_string()],
+        ("reads", _) => {
+            let members = format!("{PREFIX}/projects/{{name}}/members");
+            let reads = json!([
+                { "path": format!("{PREFIX}/projects"), "for_each": [members] },
+                { "path": format!("{PREFIX}/labels?scope=p&project_id={project}") },
+                { "path": format!("{PREFIX}/projects/{project}/members") },
+                { "path": format!("{PREFIX}/repositories") },
+            ]);
+            vec![base::codec::url_encoded(&reads.to_string())]
+        }
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
     }
