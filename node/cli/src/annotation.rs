@@ -10,6 +10,7 @@ use protocol::deployment::{IMAGES_ANNOTATION, MAX_IMAGES, NeededImage, annotatio
 use serde_json::json;
 
 use crate::Session;
+use crate::concurrent::{self, CONCURRENCY};
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
@@ -56,7 +57,9 @@ impl Annotation {
             return Err(usage(format!("a deployment has 1 to {MAX_IMAGES} images, not {}", names.len())));
         }
         let node = session.connection()?;
-        let images = names.iter().map(|name| resolve(&node, name)).collect::<Result<BTreeSet<_>, _>>()?;
+        let names = Vec::from_iter(names);
+        let images = concurrent::map_until(&names, CONCURRENCY, Result::is_err, |name| resolve(&node, name));
+        let images = images.into_iter().collect::<Result<BTreeSet<_>, _>>()?;
         let projects = BTreeSet::from_iter(images.iter().map(|image| image.repository.project_str()));
         if projects.len() > 1 {
             return Err(usage(format!(

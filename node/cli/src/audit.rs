@@ -7,6 +7,7 @@ use std::sync::Arc;
 use api_types::Received;
 use api_types::audit::{AuditLines, FieldChange, FleetAuditEntry, LackingSite};
 use api_types::node::AuditVerification;
+use api_types::sites::SiteOverview;
 use api_types::system::AuditLogExt;
 use clap::{Args, Subcommand};
 use protocol::{ProjectName, Timestamp};
@@ -15,6 +16,7 @@ use storage::audit::verify::verify_now;
 use storage::audit::{AuditError, EventType, export};
 
 use super::Session;
+use super::concurrent::{self, CONCURRENCY};
 use super::connection::{Connection, LONG, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
@@ -24,6 +26,8 @@ use super::transport::segment;
 
 /// The maximum number of entries in one response.
 const PAGE: usize = 100;
+/// The largest page of `/mesh/audit`.
+const FLEET_PAGE: usize = 1000;
 
 type Entry = Received<FleetAuditEntry>;
 
@@ -188,7 +192,7 @@ impl List {
         let path = format!("/api/v2.0/mesh/audit?{q}&project={project}&sites={sites}&changes={}", self.changes);
         let (mut cursor, mut lacking) = (Some(String::new()), Vec::new());
         while let Some(from) = cursor.filter(|_| most > 0) {
-            let page: Page = node.get(&format!("{path}&limit={}&cursor={}", most.min(PAGE), segment(&from)))?;
+            let page: Page = node.get(&format!("{path}&limit={}&cursor={}", most.min(FLEET_PAGE), segment(&from)))?;
             (most, cursor) = (most.saturating_sub(page.entries.len()), page.next.filter(|next| *next != from));
             lacking.extend(page.lacking.unwrap_or_default());
             take(page.entries)?;
@@ -197,8 +201,8 @@ impl List {
     }
 
     /// Reads the node's list, or the own log of the named site.
-    fn read(&self, session: &Session<'_>, site: Option<&str>) -> Result<(Vec<Entry>, Vec<LackingSite>), Failure> {
-        let (node, mut entries) = (session.connection()?.at(site), Vec::new());
+    fn read(&self, node: &Connection, site: Option<&str>) -> Result<(Vec<Entry>, Vec<LackingSite>), Failure> {
+        let (node, mut entries) = (node.clone().at(site), Vec::new());
         let outcome = self.pages(&node, self.at.as_deref().or(site), self.limit as usize, |page| {
             entries.extend(page);
             Ok(())
@@ -223,17 +227,22 @@ impl List {
         let (mut entries, mut lacking) = (Vec::new(), Vec::new());
         if let Some(selector) = selector {
             self.path()?;
-            for site in crate::each_site::selected(&session.connection()?.at(None), selector)? {
-                match site.may_answer().then(|| self.read(session, Some(&site.site))) {
-                    Some(Ok((more, _))) => entries.extend(more),
-                    Some(Err(failure)) => lacking.push(LackingSite { site: site.site, reason: failure.cause }),
-                    None => lacking.push(LackingSite { site: site.site, reason: "it is offline".into() }),
+            let node = session.connection()?.at(None);
+            let read = |site: &SiteOverview| site.may_answer().then(|| self.read(&node, Some(&site.site)));
+            for sites in crate::each_site::selected(&node, selector)?.chunks(CONCURRENCY) {
+                for (site, outcome) in sites.iter().zip(concurrent::map(sites, CONCURRENCY, read)) {
+                    let site = site.site.clone();
+                    match outcome {
+                        Some(Ok((more, _))) => entries.extend(more),
+                        Some(Err(failure)) => lacking.push(LackingSite { site, reason: failure.cause }),
+                        None => lacking.push(LackingSite { site, reason: "it is offline".into() }),
+                    }
                 }
                 entries.sort_by_key(|it: &Entry| std::cmp::Reverse(it.entry.op_time));
                 entries.truncate(self.limit as usize);
             }
         } else {
-            (entries, lacking) = self.read(session, session.global.site.as_deref())?;
+            (entries, lacking) = self.read(&session.connection()?, session.global.site.as_deref())?;
         }
         session.terminal.answer(&rows(&entries), &entries)?;
         let exit = warn_of(session, &lacking);

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::Received;
@@ -23,6 +24,7 @@ use super::Global;
 use super::discovery::{keeps_data, waiting};
 use super::failure::{Code, Failure, chain};
 use super::login::{ADMIN, Login, Logins};
+use super::read_ahead::{PAGE, Responses};
 use super::warnings::NodeWarnings;
 
 /// The socket in the data directory through which the machine's operator talks to the node.
@@ -32,18 +34,16 @@ pub(super) const SHORT: Duration = Duration::from_secs(30);
 /// The timeout for requests that read all data.
 pub(super) const LONG: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The page size of lists.
-const PAGE: usize = 100;
 /// The maximum number of pages in one list: a million items are enough for a terminal.
 const MAX_PAGES: usize = 10_000;
 const CONNECT: Duration = Duration::from_secs(10);
 const MAX_ANSWER: usize = 16 << 20;
 const MAX_PASSWORD: u64 = 4096;
 
-/// An API client for one node.
-#[derive(Debug)]
+/// An API client for one node. Clones share their sockets, also between threads.
+#[derive(Clone, Debug)]
 pub(super) struct Connection {
-    http: Box<dyn OutboundHttp>,
+    http: Arc<dyn OutboundHttp>,
     to: Destination,
     authorization: Option<HeaderValue>,
     /// The site that should answer, if not the node's own.
@@ -51,7 +51,9 @@ pub(super) struct Connection {
     /// The node's dry run in which [`Connection::ask`] runs its requests.
     pub(super) dry_run: Option<u32>,
     warnings: NodeWarnings,
-    runtime: tokio::runtime::Runtime,
+    /// The responses that were read ahead.
+    known: Arc<Responses>,
+    runtime: Arc<tokio::runtime::Runtime>,
 }
 
 /// A node's response.
@@ -94,7 +96,17 @@ impl Connection {
 
     /// Directs requests to another site.
     pub(super) fn at(self, site: Option<&str>) -> Self {
-        Self { site: site.map(str::to_owned), ..self }
+        Self { site: site.map(str::to_owned), known: Arc::default(), ..self }
+    }
+
+    /// Returns a connection that answers a GET from these responses, if they have its path.
+    pub(super) fn knowing(&self, responses: Responses) -> Self {
+        Self { known: Arc::new(responses), ..self.clone() }
+    }
+
+    /// Whether the response for this path was read ahead.
+    pub(super) fn knows(&self, path: &str) -> bool {
+        self.known.contains_key(path)
     }
 
     /// Collects the node's warnings about changes in `warnings`.
@@ -164,7 +176,16 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::new(Code::Unreachable, format!("no runtime: {error}")))?;
-        Ok(Self { http, to, authorization, site: None, dry_run: None, warnings: NodeWarnings::default(), runtime })
+        Ok(Self {
+            http: http.into(),
+            to,
+            authorization,
+            site: None,
+            dry_run: None,
+            warnings: NodeWarnings::default(),
+            known: Arc::default(),
+            runtime: Arc::new(runtime),
+        })
     }
 
     /// Sends a GET and decodes the response.
@@ -209,21 +230,12 @@ impl Connection {
 
     /// Like `list`, but keeps only the fields of `T`, for lists of any length.
     pub(super) fn list_of<T: DeserializeOwned + PartialEq>(&self, path: &str) -> Result<Vec<T>, Failure> {
-        let joint = if path.contains('?') { '&' } else { '?' };
-        let mut all: Vec<T> = Vec::new();
-        for page in 1_usize..=MAX_PAGES {
-            let more: Vec<T> = self.get(&format!("{path}{joint}page={page}&page_size={PAGE}"))?;
-            // A page that repeats the previous one also ends the list, so that this never loops forever.
-            let repeated = !more.is_empty() && all.ends_with(&more);
-            let ended = more.len() < PAGE || repeated;
-            if !repeated {
-                all.extend(more);
-            }
-            if ended {
-                return Ok(all);
-            }
+        let (all, has_ended) = self.pages(path, MAX_PAGES)?;
+        if has_ended {
+            Ok(all)
+        } else {
+            Err(Failure::new(Code::Refused, format!("more than {} items", PAGE * MAX_PAGES)))
         }
-        Err(Failure::new(Code::Refused, format!("more than {} items", PAGE * MAX_PAGES)))
     }
 
     /// Sends a PUT with a JSON document.
@@ -261,6 +273,9 @@ impl Connection {
     /// # Errors
     /// [`Failure`] if there is no response.
     pub(super) fn ask(&self, method: Method, path: &str, body: Bytes, within: Duration) -> Result<Answer, Failure> {
+        if let Some(answer) = self.known.get(path).filter(|_| method == Method::GET) {
+            return Ok(answer.clone());
+        }
         let (method, path, body) = match self.dry_run {
             Some(id) => {
                 let body = serde_json::from_slice::<Value>(&body).ok();

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use super::concurrent::{self, CONCURRENCY};
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
@@ -379,16 +380,24 @@ fn tags(node: &Connection, name: &str) -> Result<(Vec<ListedTag>, bool), Failure
         }
         names => names?,
     };
-    for tag in names {
-        if tags.contains_key(&tag) {
-            continue;
+    let mut names = names.into_iter();
+    // One response has all tags of its image, so the first request goes alone: it may leave nothing to ask.
+    let mut concurrency = 1;
+    loop {
+        let missing: Vec<_> = names.by_ref().filter(|tag| !tags.contains_key(tag)).take(concurrency).collect();
+        if missing.is_empty() {
+            break;
         }
-        match node.read_all(&format!("{path}/{}/tags", segment(&tag))) {
-            Ok(found) => tags.extend(found.into_iter().map(named)),
-            // Somebody deleted it meanwhile.
-            Err(failure) if failure.code == Code::NotFound => {}
-            Err(failure) => return Err(failure),
+        let read = |tag: &String| node.read_all::<Tag>(&format!("{path}/{}/tags", segment(tag)));
+        for found in concurrent::map(&missing, concurrency, read) {
+            match found {
+                Ok(found) => tags.extend(found.into_iter().map(named)),
+                // Somebody deleted it meanwhile.
+                Err(failure) if failure.code == Code::NotFound => {}
+                Err(failure) => return Err(failure),
+            }
         }
+        concurrency = CONCURRENCY;
     }
     Ok((tags.into_values().collect(), true))
 }

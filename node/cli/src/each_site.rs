@@ -1,13 +1,17 @@
-//! Runs a command once for each site of a selector, one after the other, and reports a result for each.
+//! Runs a command once for each site of a selector, and reports a result for each.
+//!
+//! A change runs for one site after the other. A command that only reads runs for several at once.
 
 use std::cell::RefCell;
 use std::io::{self, Write};
 use std::rc::Rc;
 
 use api_types::sites::{SiteOverview, SiteState};
+use clap::ArgMatches;
 use serde_json::{Value, json};
 use site::{SiteFilter, some};
 
+use crate::concurrent::{self, CONCURRENCY};
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
@@ -18,6 +22,10 @@ use crate::{Global, Session, screen};
 
 /// The most output that is kept of one site.
 const MAX_OUTPUT: usize = 64 << 20;
+
+/// The last words of the commands that change nothing and ask no question.
+const READING_VERBS: &str = "list show status doctor logs log ping search statistics history whoami sites pending \
+    blocked runs executions tasks signatures vulnerabilities denied pull stored";
 
 type Outcome = Result<Exit, Failure>;
 
@@ -39,8 +47,14 @@ impl Write for Captured {
     }
 }
 
+/// Whether the command of a line only reads.
+pub(crate) fn only_reads(line: &ArgMatches) -> bool {
+    let commands = std::iter::successors(line.subcommand(), |(_, inner)| inner.subcommand());
+    commands.last().is_some_and(|(last, _)| READING_VERBS.split(' ').any(|verb| verb == last))
+}
+
 /// Runs a command at the site or the sites of `--site`.
-pub(crate) fn at(session: &mut Session<'_>, command: impl Fn(&mut Session<'_>) -> Outcome) -> Outcome {
+pub(crate) fn at(session: &mut Session<'_>, command: impl Fn(&mut Session<'_>) -> Outcome + Sync) -> Outcome {
     let Some(selector) = session.global.site.clone().filter(|text| SiteFilter::is_selector(text)) else {
         return command(session);
     };
@@ -64,7 +78,7 @@ fn reads_stdin() -> bool {
 pub(crate) fn about(
     session: &mut Session<'_>,
     site: &str,
-    command: impl Fn(&mut Session<'_>, &str) -> Outcome,
+    command: impl Fn(&mut Session<'_>, &str) -> Outcome + Sync,
 ) -> Outcome {
     if !SiteFilter::is_selector(site) {
         return command(session, site);
@@ -91,37 +105,41 @@ fn for_each(
     session: &mut Session<'_>,
     sites: &[SiteOverview],
     is_forwarded: bool,
-    command: &dyn Fn(&mut Session<'_>, &str) -> Outcome,
+    command: &(dyn Fn(&mut Session<'_>, &str) -> Outcome + Sync),
 ) -> Outcome {
     let (mut results, mut failed, mut offline) = (Vec::new(), Vec::new(), Vec::new());
-    for site in sites {
-        let (name, output) = (site.site.as_str(), Captured::default());
-        let is_offline = is_forwarded && !site.may_answer();
-        let outcome = if is_offline {
-            Err(Failure::new(Code::Unreachable, "the site is offline"))
-        } else {
-            let site = if is_forwarded { Some(name.to_owned()) } else { session.global.site.clone() };
-            let global = Global { site, ..session.global.clone() };
-            let terminal = Terminal::with(
-                global.output,
-                global.quiet || is_forwarded,
-                Box::new(output.clone()),
-                Box::new(io::stderr()),
-            );
-            let mut session =
-                Session { host: session.host, global: &global, terminal, warnings: session.warnings.clone() };
-            let width = screen::current_width().map(|width| width.saturating_sub(name.len() + ": ".len()));
-            screen::with_width(width, || command(&mut session, name))
-        };
+    let host = session.host;
+    let global = session.global;
+    let warnings = session.warnings.clone();
+    let width = screen::current_width();
+    let is_offline = |site: &SiteOverview| is_forwarded && !site.may_answer();
+    let run = |site: &SiteOverview| {
+        if is_offline(site) {
+            return (Err(Failure::new(Code::Unreachable, "the site is offline")), String::new());
+        }
+        let name = site.site.as_str();
+        let output = Captured::default();
+        let site = if is_forwarded { Some(name.to_owned()) } else { global.site.clone() };
+        let global = Global { site, ..global.clone() };
+        let is_quiet = global.quiet || is_forwarded;
+        let terminal = Terminal::with(global.output, is_quiet, Box::new(output.clone()), Box::new(io::stderr()));
+        let mut session = Session { host, global: &global, terminal, warnings: warnings.clone() };
+        let width = width.map(|width| width.saturating_sub(name.len() + ": ".len()));
+        let outcome = screen::with_width(width, || command(&mut session, name));
+        (outcome, String::from_utf8_lossy(&output.0.take()).into_owned())
+    };
+    let concurrency = if global.only_reads { CONCURRENCY } else { 1 };
+    let outcomes = sites.chunks(concurrency).flat_map(|sites| concurrent::map(sites, concurrency, run));
+    for (site, (outcome, text)) in sites.iter().zip(outcomes) {
+        let name = site.site.as_str();
         let (exit, error) = match outcome {
             Err(failure) if failure.code.exit() == Exit::Usage => return Err(failure),
             Err(failure) => (failure.code.exit(), Some(failure)),
             Ok(exit) => (exit, None),
         };
         if exit != Exit::Ok {
-            if is_offline { &mut offline } else { &mut failed }.push(name);
+            if is_offline(site) { &mut offline } else { &mut failed }.push(name);
         }
-        let text = String::from_utf8_lossy(&output.0.take()).into_owned();
         if session.global.output == Format::Table {
             session.terminal.answer(&prefixed(name, &text, error.as_ref()), &())?;
         } else {

@@ -12,12 +12,10 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::format::count;
 use super::plain::line;
+use super::read_ahead::PAGE;
 use super::security::usage;
 use super::transport::{API, artifact, image, segment};
 use super::typed::Field;
-
-/// The page size for findings.
-const PAGE: usize = 100;
 
 const COLUMNS: [Field<VulnerabilityItem>; 7] = [
     ("SEVERITY", |item| item.severity.to_lowercase()),
@@ -111,13 +109,8 @@ impl Findings {
         let summary: Received<SecuritySummary> = node.read(&format!("{summary}?q={}", segment(&terms.join(","))))?;
         terms.extend(self.terms());
         let (q, limit) = (segment(&terms.join(",")), self.limit as usize);
-        let mut items: Vec<Received<VulnerabilityItem>> = Vec::new();
-        for page in 1..=limit / PAGE + 1 {
-            items.extend(node.get::<Vec<_>>(&format!("{search}?q={q}&with_tag=true&page={page}&page_size={PAGE}"))?);
-            if items.len() < page * PAGE {
-                break;
-            }
-        }
+        let path = format!("{search}?q={q}&with_tag=true");
+        let (mut items, _) = node.pages::<Received<VulnerabilityItem>>(&path, limit / PAGE + 1)?;
         if items.len() > limit {
             items.truncate(limit);
             session.terminal.warn(&format!("only the worst {limit} findings are shown: raise --limit"));

@@ -193,7 +193,7 @@ pub(super) fn create(
     node.send(&format!("{API}/usergroups"), &request_body(&request))
 }
 
-fn members_path(id: i64) -> String {
+pub(super) fn members_path(id: impl std::fmt::Display) -> String {
     format!("{API}/mesh/usergroups/{id}/members")
 }
 

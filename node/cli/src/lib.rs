@@ -13,6 +13,7 @@ mod bundle;
 mod certificate;
 mod changes;
 mod completions;
+mod concurrent;
 mod config;
 mod config_files;
 mod confirmed;
@@ -56,6 +57,7 @@ mod programs;
 mod project;
 mod project_settings;
 mod quota;
+mod read_ahead;
 mod readable;
 mod record;
 mod recover;
@@ -205,6 +207,9 @@ pub struct Global {
     /// The password, which is read once for all connections.
     #[arg(skip)]
     password: Arc<std::sync::OnceLock<api_types::Hidden>>,
+    /// Whether the command only reads, so that it may run for several sites at once.
+    #[arg(skip)]
+    only_reads: bool,
 }
 
 impl Cli {
@@ -218,6 +223,7 @@ impl Cli {
         let said = said.map_err(|error| aliases::with_project_tip(error, &known, line))?;
         let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
         cli.global.yes |= aliases::is_forced(&said);
+        cli.global.only_reads = each_site::only_reads(&said);
         cli.pasted = pasted::names(&known, &said);
         Ok(cli)
     }

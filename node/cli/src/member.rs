@@ -159,7 +159,7 @@ fn role_id(node: &Connection, name: &str) -> Result<i64, Failure> {
     Ok(meant(&roles, |role| &role.name, name, "role")?.id)
 }
 
-fn members_path(of: &str) -> String {
+pub(super) fn members_path(of: &str) -> String {
     format!("{}/members", project(of))
 }
 
@@ -211,7 +211,7 @@ fn remove(node: &Connection, of: &str, member: &ProjectMemberEntity) -> Result<V
     node.delete_maker(&format!("{}/{}", members_path(of), member.id))
 }
 
-fn grants_path(of: &str) -> String {
+pub(super) fn grants_path(of: &str) -> String {
     format!("{API}/mesh/projects/{}/grants", segment(of))
 }
 

@@ -20,6 +20,7 @@ use crate::format::{bytes, count};
 use crate::governed::{Collection, DRY_RUN, Preview};
 use crate::job::{JOBS, until_ended};
 use crate::plain::line;
+use crate::read_ahead::{self, PROJECT_ID, Read};
 use crate::terminal::Format;
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, when};
@@ -105,8 +106,12 @@ impl PolicyCommand<'_> {
             session.terminal.progress("Policies of the whole mesh only. For a project's, add --project PROJECT.");
             return session.show_list(self.policies.columns(), &own);
         };
-        for project in status.policies.into_iter().filter_map(|it| it.project).collect::<BTreeSet<_>>() {
-            for mut policy in self.policies.in_project(&project)?.list()? {
+        let projects: BTreeSet<_> = status.policies.into_iter().filter_map(|it| it.project).collect();
+        let paths = Collection::reads(self.policies.spec(), Some((read_ahead::NAME, PROJECT_ID)));
+        let read = (!projects.is_empty()).then(|| Read::projects().for_each(paths).only(self.node, &projects));
+        let node = self.node.read_ahead(read.as_slice())?;
+        for project in projects {
+            for mut policy in Collection::open(&node, self.policies.spec(), Some(&project))?.list()? {
                 policy["project"] = json!(project);
                 all.push(policy);
             }

@@ -447,18 +447,18 @@ mod tests {
             let names: Vec<_> = (from..from + count).map(|n| json!({ "name": format!("p{n}") })).collect();
             serde_json::to_string(&names).unwrap()
         };
-        let (connection, client) = canned(&[(200, &page(0, 100)), (200, &page(100, 3))]);
+        let (connection, client) = canned(&[(200, &page(0, 100)), (404, ""), (200, &page(100, 3))]);
         assert_eq!(connection.list("/api/v2.0/projects").unwrap().len(), 103);
-        assert_eq!(client.asked.lock()[1], "GET /api/v2.0/projects?page=2&page_size=100");
+        assert_eq!(client.asked.lock()[2], "GET /api/v2.0/projects?page=2&page_size=100");
     }
 
     #[test]
     fn a_node_that_repeats_a_page_is_asked_once_more_at_most() {
         let same: Vec<_> = (0..100).map(|n| json!({ "name": format!("p{n}") })).collect();
         let same = serde_json::to_string(&same).unwrap();
-        let (connection, client) = canned(&[(200, &same), (200, &same)]);
+        let (connection, client) = canned(&[(200, &same), (404, ""), (200, &same)]);
         assert_eq!(connection.list("/api/v2.0/projects").unwrap().len(), 100);
-        assert_eq!(client.asked.lock().len(), 2);
+        assert_eq!(client.asked.lock().len(), 3);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The settings and rules of a project, for `portolan project show` and `project edit`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::record::RecordKind;
 use serde_json::Value;
@@ -10,6 +10,7 @@ use crate::connection::Connection;
 use crate::failure::Code;
 use crate::governed::{self, Collection};
 use crate::plain::line;
+use crate::read_ahead::Read;
 use crate::readable::readable;
 use crate::transport::{raw, rows};
 
@@ -40,7 +41,12 @@ pub(crate) fn rules(node: &Connection, project: &str, answer: &Value) -> String 
     let shared = governed::kinds(false).filter(|(spec, _)| MESH_WIDE.contains(&spec.record)).map(|kind| (kind, None));
     let (mut text, mut denied) = (String::new(), Vec::new());
     let has_policy = !raw(answer, "/metadata/retention_id").is_empty();
-    for ((spec, commands), project) in own.chain(shared) {
+    let kinds: Vec<_> = own.chain(shared).collect();
+    let id = raw(answer, "/project_id");
+    let paths = kinds.iter().flat_map(|((spec, _), project)| Collection::reads(spec, project.zip(Some(&*id))));
+    let reads: Vec<_> = BTreeSet::from_iter(paths).into_iter().map(Read::of).collect();
+    let node = &node.read_ahead(&reads).unwrap_or_else(|_| node.clone());
+    for ((spec, commands), project) in kinds {
         // The project's own policy replaces the default rules.
         if has_policy && project.is_none() && spec.record == RecordKind::RETENTION_RULE {
             continue;

@@ -29,10 +29,15 @@ impl Quotas {
     }
 }
 
+/// The path that lists the quotas of all projects.
+pub(super) fn list_path() -> String {
+    format!("{API}/quotas?reference=project")
+}
+
 /// The quota of a project.
 pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
     let id = number(&node.get::<Value>(&project(name))?, "/project_id")?;
-    let quotas = node.list(&format!("{API}/quotas?reference=project&reference_id={id}"))?;
+    let quotas = node.list(&format!("{}&reference_id={id}", list_path()))?;
     let none = || Failure::new(Code::NotFound, format!("the project {name} has no quota you may see"));
     quotas.into_iter().next().ok_or_else(none)
 }

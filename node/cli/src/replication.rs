@@ -16,6 +16,7 @@ use crate::failure::{Code, Failure};
 use crate::format::{bytes, moment, table};
 use crate::governed::Collection;
 use crate::plain::line;
+use crate::read_ahead::{ID, Read};
 use crate::transport::{API, number, raw};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -95,11 +96,14 @@ impl ExecutionCommand {
                 session.terminal.answer(&tasks_text(&tasks), &tasks)?;
             }
             Self::Log { execution, task } => {
-                let ids = match task {
-                    Some(task) => vec![*task],
-                    None => tasks(&node, *execution)?.iter().map(|task| task.id).collect(),
+                let text = match task {
+                    Some(task) => log(&node, *execution, *task)?,
+                    None => {
+                        let node = with_logs(&node, *execution)?;
+                        let logs = tasks(&node, *execution)?.into_iter().map(|task| log(&node, *execution, task.id));
+                        logs.collect::<Result<String, _>>()?
+                    }
                 };
-                let text = ids.iter().map(|task| log(&node, *execution, *task)).collect::<Result<String, _>>()?;
                 let shown: String = text.lines().map(|entry| format!("{}\n", line(entry))).collect();
                 session.terminal.answer(&shown, &json!({ "log": text }))?;
             }
@@ -126,6 +130,13 @@ fn at_site_of(session: &Session<'_>, node: Connection, name: &str) -> Result<(Co
 
 fn tasks(node: &Connection, execution: u64) -> Result<Vec<ReplicationTask>, Failure> {
     node.list_of(&path(format_args!("/{execution}/tasks")))
+}
+
+/// Reads the tasks of an execution ahead, each with its log.
+fn with_logs(node: &Connection, execution: u64) -> Result<Connection, Failure> {
+    let tasks = path(format_args!("/{execution}/tasks"));
+    let log = format!("{tasks}/{ID}/log");
+    node.read_ahead(&[Read::of(tasks).for_each([log])])
 }
 
 fn log(node: &Connection, execution: u64, task: u64) -> Result<String, Failure> {
@@ -163,6 +174,7 @@ fn follow(
     }
     let mut text = String::new();
     if execution.dry_run {
+        let node = &with_logs(node, id)?;
         for task in tasks(node, id)? {
             text.push_str(&format!("{} -> {}\n", line(&task.src_resource), line(&task.dst_resource)));
             let log = log(node, id, task.id)?;

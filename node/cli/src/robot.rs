@@ -317,6 +317,11 @@ pub(super) fn path(id: i64) -> String {
     format!("{API}/robots/{id}")
 }
 
+/// The path that lists the robots of the project with this id.
+pub(super) fn path_of_project(id: impl std::fmt::Display) -> String {
+    format!("{API}/robots?q=Level%3Dproject%2CProjectID%3D{id}")
+}
+
 /// The robots of a project.
 pub(super) fn of_project(node: &Connection, project: &str) -> Result<Vec<Value>, Failure> {
     Ok(list(node, Some(project))?.into_iter().map(|robot| robot.json).collect())
@@ -326,7 +331,7 @@ pub(super) fn of_project(node: &Connection, project: &str) -> Result<Vec<Value>,
 fn list(node: &Connection, project: Option<&str>) -> Result<Vec<Received<RobotAccount>>, Failure> {
     let Some(project) = project else { return node.read_all(&format!("{API}/robots")) };
     let id = node.read::<Project>(&super::transport::project(project))?.project_id;
-    node.read_all(&format!("{API}/robots?q=Level%3Dproject%2CProjectID%3D{id}"))
+    node.read_all(&path_of_project(id))
 }
 
 /// A robot by its name as listed, or by its number. `robot$team+ci` is one of the project `team`.

@@ -1,14 +1,15 @@
 //! Every command that reads takes `--site`. A new command enters this test by itself.
 
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc;
 
 use base::os::scratch::Scratch;
 use clap::CommandFactory;
+use serde_json::{Value, json};
 
 use super::tests::parsed;
-use super::{Cli, SOCKET};
+use super::{Cli, Exit, SOCKET};
 
 /// Commands that work on this machine's files and programs.
 const OF_MACHINE: &str = "serve,init,backup,restore,recover,rebuild-index,bundle,import,mirror,keep,login,logout,completions,\
@@ -61,4 +62,37 @@ fn every_reading_command_asks_the_named_site() {
         })
     });
     assert!(commands.is_empty(), "these do not reach the site: {commands:#?}");
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "commands block, so a thread answers them")]
+fn reading_command_asks_the_sites_of_a_selector_at_once() {
+    const SITES: [&str; 3] = ["shop-1", "shop-2", "shop-3"];
+    let dir = Scratch::new();
+    let listener = UnixListener::bind(dir.path(SOCKET)).unwrap();
+    std::thread::spawn(move || {
+        let mut streams = listener.incoming().flatten().inspect(|stream| {
+            BufReader::new(stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+        });
+        let respond = |mut stream: UnixStream, body: String| {
+            write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+        };
+        let sites = SITES.map(|site| json!({ "site": site, "standing": "in", "fresh": true }));
+        respond(streams.next().unwrap(), json!({ "sites": sites }).to_string()).unwrap();
+        // No site is answered before all are asked.
+        for stream in Vec::from_iter(streams.take(SITES.len())).into_iter().rev() {
+            respond(stream, "[]".into()).unwrap();
+        }
+    });
+    let (exit, out, err) = parsed(&format!("user list --site shop-* -o json --data {}", dir.root().display())).unwrap();
+    assert_eq!(exit, Exit::Ok, "{out}{err}");
+    let results: Vec<Value> = serde_json::from_str(&out).unwrap();
+    assert_eq!(Vec::from_iter(results.iter().map(|result| &result["site"])), SITES);
+}
+
+#[test]
+fn change_runs_for_one_site_after_the_other() {
+    let only_reads = |line: &str| Cli::read(line.split(' ')).unwrap().global.only_reads;
+    assert!(["portolan status", "portolan job list", "portolan mesh ping a"].into_iter().all(only_reads));
+    assert!(!["portolan gc", "portolan job run list", "portolan mesh remove a"].into_iter().any(only_reads));
 }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::plain::line;
+use crate::read_ahead::{NAME, PROJECT_ID, Read};
 use crate::transport::{self, API, raw};
 use crate::{member, robot};
 
@@ -57,14 +58,16 @@ pub(crate) fn check(node: &Connection, projects: &BTreeMap<String, Expected>) ->
     let accounts = unless_denied(node.list(&format!("{API}/users")))?;
     let administrators = accounts.iter().flatten().filter(|user| is_administrator(user));
     let trusted: BTreeSet<String> = administrators.chain([&caller]).map(|user| raw(user, "/username")).collect();
+    doubtful.retain(|(project, _)| !trusted.contains(&raw(project, "/owner_name")));
+    let names: Vec<_> = doubtful.iter().map(|(project, _)| raw(project, "/name")).collect();
+    let needs_holders = accounts.is_some() && !names.is_empty();
+    let read = needs_holders.then(|| Read::projects().for_each(reads_of_holders()).only(node, &names));
+    let node = &node.read_ahead(read.as_slice())?;
     let mut warnings = Vec::new();
     let mut details = Vec::new();
     for (project, expected) in doubtful {
         let name = raw(&project, "/name");
         let owner = raw(&project, "/owner_name");
-        if trusted.contains(&owner) {
-            continue;
-        }
         let holders = if accounts.is_some() { unless_denied(holders(node, &project, &trusted))? } else { None };
         let Some(mut holders) = holders else {
             warnings.push(format!("the project {name} was created by {owner}, who may read what is pushed there"));
@@ -89,6 +92,16 @@ fn is_administrator(user: &Value) -> bool {
     user["sysadmin_flag"] == true || user["admin_role_in_auth"] == true
 }
 
+fn webhooks_path(project: &str) -> String {
+    format!("{}/webhook/policies", transport::project(project))
+}
+
+/// The paths that [`holders`] reads.
+fn reads_of_holders() -> [String; 5] {
+    let robots = robot::path_of_project(PROJECT_ID);
+    [member::members_path(NAME), member::grants_path(NAME), transport::project(NAME), robots, webhooks_path(NAME)]
+}
+
 /// Lists everybody with access to a project, except the trusted users.
 fn holders(node: &Connection, project: &Value, trusted: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
     let name = raw(project, "/name");
@@ -111,7 +124,7 @@ fn holders(node: &Connection, project: &Value, trusted: &BTreeSet<String>) -> Re
         found.push(format!("robot {}", full_name.rsplit('+').next().unwrap_or_default()));
     }
     // A webhook hears the names and tags of what is pushed.
-    for webhook in node.list(&format!("{}/webhook/policies", transport::project(&name)))? {
+    for webhook in node.list(&webhooks_path(&name))? {
         found.push(format!("webhook {}", raw(&webhook, "/name")));
     }
     if project["metadata"]["public"] == "true" {

@@ -7,8 +7,9 @@ use protocol::io::Entropy;
 use protocol::record::RecordKind;
 use serde_json::{Value, json};
 
-use super::plan::{Act, Desired, Kind, State, Step, in_order};
+use super::plan::{Act, Desired, Kind, State, Step, in_order, stages};
 use super::{items, node, rejected};
+use crate::concurrent::{self, CONCURRENCY};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::transport::API;
@@ -18,8 +19,16 @@ use crate::warnings::NodeWarnings;
 pub(super) struct Check<'a> {
     pub(super) desired: &'a Desired,
     pub(super) current: &'a State,
-    /// The place where the connection collects the node's warnings.
-    pub(super) warnings: &'a NodeWarnings,
+}
+
+/// The outcome of one step in the dry run.
+struct Trial<'a> {
+    step: &'a Step,
+    /// Whether the step changed anything, or the node's refusal.
+    outcome: Result<bool, Failure>,
+    warnings: Vec<String>,
+    /// Whether the caller is no administrator afterwards.
+    ends_rights: bool,
 }
 
 impl Check<'_> {
@@ -46,39 +55,52 @@ impl Check<'_> {
 
     fn try_all(&self, node: &Connection, steps: &mut [Step]) -> Result<Vec<String>, Failure> {
         let (mut errors, mut code, mut warnings) = (Vec::new(), None, Vec::new());
-        let (mut failed_projects, mut unchanged) = (BTreeSet::new(), BTreeSet::new());
+        let (mut failed_projects, mut unchanged) = (BTreeSet::<String>::new(), BTreeSet::new());
         let guards_caller = self.desired.is_whole && is_administrator(node)?;
-        for step in in_order(steps) {
-            let key = &step.key;
-            if key.project.as_ref().is_some_and(|project| failed_projects.contains(project)) {
-                continue;
-            }
-            let place = self.desired.places.get(key).map(|place| format!("{place}: ")).unwrap_or_default();
-            match node::carry_out(node, &step, &mut Vec::new()) {
-                Ok(()) if self.had_no_effect(node, &step) => drop(unchanged.insert(key.clone())),
-                Ok(()) => {}
-                Err(failure) if matches!(failure.code, Code::Unreachable | Code::Late | Code::Tls) => {
-                    return Err(failure);
-                }
-                Err(failure) => {
-                    code.get_or_insert(failure.code);
-                    let action = if step.act == Act::Delete { " is not in the file, and can't be deleted" } else { "" };
-                    errors.push(format!("{place}{key}{action}: {}", without_code(&failure.cause)));
-                    if key.kind == Kind::Project && matches!(step.act, Act::Create(_)) {
-                        failed_projects.insert(key.name.clone());
+        let ordered = in_order(steps);
+        for mut lanes in stages(&ordered) {
+            lanes.retain(|lane| lane[0].key.project.as_ref().is_none_or(|name| !failed_projects.contains(name)));
+            let tried = concurrent::map_until(&lanes, CONCURRENCY, Result::is_err, |lane| {
+                lane.iter().map(|step| self.try_step(node, step, guards_caller)).collect::<Result<Vec<_>, _>>()
+            });
+            for trial in tried.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten() {
+                let Step { key, act } = trial.step;
+                let place = self.desired.places.get(key).map(|place| format!("{place}: ")).unwrap_or_default();
+                match trial.outcome {
+                    Ok(true) => {}
+                    Ok(false) => drop(unchanged.insert(key.clone())),
+                    Err(failure) => {
+                        code.get_or_insert(failure.code);
+                        let action = if *act == Act::Delete { " is not in the file, and can't be deleted" } else { "" };
+                        errors.push(format!("{place}{key}{action}: {}", without_code(&failure.cause)));
+                        if key.kind == Kind::Project && matches!(act, Act::Create(_)) {
+                            failed_projects.insert(key.name.clone());
+                        }
                     }
                 }
-            }
-            // The copy lacks the file's site labels, so `advice` checks the selectors of policies instead.
-            let reported = self.warnings.take().into_iter().filter(|_| !key.kind.is(RecordKind::PLACEMENT));
-            warnings.extend(reported.map(|warning| format!("{key}: {warning}")));
-            if guards_caller && key.project.is_none() && !is_administrator(node)? {
-                errors.push(format!("{place}{key}: this would end your own administrator rights"));
-                return Err(rejected(Code::Denied, errors));
+                // The copy lacks the file's site labels, so `advice` checks the selectors of policies instead.
+                let reported = trial.warnings.into_iter().filter(|_| !key.kind.is(RecordKind::PLACEMENT));
+                warnings.extend(reported.map(|warning| format!("{key}: {warning}")));
+                if trial.ends_rights {
+                    errors.push(format!("{place}{key}: this would end your own administrator rights"));
+                    return Err(rejected(Code::Denied, errors));
+                }
             }
         }
         steps.iter_mut().filter(|step| unchanged.contains(&step.key)).for_each(|step| step.act = Act::Leave);
         code.map_or(Ok(warnings), |code| Err(rejected(code, errors)))
+    }
+
+    /// Fails only if the node can't be asked.
+    fn try_step<'s>(&self, node: &Connection, step: &'s Step, guards_caller: bool) -> Result<Trial<'s>, Failure> {
+        let warnings = NodeWarnings::default();
+        let node = &node.clone().reporting_to(&warnings);
+        let outcome = match node::carry_out(node, step, &mut Vec::new()) {
+            Err(failure) if matches!(failure.code, Code::Unreachable | Code::Late | Code::Tls) => return Err(failure),
+            outcome => outcome.map(|()| !self.had_no_effect(node, step)),
+        };
+        let ends_rights = guards_caller && step.key.project.is_none() && !is_administrator(node)?;
+        Ok(Trial { step, outcome, warnings: warnings.take(), ends_rights })
     }
 
     fn had_no_effect(&self, node: &Connection, Step { key, act }: &Step) -> bool {

@@ -70,7 +70,7 @@ impl Follower<'_> {
         if let Some(reason) = self.reason_to_wait(&mesh, has_login, now) {
             return Ok(vec![format!("not applied here: {reason}")]);
         }
-        let outcome = self.attempt(session, &mut node, &sources);
+        let outcome = self.attempt(&mut node, &sources);
         session.warnings.take();
         self.last = Some((sources, now, outcome.clone()));
         outcome
@@ -91,13 +91,13 @@ impl Follower<'_> {
         waits.then_some("that is left to the first online site of this peer group")
     }
 
-    fn attempt(&self, session: &Session<'_>, node: &mut Connection, sources: &[Source]) -> Outcome {
+    fn attempt(&self, node: &mut Connection, sources: &[Source]) -> Outcome {
         let (mut desired, mut secrets) = (self.apply.desired(sources)?, Vec::new());
-        let Prepared { mut steps, mut skipped, warnings, .. } = self.apply.prepare(session, node, &mut desired)?;
+        let Prepared { mut steps, mut skipped, warnings, is_checked } = self.apply.prepare(node, &mut desired)?;
         for step in steps.extract_if(.., |step| publishes(step)) {
             skipped.push(format!("{} is left as it is: --follow makes nothing public that is private", step.key));
         }
-        self.apply.carry_out(node, &desired, &steps, &mut secrets)?;
+        self.apply.carry_out(node, &desired, &steps, is_checked, &mut secrets)?;
         let diff = diff::text(&diff::masked(&steps), &|_, text| text.to_owned()) + &diff::summary(&steps, true);
         let warnings = skipped.iter().chain(&warnings).map(|text| format!("warning: {text}"));
         let secrets = secrets.iter().map(|one| format!("{}: its secret is not logged; set a new one", one.key));

@@ -16,7 +16,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
         state.insert(Key::settings(), current_settings(node, desired)?);
     }
     if desired.mentions(Kind::Schedule, None) {
-        let all: Vec<Value> = node.get(&format!("{API}/mesh/job-schedules"))?;
+        let all: Vec<Value> = node.get(&schedules_path())?;
         for schedule in all.iter().filter(|schedule| schedule["is_default"] != true) {
             let fields = ["when", "parameters"].map(|field| (field.to_owned(), schedule[field].clone()));
             state.insert(Key::new(Kind::Schedule, None, &raw(schedule, "/kind")), fields.into());
@@ -53,7 +53,7 @@ fn current_settings(node: &Connection, desired: &Desired) -> Result<Fields, Fail
     Ok(fields)
 }
 
-fn allowlist_path() -> String {
+pub(super) fn allowlist_path() -> String {
     format!("{API}/system/CVEAllowlist")
 }
 
@@ -73,8 +73,12 @@ pub(super) fn change_site(node: &Connection, site: &str, mut labels: Fields) -> 
     node.send(&format!("{API}/mesh/labels"), &json!({ "site": site, "labels": labels }))
 }
 
+pub(super) fn schedules_path() -> String {
+    format!("{API}/mesh/job-schedules")
+}
+
 pub(super) fn schedule_path(job: &str) -> String {
-    format!("{API}/mesh/job-schedules/{}", segment(job))
+    format!("{}/{}", schedules_path(), segment(job))
 }
 
 pub(super) fn schedule(node: &Connection, job: &str, fields: &Fields) -> Result<(), Failure> {

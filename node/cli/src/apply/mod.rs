@@ -19,6 +19,7 @@ mod node;
 mod plan;
 mod projects;
 mod reader;
+mod reads;
 mod shape;
 mod tree;
 mod yaml;
@@ -30,6 +31,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::Session;
+use super::concurrent::{self, CONCURRENCY};
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
@@ -91,7 +93,7 @@ impl Apply {
         }
         let mut desired = self.desired(&file::load(&self.file)?)?;
         let mut node = session.connection()?;
-        let Prepared { steps, skipped, warnings, is_checked } = self.prepare(session, &mut node, &mut desired)?;
+        let Prepared { steps, skipped, warnings, is_checked } = self.prepare(&mut node, &mut desired)?;
         for warning in skipped.iter().chain(&warnings) {
             session.terminal.warn(&line(warning));
         }
@@ -116,7 +118,7 @@ impl Apply {
         }
         session.sure(&format!("Apply these changes at {}?", node.name()))?;
         let mut shown = Vec::new();
-        let done = self.carry_out(&node, &desired, &steps, &mut shown);
+        let done = self.carry_out(&node, &desired, &steps, is_checked, &mut shown);
         if is_checked {
             // The dry run has reported them.
             session.warnings.take();
@@ -155,12 +157,7 @@ impl Apply {
         Ok(desired)
     }
 
-    fn prepare(
-        &self,
-        session: &Session<'_>,
-        node: &mut Connection,
-        desired: &mut Desired,
-    ) -> Result<Prepared, Failure> {
+    fn prepare(&self, node: &mut Connection, desired: &mut Desired) -> Result<Prepared, Failure> {
         let current = node::current(node, desired)?;
         let mut skipped = advice::skip_sites(desired, &current);
         if self.deletes() {
@@ -172,7 +169,7 @@ impl Apply {
             skipped.extend(advice::keep_protective_rules(&mut steps, &current, defaults_stay));
         }
         let unchecked_owners = node::check_owners(node, desired, &steps)?;
-        let check = dry_run::Check { desired, current: &current, warnings: &session.warnings };
+        let check = dry_run::Check { desired, current: &current };
         let checked = if is_empty(&steps) { Some(Vec::new()) } else { check.run(node, &mut steps)? };
         let is_checked = checked.is_some();
         if self.strict && !is_checked {
@@ -196,28 +193,48 @@ impl Apply {
         node: &Connection,
         desired: &Desired,
         steps: &[Step],
+        is_checked: bool,
         shown: &mut Vec<Shown>,
     ) -> Result<(), Failure> {
-        let mut one = |step: &Step| {
-            node::carry_out(node, step, shown).map_err(|failure| {
-                let cause = format!("stopped at {}: {}", step.key, failure.cause);
-                Failure { cause, ..failure }.next("the same command again: the changes before this one are applied")
-            })
-        };
+        // Only an authority checks. Any other site forwards each change, and sees it in time only if no other is under way.
+        let concurrency = if is_checked { CONCURRENCY } else { 1 };
         let (last, first): (Vec<_>, Vec<_>) = plan::in_order(steps).into_iter().partition(Step::sets_read_only);
-        first.iter().try_for_each(&mut one)?;
+        execute(node, &first, concurrency, shown)?;
         // A project's creator becomes a member. If the file lists the members, we must not add one.
         let is_new = |step: &&Step| step.key.kind == Kind::Project && matches!(step.act, Act::Create(_));
         let new: BTreeSet<_> = steps.iter().filter(is_new).map(|step| Some(step.key.name.clone())).collect();
         if self.deletes() && !new.is_empty() {
-            let again = plan::plan(&node::current(node, desired)?, desired, true);
-            again
-                .iter()
-                .filter(|step| step.act == Act::Delete && new.contains(&step.key.project))
-                .try_for_each(&mut one)?;
+            let mut again = plan::plan(&node::current(node, desired)?, desired, true);
+            again.retain(|step| step.act == Act::Delete && new.contains(&step.key.project));
+            execute(node, &again, concurrency, shown)?;
         }
-        last.iter().try_for_each(one)
+        execute(node, &last, concurrency, shown)
     }
+}
+
+/// Executes ordered steps until one fails. All steps before that one are then done, and perhaps some after it.
+fn execute(node: &Connection, steps: &[Step], concurrency: usize, shown: &mut Vec<Shown>) -> Result<(), Failure> {
+    let run_lane = |lane: &&[Step]| {
+        let mut secrets = Vec::new();
+        let outcome = lane.iter().try_for_each(|step| {
+            node::carry_out(node, step, &mut secrets).map_err(|failure| {
+                let cause = format!("stopped at {}: {}", step.key, failure.cause);
+                Failure { cause, ..failure }.next("the same command again: the changes before this one are applied")
+            })
+        });
+        (secrets, outcome)
+    };
+    for lanes in plan::stages(steps) {
+        let mut first_failure = Ok(());
+        for (secrets, outcome) in
+            concurrent::map_until(&lanes, concurrency, |(_, it): &(_, Result<_, _>)| it.is_err(), run_lane)
+        {
+            shown.extend(secrets);
+            first_failure = first_failure.and(outcome);
+        }
+        first_failure?;
+    }
+    Ok(())
 }
 
 /// The failure for files that can't be applied.

@@ -7,7 +7,7 @@ use model::LOCAL_SOURCE;
 use serde_json::{Value, json};
 
 use super::plan::{Act, BUILT_IN, Desired, Fields, Key, Kind, State, Step};
-use super::{items, mesh, projects};
+use super::{items, mesh, projects, reads};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::identity::link::link_group;
@@ -28,6 +28,7 @@ pub(super) struct Shown {
 
 /// Reads the node's state for the kinds that the file mentions.
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
+    let node = &node.read_ahead(&reads::of(node, desired))?;
     let mut state = items::current(node, desired, None)?;
     state.extend(mesh::current(node, desired)?);
     let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);
@@ -86,6 +87,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
         }
     }
     if speaks(Kind::Project, None) {
+        let quotas = projects::quotas(node, desired);
         for one in node.list(&format!("{API}/projects"))? {
             let name = raw(&one, "/name");
             let within = Some(name.as_str());
@@ -94,7 +96,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
                 put(Kind::Project, None, name, Fields::new());
                 continue;
             };
-            let fields = projects::current(node, &one, wanted, desired.is_whole)?;
+            let fields = projects::current(node, &one, &quotas, wanted, desired.is_whole)?;
             for (key, item) in items::current(node, desired, within)? {
                 put(key.kind, within, key.name, item);
             }

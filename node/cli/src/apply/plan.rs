@@ -175,6 +175,18 @@ pub(super) fn in_order(steps: &[Step]) -> Vec<Step> {
     all
 }
 
+/// Splits ordered steps into stages, and each stage into lanes that may run side by side.
+///
+/// A lane has the steps of one kind in one project, which depend on no other project. Every other step is a stage.
+pub(super) fn stages(steps: &[Step]) -> impl Iterator<Item = Vec<&[Step]>> {
+    let shares_stage = |one: &Step, other: &Step| {
+        let are_of_projects = one.key.own_project().is_some() && other.key.own_project().is_some();
+        are_of_projects && one.key.kind == other.key.kind && (one.act == Act::Delete) == (other.act == Act::Delete)
+    };
+    let shares_lane = |one: &Step, other: &Step| one.key.own_project() == other.key.own_project();
+    steps.chunk_by(shares_stage).map(move |stage| stage.chunk_by(shares_lane).collect())
+}
+
 impl Step {
     /// Whether it switches read-only mode on.
     pub(super) fn sets_read_only(&self) -> bool {
@@ -192,10 +204,14 @@ impl Key {
         Self::new(Kind::Settings, None, "settings")
     }
 
+    /// The project that it is, or belongs to.
+    fn own_project(&self) -> Option<&String> {
+        if self.kind == Kind::Project { Some(&self.name) } else { self.project.as_ref() }
+    }
+
     /// Whether it is one of these projects or belongs to one. No projects mean everything.
     pub(super) fn is_within(&self, projects: &[String]) -> bool {
-        let own = if self.kind == Kind::Project { Some(&self.name) } else { self.project.as_ref() };
-        projects.is_empty() || own.is_some_and(|own| projects.contains(own))
+        projects.is_empty() || self.own_project().is_some_and(|own| projects.contains(own))
     }
 }
 
@@ -219,10 +235,18 @@ impl Desired {
         absent.map_or(Ok(()), |name| Err(name.as_str()))
     }
 
+    /// Whether this field of any project counts.
+    pub(super) fn wants_of_projects(&self, field: &str) -> bool {
+        self.things
+            .iter()
+            .any(|(key, fields)| key.kind == Kind::Project && (self.is_whole || fields.contains_key(field)))
+    }
+
     /// Whether the file has a section or an item of this kind in a project, or in the system.
     pub(super) fn mentions(&self, kind: Kind, project: Option<&str>) -> bool {
+        let first = self.things.range(Key::new(kind, project, "")..).next();
         self.covers.contains(&(kind, project.map(str::to_owned)))
-            || self.things.keys().any(|key| key.kind == kind && key.project.as_deref() == project)
+            || first.is_some_and(|(key, _)| key.kind == kind && key.project.as_deref() == project)
     }
 }
 
@@ -427,6 +451,24 @@ mod tests {
         assert!(said(provider, Act::Create(Fields::new())).is_some());
         assert!(said(provider, change("issuer", "https://a", "https://b")).is_some());
         assert_eq!(said(provider, change("issuer", "https://a/", "https://a")), None);
+    }
+
+    #[test]
+    fn only_steps_of_one_kind_in_different_projects_run_side_by_side() {
+        let create = |kind, project, name| Step { key: key(kind, project, name), act: Act::Create(Fields::new()) };
+        let steps = [
+            create(Kind::User, None, "ann"),
+            create(Kind::User, None, "eve"),
+            create(Kind::Project, None, "a"),
+            create(Kind::Project, None, "b"),
+            create(Kind::Robot, None, "all"),
+            create(Kind::Robot, Some("a"), "ci"),
+            create(Kind::Robot, Some("a"), "cd"),
+            create(Kind::Robot, Some("b"), "ci"),
+            Step { key: key(Kind::Robot, Some("c"), "old"), act: Act::Delete },
+        ];
+        let lengths: Vec<Vec<_>> = stages(&steps).map(|lanes| lanes.iter().map(|lane| lane.len()).collect()).collect();
+        assert_eq!(lengths, [vec![1], vec![1], vec![1, 1], vec![1], vec![2, 1], vec![1]]);
     }
 
     #[test]

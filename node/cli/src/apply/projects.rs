@@ -2,13 +2,15 @@
 //!
 //! In a plan, a setting has its API name and is a text. The empty text means that it is not set.
 
+use std::collections::BTreeMap;
+
 use projects::{RETENTION_WITHOUT_SITES, TAG_HOME};
 use protocol::Timestamp;
 use resources::{read_date, show_date, show_size};
 use serde_json::{Value, json};
 
 use super::node::{text, texts};
-use super::plan::Fields;
+use super::plan::{Desired, Fields};
 use super::with_advice;
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
@@ -85,8 +87,23 @@ pub(super) fn in_file(field: &str, value: &Value) -> (String, Value) {
     (format!("{}{}", if setting.is_of_proxy { "proxy." } else { "" }, setting.key), value)
 }
 
+/// The quotas by project, if the file needs any. The node looks at all of them to find one, so they are read together.
+///
+/// A refusal gives none. It becomes an error only if the quota of an existing project is wanted.
+pub(super) fn quotas(node: &Connection, desired: &Desired) -> BTreeMap<String, Value> {
+    let all =
+        if desired.wants_of_projects(QUOTA) { node.list(&quota::list_path()).unwrap_or_default() } else { Vec::new() };
+    all.into_iter().map(|quota| (raw(&quota, "/ref/name"), quota)).collect()
+}
+
 /// Reads the fields of a listed project. Those that cost a request are read only if they are wanted, or for `all`.
-pub(super) fn current(node: &Connection, project: &Value, wanted: &Fields, all: bool) -> Result<Fields, Failure> {
+pub(super) fn current(
+    node: &Connection,
+    project: &Value,
+    quotas: &BTreeMap<String, Value>,
+    wanted: &Fields,
+    all: bool,
+) -> Result<Fields, Failure> {
     let name = raw(project, "/name");
     let mut fields = allowlist_fields(&project[ALLOWLIST]);
     fields.extend(settings().map(|it| (it.name.to_owned(), json!(raw(&project["metadata"][it.name], "")))));
@@ -95,10 +112,11 @@ pub(super) fn current(node: &Connection, project: &Value, wanted: &Fields, all: 
     }
     fields.insert(REGISTRIES.into(), project.get(REGISTRIES).cloned().unwrap_or(json!([])));
     if all || wanted.contains_key(QUOTA) {
-        fields.insert(QUOTA.into(), json!(number(&quota::find(node, &name)?, "/hard/storage")?));
+        let quota = quotas.get(&name).cloned().map_or_else(|| quota::find(node, &name), Ok)?;
+        fields.insert(QUOTA.into(), json!(number(&quota, "/hard/storage")?));
     }
     if all || wanted.contains_key(SCANNER) {
-        let scanner: Value = node.get(&format!("{}/scanner", path(&name)))?;
+        let scanner: Value = node.get(&scanner_path(&name))?;
         let is_named = scanner["is_default"] != true || wanted.get(SCANNER) == Some(&scanner["name"]);
         fields.insert(SCANNER.into(), json!(if is_named { raw(&scanner, "/name") } else { String::new() }));
     }
@@ -125,7 +143,7 @@ pub(super) fn change(node: &Connection, name: &str, mut fields: Fields) -> Resul
         quota::set(node, name, limit)?;
     }
     if let Some(scanner) = fields.remove(SCANNER) {
-        node.put(&format!("{path}/scanner"), &json!({ "uuid": scanner_id(node, &raw(&scanner, ""))? }))?;
+        node.put(&scanner_path(name), &json!({ "uuid": scanner_id(node, &raw(&scanner, ""))? }))?;
     }
     if let Some(list) = take_allowlist(&mut fields, || Ok(node.get::<Value>(&path)?[ALLOWLIST].clone()))? {
         node.put(&path, &json!({ ALLOWLIST: list }))?;
@@ -136,6 +154,10 @@ pub(super) fn change(node: &Connection, name: &str, mut fields: Fields) -> Resul
     }
     // In reverse, so that a filter's pattern goes before its syntax.
     unset.keys().rev().try_for_each(|setting| node.delete(&format!("{path}/metadatas/{setting}")))
+}
+
+pub(super) fn scanner_path(name: &str) -> String {
+    format!("{}/scanner", path(name))
 }
 
 fn scanner_id(node: &Connection, name: &str) -> Result<String, Failure> {

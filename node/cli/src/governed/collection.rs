@@ -19,6 +19,15 @@ pub(crate) struct Collection<'a> {
     scope: Option<(&'static str, Option<i64>)>,
 }
 
+fn collection_path(spec: &KindSpec, project: Option<&str>) -> String {
+    format!("{API}{}", spec.routes.collection_in(&segment(project.unwrap_or_default())))
+}
+
+fn scoped(path: &str, scope: &str, project_id: Option<&str>) -> String {
+    let project = project_id.map(|id| format!("&project_id={id}")).unwrap_or_default();
+    format!("{path}?scope={scope}{project}")
+}
+
 impl<'a> Collection<'a> {
     pub(crate) fn open(
         node: &'a Connection,
@@ -32,17 +41,27 @@ impl<'a> Collection<'a> {
             }
             (KindAccess::Administrator | KindAccess::System(_) | KindAccess::Project(_), _) => None,
         };
-        let path = format!("{API}{}", spec.routes.collection_in(&segment(project.unwrap_or_default())));
-        Ok(Self { node, spec, project, path, scope })
+        Ok(Self { node, spec, project, path: collection_path(spec, project), scope })
+    }
+
+    /// The paths that [`Collection::open`] and [`Collection::list`] read, for the name and the id of a project.
+    pub(crate) fn reads(spec: &KindSpec, project: Option<(&str, &str)>) -> Vec<String> {
+        let path = collection_path(spec, project.map(|(name, _)| name));
+        match (spec.access, project) {
+            (KindAccess::SystemOrProject(_), None) => vec![scoped(&path, "g", None)],
+            (KindAccess::SystemOrProject(_), Some((name, id))) => {
+                vec![project_path(name), scoped(&path, "p", Some(id))]
+            }
+            (KindAccess::Administrator | KindAccess::System(_) | KindAccess::Project(_), _) => vec![path],
+        }
     }
 
     pub(crate) fn labels(node: &'a Connection, project: Option<&'a str>) -> Result<Self, Failure> {
         Self::open(node, LabelKind::SPEC, project)
     }
 
-    /// The items of the same kind in a project.
-    pub(crate) fn in_project<'b>(&'b self, project: &'b str) -> Result<Collection<'b>, Failure> {
-        Collection::open(self.node, self.spec, Some(project))
+    pub(crate) const fn spec(&self) -> &'static KindSpec {
+        self.spec
     }
 
     pub(crate) fn columns(&self) -> &'static [Column] {
@@ -57,8 +76,7 @@ impl<'a> Collection<'a> {
 
     pub(crate) fn list(&self) -> Result<Vec<Value>, Failure> {
         self.node.list(&match self.scope {
-            Some((scope, Some(id))) => format!("{}?scope={scope}&project_id={id}", self.path),
-            Some((scope, None)) => format!("{}?scope={scope}", self.path),
+            Some((scope, id)) => scoped(&self.path, scope, id.map(|id| id.to_string()).as_deref()),
             None => self.path.clone(),
         })
     }

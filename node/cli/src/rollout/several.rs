@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::{ANSWER, ARRIVES, PAUSES, Rollout, counts, image_name};
 use crate::Session;
+use crate::concurrent;
 use crate::connection::{Connection, decode};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
@@ -20,6 +21,9 @@ const MAX_IMAGES: usize = 200;
 
 /// The reason for each image that can't be judged.
 type Unjudged = BTreeMap<String, String>;
+
+/// The number of images that are asked for at once. A node asks all sites about as many for one account.
+const CONCURRENCY: usize = 4;
 
 /// For each site to which any of the images is sent, the first reason why it does not count.
 fn obstacles<'a>(images: &'a [Progress], unjudged: &Unjudged) -> BTreeMap<&'a str, Option<String>> {
@@ -59,12 +63,13 @@ impl Rollout {
         at: &str,
     ) -> Result<Exit, Failure> {
         let ((names, unnamed), clock) = (self.names()?, std::sync::Arc::clone(&session.host.clock));
+        let paths = names.iter().map(|name| self.path(name, at)).collect::<Result<Vec<_>, _>>()?;
         let (begun, mut shown) = (clock.monotonic(), String::new());
         loop {
             let (mut images, mut unjudged, mut is_busy) = (Vec::<Progress>::new(), unnamed.clone(), false);
-            for name in &names {
-                let path = self.path(name, at)?;
-                let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), ANSWER)?;
+            let ask = |path: &String| node.ask(Method::GET, path, bytes::Bytes::new(), ANSWER);
+            for (name, answer) in names.iter().zip(concurrent::map_until(&paths, CONCURRENCY, Result::is_err, ask)) {
+                let answer = answer?;
                 is_busy |= answer.status == StatusCode::TOO_MANY_REQUESTS;
                 match answer.status {
                     StatusCode::OK => images.push(decode(&answer.body)?),

@@ -8,12 +8,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::Session;
+use crate::concurrent::{self, CONCURRENCY};
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::count;
 use crate::governed::Preview;
 use crate::plain::line;
+use crate::read_ahead::{NAME, Read};
 use crate::transport::{API, raw, segment};
 
 const GATE: &str = "name";
@@ -68,19 +70,6 @@ impl Report {
         }
     }
 
-    /// Asks one site about one project. Returns whether any gate applies there.
-    fn ask(&mut self, session: &mut Session<'_>, node: &Connection, path: &str) -> Result<bool, Failure> {
-        let mut after = String::new();
-        loop {
-            let run: GateDryRun = node.get(&format!("{path}&after={}", segment(&after)))?;
-            let (has_gates, next) = (!run.gates.is_empty(), run.next.clone());
-            self.add(run);
-            let Some(next) = next else { return Ok(has_gates) };
-            session.terminal.progress(&format!("{} checked", count(self.checked.values().sum(), "image", "images")));
-            after = next;
-        }
-    }
-
     fn text(&self) -> String {
         let mut text = String::new();
         for Row { image, sites, pulled_at } in &self.images {
@@ -116,22 +105,77 @@ impl Report {
     }
 }
 
+/// The path of the first part of a dry run, or of the part after an image.
+fn part_path(path: &str, after: &str) -> String {
+    format!("{path}&after={}", segment(after))
+}
+
+/// Asks one site about one project, and passes on each part. Returns whether any gate applies there.
+fn ask(node: &Connection, path: &str, mut take: impl FnMut(GateDryRun)) -> Result<bool, Failure> {
+    let mut after = String::new();
+    loop {
+        let run: GateDryRun = node.get(&part_path(path, &after))?;
+        let has_gates = !run.gates.is_empty();
+        let next = run.next.clone();
+        take(run);
+        let Some(next) = next else { return Ok(has_gates) };
+        after = next;
+    }
+}
+
+/// Lists a site's projects, and reads the first part of each one's dry run ahead. `path` has a placeholder for the name.
+fn all_projects(node: &Connection, path: &str) -> Result<(Connection, Vec<String>), Failure> {
+    let node = node.read_ahead(&[Read::projects().for_each([part_path(path, "")])])?;
+    let names = node.list(&format!("{API}/projects"))?.iter().map(|project| raw(project, "/name")).collect();
+    Ok((node, names))
+}
+
+/// Asks another site about its own images in the gated projects.
+fn ask_site(
+    node: &Connection,
+    gated: &[String],
+    path: impl Fn(&str) -> String,
+    runs: &mut Vec<GateDryRun>,
+) -> Result<(), Failure> {
+    let path = |project: &str| format!("{}&only_here=true", path(project));
+    let (node, carried) =
+        if gated.len() > 1 { all_projects(node, &path(NAME))? } else { (node.clone(), gated.to_vec()) };
+    let carried = BTreeSet::from_iter(carried);
+    for name in gated.iter().filter(|name| carried.contains(*name)) {
+        match ask(&node, &path(name), |run| runs.push(run)) {
+            // The site does not carry this project.
+            Err(failure) if failure.code == Code::NotFound => {}
+            Err(failure) => return Err(failure),
+            Ok(_) => {}
+        }
+    }
+    Ok(())
+}
+
 /// Runs for one project, or for all that the caller sees.
 pub(crate) fn run(
     session: &mut Session<'_>,
-    mut node: Connection,
+    node: Connection,
     project: Option<&str>,
     arguments: &ArgMatches,
 ) -> Result<Exit, Failure> {
     let gate = arguments.get_one::<String>(GATE).map_or("", String::as_str);
     let path = |project: &str| format!("{API}/mesh/projects/{}/dry-run?gate={}", segment(project), segment(gate));
-    let projects = match project {
-        Some(project) => vec![project.to_owned()],
-        None => node.list(&format!("{API}/projects"))?.iter().map(|project| raw(project, "/name")).collect(),
+    let (here, projects) = match project {
+        Some(project) => (node.clone(), vec![project.to_owned()]),
+        None => all_projects(&node, &path(NAME))?,
     };
     let (mut report, mut gated) = (Report::default(), Vec::new());
     for name in projects {
-        match report.ask(session, &node, &path(&name)) {
+        let take = |run: GateDryRun| {
+            let has_more = run.next.is_some();
+            report.add(run);
+            if has_more {
+                let images = count(report.checked.values().sum(), "image", "images");
+                session.terminal.progress(&format!("{images} checked"));
+            }
+        };
+        match ask(&here, &path(&name), take) {
             Ok(has_gates) => gated.extend(has_gates.then_some(name)),
             Err(failure) if failure.code == Code::Denied && project.is_none() => {}
             Err(failure) => return Err(failure),
@@ -145,28 +189,20 @@ pub(crate) fn run(
     let asks_others = !arguments.get_flag(HERE) && session.global.site.is_none();
     // Only administrators may list the sites.
     let mesh = asks_others.then(|| node.get::<Value>(&format!("{API}/mesh/sites")).ok()).flatten().unwrap_or_default();
-    for site in mesh["sites"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|site| site["standing"] == "in")
-        .map(|site| raw(site, "/site"))
-    {
-        if report.checked.contains_key(&site) {
-            continue;
+    let members = mesh["sites"].as_array().into_iter().flatten().filter(|site| site["standing"] == "in");
+    let others: Vec<_> =
+        members.map(|site| raw(site, "/site")).filter(|site| !report.checked.contains_key(site)).collect();
+    for sites in others.chunks(CONCURRENCY) {
+        let answers = concurrent::map(sites, CONCURRENCY, |site| {
+            let mut runs = Vec::new();
+            let outcome = ask_site(&node.clone().at(Some(site)), &gated, path, &mut runs);
+            (site, runs, outcome)
+        });
+        for (site, runs, outcome) in answers {
+            runs.into_iter().for_each(|run| report.add(run));
+            report.not_asked.extend(outcome.err().map(|failure| (site.clone(), failure.cause)));
         }
-        node = node.at(Some(&site));
-        for name in &gated {
-            match report.ask(session, &node, &format!("{}&only_here=true", path(name))) {
-                // It does not hold this project.
-                Err(failure) if failure.code == Code::NotFound => {}
-                Err(failure) => {
-                    report.not_asked.insert(site.clone(), failure.cause);
-                    break;
-                }
-                Ok(_) => {}
-            }
-        }
+        session.terminal.progress(&format!("{} checked", count(report.checked.values().sum(), "image", "images")));
     }
     report.images.sort_by(|one, other| {
         (other.image.outcome, &one.image.repository, &one.image.tags).cmp(&(

@@ -1,0 +1,226 @@
+//! Fetches the responses to many reads in one request, before a command asks for them one by one.
+//!
+//! A command then reads as usual, and a path that was not fetched costs a request of its own. So the same code works
+//! where no batch is answered: at a node of 0.6.0, at Harbor, and through a site that may not forward it.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::connection::{Answer, Connection};
+use crate::failure::{Code, Failure};
+use crate::transport::{API, segment};
+
+/// The placeholder for an item's name in the paths of [`Read::for_each`].
+pub(crate) const NAME: &str = "{name}";
+/// The placeholder for an item's id.
+pub(crate) const ID: &str = "{id}";
+/// The placeholder for a project's id.
+pub(crate) const PROJECT_ID: &str = "{project_id}";
+
+/// The page size of lists, which is the largest that the API has.
+pub(crate) const PAGE: usize = 100;
+/// The most requests for one batch. Each brings up to 4 MiB.
+const MAX_PARTS: usize = 64;
+/// The most bytes of encoded names in a batch, whose URL must pass proxies that allow 8 KiB.
+const MAX_NAME_BYTES: usize = 3000;
+/// The bytes of the encoded quotes and comma around a name.
+const NAME_FRAME: usize = 9;
+/// The timeout for one request: the wait in the queue plus the time limit of a list.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Responses by their path and query.
+pub(crate) type Responses = HashMap<String, Answer>;
+
+/// A path to read. A list is read with all its pages.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Read {
+    path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_page: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_page: Option<usize>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    for_each: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    names: Option<BTreeSet<String>>,
+}
+
+impl Read {
+    pub(crate) fn of(path: String) -> Self {
+        Self { path, ..Self::default() }
+    }
+
+    /// The list of the projects that the caller may see.
+    pub(crate) fn projects() -> Self {
+        Self::of(format!("{API}/projects"))
+    }
+
+    /// Also reads these paths for each item of the list. They are made by the usual functions, from placeholders.
+    pub(crate) fn for_each(self, paths: impl IntoIterator<Item = String>) -> Self {
+        let for_each = paths.into_iter().map(|path| path.replace(&segment(NAME), NAME)).collect();
+        Self { for_each, ..self }
+    }
+
+    /// Limits [`Read::for_each`] to the items with these names, unless they are too many for a URL.
+    ///
+    /// A site that `--site` names is told none, because it may not learn of projects that it does not carry.
+    pub(crate) fn only<'a>(self, node: &Connection, names: impl IntoIterator<Item = &'a String>) -> Self {
+        let names: BTreeSet<String> = names.into_iter().cloned().collect();
+        let bytes: usize = names.iter().map(|name| name.len() + NAME_FRAME).sum();
+        Self { names: (bytes <= MAX_NAME_BYTES && !node.is_for_another_site()).then_some(names), ..self }
+    }
+}
+
+#[derive(Default, Deserialize)]
+struct Part {
+    responses: Vec<BatchedResponse>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct BatchedResponse {
+    path: String,
+    status: u16,
+    body: String,
+}
+
+impl Connection {
+    /// Returns a connection that has the responses to these reads. It does not see later changes, so use it only to read.
+    ///
+    /// # Errors
+    /// [`Failure`] if the node can't be reached. A refused read fails when the command asks for it.
+    pub(crate) fn read_ahead(&self, reads: &[Read]) -> Result<Self, Failure> {
+        self.read_parts(reads, MAX_PARTS)
+    }
+
+    fn read_parts(&self, reads: &[Read], parts: usize) -> Result<Self, Failure> {
+        // A batch would read the real state, and not that of the dry run.
+        if reads.is_empty() || self.dry_run.is_some() {
+            return Ok(self.clone());
+        }
+        let path = format!("{API}/mesh/batch?reads={}", segment(&json!(reads).to_string()));
+        let mut responses = Responses::new();
+        let mut cursor = String::new();
+        for _ in 0..parts {
+            let part = self.part(&format!("{path}&cursor={}", segment(&cursor)))?;
+            responses.extend(part.responses.into_iter().filter_map(|BatchedResponse { path, status, body }| {
+                Some((path, Answer { status: StatusCode::from_u16(status).ok()?, body: body.into() }))
+            }));
+            let Some(next) = part.next.filter(|next| *next != cursor) else { break };
+            cursor = next;
+        }
+        Ok(self.knowing(responses))
+    }
+
+    /// Sends one request of a batch. A refusal gives no responses, and leaves the error to the single reads.
+    fn part(&self, path: &str) -> Result<Part, Failure> {
+        match self.ask(Method::GET, path, Bytes::new(), TIMEOUT) {
+            Ok(answer) if answer.status.is_success() => Ok(serde_json::from_slice(&answer.body).unwrap_or_default()),
+            Err(failure) if failure.code != Code::Unexpected => Err(failure),
+            Ok(_) | Err(_) => Ok(Part::default()),
+        }
+    }
+
+    /// Fetches a list up to `last_page`, and tells whether it has ended. The pages after the first come in batches.
+    pub(crate) fn pages<T: DeserializeOwned + PartialEq>(
+        &self,
+        path: &str,
+        last_page: usize,
+    ) -> Result<(Vec<T>, bool), Failure> {
+        let joint = if path.contains('?') { '&' } else { '?' };
+        let mut all: Vec<T> = Vec::new();
+        let mut node = self.clone();
+        let mut has_batches = true;
+        for page in 1..=last_page {
+            let target = format!("{path}{joint}page={page}&page_size={PAGE}");
+            if page > 1 && has_batches && !node.knows(&target) {
+                // One part at a time bounds the memory that a long list needs besides its items.
+                let rest = Read { first_page: Some(page), last_page: Some(last_page), ..Read::of(path.to_owned()) };
+                node = self.read_parts(&[rest], 1)?;
+                has_batches = node.knows(&target);
+            }
+            let more: Vec<T> = node.get(&target)?;
+            // A page that repeats the previous one also ends the list, for a server that ignores `page`.
+            let is_repeated = !more.is_empty() && all.ends_with(&more);
+            let has_ended = more.len() < PAGE || is_repeated;
+            if !is_repeated {
+                all.extend(more);
+            }
+            if has_ended {
+                return Ok((all, true));
+            }
+        }
+        Ok((all, false))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::connection::tests::canned;
+
+    fn part(responses: &[(&str, u16, &str)], next: Option<&str>) -> String {
+        let response =
+            |(path, status, body): &(&str, u16, &str)| json!({ "path": path, "status": status, "body": body });
+        json!({ "responses": Vec::from_iter(responses.iter().map(response)), "next": next }).to_string()
+    }
+
+    fn page(numbers: std::ops::Range<usize>) -> String {
+        json!(Vec::from_iter(numbers)).to_string()
+    }
+
+    #[test]
+    fn responses_of_all_parts_replace_requests_also_for_refusals() {
+        let first = part(&[("/a", 200, "1")], Some("1.1.0"));
+        let second = part(&[("/b", 403, "{}")], None);
+        let (node, client) = canned(&[(200, &first), (200, &second), (200, "3")]);
+        let node = node.read_ahead(&[Read::of("/a".into()), Read::of("/b".into())]).unwrap();
+        assert_eq!(node.get::<u8>("/a").unwrap(), 1);
+        assert_eq!(node.get::<u8>("/b").unwrap_err().code, Code::Denied);
+        assert_eq!(node.get::<u8>("/c").unwrap(), 3);
+        let asked = client.asked.lock().clone();
+        assert!(asked.len() == 3 && asked[1].ends_with("&cursor=1.1.0"), "{asked:?}");
+    }
+
+    #[test]
+    fn long_list_takes_two_requests() {
+        let second = ("/l?page=2&page_size=100", 200, &*page(100..200));
+        let third = ("/l?page=3&page_size=100", 200, &*page(200..203));
+        let (node, _) = canned(&[(200, &page(0..100)), (200, &part(&[second, third], None))]);
+        assert_eq!(node.list_of::<usize>("/l").unwrap(), Vec::from_iter(0..203));
+    }
+
+    #[test]
+    fn node_without_batches_is_asked_for_one_only_once() {
+        let (node, client) = canned(&[(200, &page(0..100)), (404, ""), (200, &page(100..200)), (200, &page(200..203))]);
+        assert_eq!(node.list_of::<usize>("/l").unwrap(), Vec::from_iter(0..203));
+        assert_eq!(client.asked.lock()[3], "GET /l?page=3&page_size=100");
+    }
+
+    #[test]
+    fn dry_run_reads_no_batch() {
+        let (mut node, client) = canned(&[(200, &page(0..100)), (200, "[]")]);
+        node.dry_run = Some(1);
+        assert_eq!(node.list("/l").unwrap().len(), 100);
+        assert!(client.asked.lock().iter().all(|asked| !asked.contains("batch")));
+    }
+
+    #[test]
+    fn another_site_is_told_no_names_and_inherits_no_responses() {
+        let (node, _) = canned(&[(200, &part(&[("/a", 200, "1")], None))]);
+        let node = node.read_ahead(&[Read::of("/a".into())]).unwrap();
+        let names = ["vault".to_owned()];
+        assert_eq!(json!(Read::projects().only(&node, &names))["names"], json!(names));
+        let node = node.at(Some("shop"));
+        assert_eq!(json!(Read::projects().only(&node, &names))["names"], Value::Null);
+        assert!(!node.knows("/a"));
+    }
+}
