@@ -43,6 +43,7 @@ mod proxy;
 mod publishing;
 mod released;
 mod replication;
+mod requests;
 mod restart;
 mod scanning;
 mod spellings;
