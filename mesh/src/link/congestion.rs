@@ -112,7 +112,7 @@ pub(super) struct DelayWindow {
     rates: [f64; RATE_ROUNDS],
     least_rtts: [Duration; INTERVALS],
     drained: Instant,
-    /// The share of the allowance that is used. Overflows shrink it.
+    /// The share of the allowance that is used, and of the bursts of a late sender. Overflows shrink it.
     headroom: f64,
     /// Bytes acknowledged and lost since the last check for overflow.
     loss_sample: (u64, u64),
@@ -163,6 +163,7 @@ impl DelayWindow {
         self.round.least_rtt = self.round.least_rtt.min(rtt);
         self.round.acked += bytes;
         self.round.is_app_limited |= is_app_limited;
+        self.lateness.runs(now);
         if !is_app_limited {
             let round_trip = self.round.least_rtt;
             self.lateness.has_data(now, self.flight_limit(), round_trip, self.mtu);
@@ -187,9 +188,6 @@ impl DelayWindow {
         let unqueued = base + self.lateness.estimate();
         let queue = round.least_rtt.saturating_sub(unqueued);
         let overflows = self.check_losses(round);
-        if overflows {
-            self.lateness.back_off();
-        }
         let is_path_idle = !overflows && queue < allowance / 2;
         let is_sender_limited = round.is_app_limited || was_late && is_path_idle;
         let (before, time) = (self.best_rate(), now.saturating_duration_since(round.start).max(base));
@@ -285,7 +283,7 @@ impl Controller for DelayWindow {
     }
 
     fn window(&self) -> u64 {
-        self.lateness.paced_window(self.flight_limit(), self.mtu)
+        self.lateness.paced_window(self.flight_limit(), self.headroom, self.mtu)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

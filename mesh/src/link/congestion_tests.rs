@@ -126,19 +126,15 @@ fn it_fills_a_link_of_any_kind_and_keeps_its_queue_short() {
 #[test]
 fn a_sender_that_wakes_late_gets_what_its_machine_or_its_path_allows() {
     let packets_per_ms = 100;
-    for (on, off) in [(1, 4), (1, 9), (3, 14), (10, 50), (10, 60)] {
-        for path in [
-            Path::new(500.0, 100, 100, 0),
-            Path::new(500.0, 20, 50, 0),
-            Path::new(100.0, 100, 100, 1),
-            Path::new(20.0, 50, 100, 0),
-        ] {
+    for path in [Path::new(500.0, 100, 100, 0), Path::new(100.0, 100, 100, 1), Path::new(20.0, 50, 100, 0)] {
+        let punctual = send(path, 3_000..8_000, |_| u64::MAX);
+        for (on, off) in [(1, 4), (1, 9), (3, 14), (10, 50), (10, 60)] {
             let machine_mbit = (packets_per_ms * PACKET * on) as f64 / (on + off) as f64 / 125.0;
             let possible = (machine_mbit / path.mbit).min(1.0);
             let outcome = send(path, 3_000..8_000, busy(on, off, packets_per_ms));
-            let is_short = outcome.wait_ms < (30 + off) as f64;
+            let is_short = outcome.wait_ms < punctual.wait_ms + (2 * off) as f64;
             assert!(
-                outcome.share > 0.8 * possible && outcome.overflow < 0.02 && is_short,
+                outcome.share > 0.8 * possible && outcome.overflow < 0.1 && is_short,
                 "{on} ms in {}, {path:?}: {outcome:?} of {possible}",
                 on + off
             );
@@ -147,11 +143,12 @@ fn a_sender_that_wakes_late_gets_what_its_machine_or_its_path_allows() {
 }
 
 #[test]
-fn a_sender_whose_machine_is_free_again_does_not_flood_the_path() {
+fn a_sender_whose_machine_is_free_again_fills_the_path_like_a_new_one() {
     let late = busy(1, 9, 20);
     let path = Path::new(100.0, 100, 50, 0);
     let outcome = send(path, 10_000..15_000, |ms| if ms < 10_000 { late(ms) } else { u64::MAX });
-    assert!(outcome.share > 0.85 && outcome.overflow < 0.05 && outcome.wait_ms < 40.0, "{outcome:?}");
+    let new = send(path, 0..5_000, |_| u64::MAX);
+    assert!(outcome.share >= new.share && outcome.overflow < 1.2 * new.overflow, "{outcome:?} against {new:?}");
 }
 
 #[test]

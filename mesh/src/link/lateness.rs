@@ -34,6 +34,9 @@ pub(super) struct Lateness {
     /// The sum and the longest of the late pauses in this round.
     total: Duration,
     longest: Duration,
+    /// The last time that the sender ran, and the longest time in this round for which it did not, for whatever cause.
+    last_run: Option<Instant>,
+    longest_rest: Duration,
     /// The longest pause of the previous round, if that round was late.
     previous: Duration,
     estimate: Duration,
@@ -50,7 +53,14 @@ impl Lateness {
         self.last_send.map_or(0, |(_, in_flight)| in_flight)
     }
 
+    /// Records that the sender runs.
+    pub(super) fn runs(&mut self, now: Instant) {
+        let rest = self.last_run.replace(now).map(|before| now.saturating_duration_since(before));
+        self.longest_rest = self.longest_rest.max(rest.unwrap_or_default());
+    }
+
     pub(super) fn sent(&mut self, now: Instant, bytes: u64) {
+        self.runs(now);
         self.in_flight += bytes;
         self.last_send = Some((now, self.in_flight));
         self.counted = Duration::ZERO;
@@ -89,6 +99,8 @@ impl Lateness {
         let was_late = self.total > length.mul_f64(1.0 - 1.0 / PACER_GAIN);
         let longest = if was_late { self.longest.min(MAX_LATENESS) } else { Duration::ZERO };
         let estimate = self.estimate.mul_f64(DECAY).max(longest.min(self.previous));
+        // A machine that is free again shows it at once.
+        let estimate = estimate.min(std::mem::take(&mut self.longest_rest));
         self.estimate = if estimate > PACER_INTERVAL { estimate } else { Duration::ZERO };
         self.previous = longest;
         self.total = Duration::ZERO;
@@ -96,19 +108,14 @@ impl Lateness {
         was_late
     }
 
-    /// Halves the bursts, because they overflow a queue of the path.
-    pub(super) fn back_off(&mut self) {
-        self.estimate /= 2;
-        self.previous = Duration::ZERO;
-    }
-
-    /// The window that lets the pacer save up for a whole pause. It admits no more bytes into flight than `window` does.
-    pub(super) fn paced_window(&self, window: u64, mtu: u16) -> u64 {
+    /// The window that lets the pacer save up for a pause, or for a `share` of it where bursts overflow a queue. It admits no
+    /// more bytes into flight than `window` does.
+    pub(super) fn paced_window(&self, window: u64, share: f64, mtu: u16) -> u64 {
         let has_room = self.in_flight + BATCH_PACKETS * u64::from(mtu) < window;
         if self.estimate.is_zero() || !has_room {
             return window;
         }
-        let paced = window as f64 * PACER_GAIN * self.estimate.div_duration_f64(PACER_INTERVAL);
+        let paced = window as f64 * share * PACER_GAIN * self.estimate.div_duration_f64(PACER_INTERVAL);
         // quinn does not pace a larger window at all.
         (paced as u64).clamp(window, u64::from(u32::MAX))
     }
