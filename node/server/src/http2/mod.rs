@@ -105,7 +105,7 @@ impl Http2Server {
             }
             Poll::Ready(Ok(()))
         });
-        let silence = pings::until_silent(pings, &round_trip, &self.traffic, &*self.clock);
+        let silence = pings::until_silent(pings, &round_trip, &self.traffic, &bodies, &*self.clock);
         tokio::select! {
             biased;
             ended = streams => ended,

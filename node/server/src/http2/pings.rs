@@ -9,6 +9,7 @@ use protocol::io::Clock;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::request_body::OpenBodies;
 use crate::traffic::Traffic;
 
 /// The longest interval between pings, and the longest silence after one.
@@ -43,6 +44,7 @@ pub(super) async fn until_silent(
     pings: Option<PingPong>,
     round_trip: &RoundTrip,
     traffic: &Traffic,
+    bodies: &OpenBodies,
     clock: &dyn Clock,
 ) {
     let Some(mut pings) = pings else { return pending().await };
@@ -53,8 +55,11 @@ pub(super) async fn until_silent(
             tokio::select! {
                 biased;
                 _ = poll_fn(|cx| pings.poll_pong(cx)) => break,
-                // A pong can wait long behind the data on a slow link, so any byte counts as a sign of life.
-                () = sleep(KEEP_ALIVE) => if traffic.bytes_received() == received { return },
+                () = sleep(KEEP_ALIVE) => {}
+            }
+            // A pong can wait long behind the data on a slow link, or in a socket that the node does not read.
+            if traffic.bytes_received() == received && bodies.lock().paused.is_none() {
+                return;
             }
         }
         round_trip.record(clock.monotonic().saturating_sub(sent));
