@@ -17,7 +17,7 @@ use crate::format::{count, moment, table};
 use crate::governed::{DRY_RUN, Preview};
 use crate::job::SCHEDULES;
 use crate::plain::{line, page};
-use crate::read_ahead::{ID, Read};
+use crate::read_ahead::{self, Read};
 use crate::transport::{API, raw, segment};
 use crate::{Session, transport};
 
@@ -246,7 +246,7 @@ fn log(session: &mut Session<'_>, node: &Connection, runs: &str, id: Option<u64>
         id.ok_or_else(|| Failure::new(Code::NotFound, "retention has not run at this site").next("--site NAME"))?;
     let (mut text, mut data) = (String::new(), Vec::new());
     let tasks = format!("{runs}/{id}/tasks");
-    let node = &node.read_ahead(&[Read::of(tasks.clone()).for_each([format!("{tasks}/{ID}")])])?;
+    let node = &node.read_ahead(&[Read::of(tasks.clone()).for_each([format!("{tasks}/{}", read_ahead::ID)])])?;
     for task in node.list_of::<RetentionTask>(&tasks)? {
         let log = String::from_utf8_lossy(&get(node, &format!("{tasks}/{}", task.id))?).into_owned();
         text += &format!("{}: kept {} of {}\n{}", line(&task.repository), task.retained, task.total, page(&log));
