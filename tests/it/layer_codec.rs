@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read, Seek, Write};
 use std::process::Command;
 
-use delta::{DeltaError, Format, Limits, Sketch, tokens};
+use delta::{Compression, DeltaError, Format, Limits, Sketch, tokens};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -15,6 +15,8 @@ const ENCODERS: [&str; 5] = ["gzip", "pigz", "go-gzip docker", "go-gzip crane", 
 /// No compression, stored blocks, blocks without matches, runs only, flushes, a comment in the header, other levels.
 const ODD_ENCODERS: [&str; 8] =
     ["cat", "pigz -0", "pigz -H", "pigz -U", "pigz -i -b 32", "pigz -C comment", "gzip -1 --rsyncable", "gzip -9"];
+/// Layers of the corpus, each with a recipe of the same name.
+const ZSTD_SEEDS: [&str; 4] = ["zstd-libzstd", "zstd-skopeo", "zstd-chunked", "zstd-small-blocks"];
 
 fn compress(encoder: &str, content: &[u8]) -> Vec<u8> {
     let mut input = tempfile::tempfile().unwrap();
@@ -48,7 +50,8 @@ fn from_tokens(base: &[u8], mut recipe: &[u8]) -> Result<Vec<u8>, DeltaError> {
 /// Returns the token recipe, once it has rebuilt the layer.
 fn token_round_trip(base: &[u8], layer: &[u8]) -> Result<Vec<u8>, DeltaError> {
     let mut recipe = Vec::new();
-    tokens::encode(&mut Cursor::new(base), &mut { layer }, &mut recipe, LIMITS.output_bytes)?;
+    let compression = Compression::of(layer).ok_or(DeltaError::Unsupported("no compression"))?;
+    tokens::encode(compression, &mut Cursor::new(base), &mut { layer }, &mut recipe, LIMITS.output_bytes)?;
     assert!(from_tokens(base, &recipe).unwrap() == layer, "the layer from tokens differs");
     Ok(recipe)
 }
@@ -195,12 +198,13 @@ fn a_damaged_layer_is_rebuilt_or_refused_and_a_cut_recipe_is_refused() {
     });
 }
 
+fn seed(kind: &str, name: &str) -> Vec<u8> {
+    std::fs::read(format!("{}/fuzz/corpus/{kind}/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
 /// Sites of different versions exchange recipes. If this fails, the format has changed and needs a new version.
 #[test]
 fn recipes_of_each_version_are_still_read() {
-    let seed = |kind: &str, name: &str| {
-        std::fs::read(format!("{}/fuzz/corpus/{kind}/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-    };
     for (format, name) in [(Format::V1, "buildah"), (Format::V2, "streams")] {
         let (base, layer) = (seed("layer", "base"), seed("layer", name));
         for recipe in [seed("recipe", name), encode(format, &[&base], &layer, LIMITS).unwrap()] {
@@ -208,6 +212,12 @@ fn recipes_of_each_version_are_still_read() {
         }
     }
     assert!(from_tokens(&seed("layer", "base"), &seed("recipe", "tokens")).unwrap() == seed("layer", "gzip"));
+    for name in ZSTD_SEEDS {
+        assert!(
+            from_tokens(&seed("layer", "zstd-base"), &seed("recipe", name)).unwrap() == seed("layer", name),
+            "{name}"
+        );
+    }
 }
 
 #[test]
@@ -276,4 +286,108 @@ fn sketches_find_the_bases_of_merged_and_split_layers() {
         assert!(cover.bases == expected && cover.share > 0.95, "{files:?}: {cover:?}");
         assert!(round_trip(&Vec::from_iter(expected.iter().map(|at| &held[*at][..])), &new).len() < 1500);
     }
+}
+
+/// Compresses with libzstd's command, or through `skopeo` with klauspost's library.
+fn compress_zstd(encoder: &str, tar: &[u8]) -> Vec<u8> {
+    if encoder != "skopeo" {
+        return compress(encoder, tar);
+    }
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("tar"), tar).unwrap();
+    let mut skopeo = Command::new(tools::require("skopeo"));
+    skopeo.args(["--insecure-policy", "copy", "--dest-compress", "--dest-compress-format", "zstd"]);
+    let output = skopeo.args(["tarball:tar", "oci:image:1"]).current_dir(&folder).output().unwrap();
+    assert!(output.status.success(), "{encoder}: {}", String::from_utf8_lossy(&output.stderr));
+    let blobs = std::fs::read_dir(folder.path().join("image/blobs/sha256")).unwrap();
+    let mut blobs = blobs.map(|blob| std::fs::read(blob.unwrap().path()).unwrap());
+    blobs.find(|blob| Compression::of(blob) == Some(Compression::Zstd)).unwrap()
+}
+
+#[test]
+fn a_zstd_patch_moves_a_small_part_of_a_layer_of_several_segments() {
+    tools::need(&["zstd", "skopeo"]);
+    let mut files: Vec<_> = (0..=255).map(|seed| (seed, 16_000)).collect();
+    let old = archive(&files, 1);
+    files[7].1 += 3000;
+    let new = archive(&files, 2);
+    for encoder in ["zstd", "skopeo"] {
+        let [base, layer] = [&old, &new].map(|tar| compress_zstd(encoder, tar));
+        let recipe = token_round_trip(&base, &layer).unwrap();
+        assert!(recipe.len() < layer.len() * 12 / 100, "{encoder}: {} of {} bytes", recipe.len(), layer.len());
+    }
+}
+
+#[test]
+fn any_zstd_encoder_is_rebuilt_with_several_frames_and_bytes_between_and_after_them() {
+    let encoders = ["zstd --fast=5 --no-check", "zstd -1 --no-compress-literals", "zstd -7 --zstd=wlog=10", "zstd -6"];
+    let skippable = |payload: &[u8]| [b"\x5e\x2a\x4d\x18", &(payload.len() as u32).to_le_bytes(), payload].concat();
+    for encoder in encoders {
+        proptest!(ProptestConfig::with_cases(6), |(
+            (shared, removed, added) in (files(300_000), files(9000), files(90_000)),
+            frames in 1..4_usize,
+            between in prop_oneof![Just(vec![]), vec(any::<u8>(), 0..40).prop_map(|payload| skippable(&payload))],
+            tail in prop_oneof![Just(vec![]), Just(vec![0; 1024]), vec(any::<u8>(), 1..40)],
+        )| {
+            let base = compress(encoder, &archive(&[&removed[..], &shared].concat(), 1));
+            let new = archive(&[shared, added].concat(), 2);
+            let frames = new.chunks(new.len().div_ceil(frames)).flat_map(|part| [between.clone(), compress(encoder, part)]);
+            let layer = frames.chain([tail]).collect::<Vec<_>>().concat();
+            token_round_trip(&base, &layer).unwrap();
+            token_round_trip(&layer, &base).unwrap();
+        });
+    }
+}
+
+/// A window of 1 KiB makes blocks as small.
+#[test]
+fn a_zstd_page_is_read_with_the_tables_of_blocks_that_are_not_copied() {
+    // All lines are alike, so only the first block has a table of literals, and many repeat those of sequences.
+    let line = |number: u32| format!("{:.24} is a name\n", blake3::hash(&number.to_le_bytes()).to_hex().as_str());
+    let text = String::from_iter((0..12_000).map(line));
+    for encoder in ["zstd -1 --zstd=wlog=10", "zstd -7 --zstd=wlog=10"] {
+        let [whole, end] = [0, 300 << 10].map(|start| compress(encoder, &text.as_bytes()[start..]));
+        let recipe = token_round_trip(&whole, &end).unwrap();
+        assert!(recipe.len() < end.len() / 4, "{encoder}: {} of {} bytes", recipe.len(), end.len());
+    }
+}
+
+#[test]
+fn a_damaged_zstd_layer_is_rebuilt_or_refused_and_a_damaged_recipe_ends() {
+    let base = seed("layer", "zstd-base");
+    for name in ZSTD_SEEDS {
+        let intact = [seed("layer", name), seed("recipe", name)];
+        proptest!(ProptestConfig::with_cases(128), |(flips in vec((any::<Index>(), 1..=u8::MAX), 1..3))| {
+            let [layer, recipe] = intact.clone().map(|mut bytes| {
+                flips.iter().for_each(|(at, flip)| *at.get_mut(&mut bytes) ^= flip);
+                bytes
+            });
+            drop(token_round_trip(&base, &layer));
+            drop(token_round_trip(&layer, &intact[0]));
+            drop(from_tokens(&base, &recipe));
+            drop(from_tokens(&layer, &intact[1]));
+            prop_assert!(from_tokens(&base, &intact[1][..flips[0].0.index(intact[1].len())]).is_err());
+        });
+    }
+}
+
+#[test]
+fn zstd_with_far_more_tokens_than_bytes_is_refused_as_a_layer_and_as_a_base() {
+    // A compressed block of five bytes has 131,072 literals that repeat one byte, and no sequence.
+    let block = [0x2c, 0, 0, 0x0d, 0, 0x20, b'x', 0];
+    let frame = |blocks| [&[0x28, 0xb5, 0x2f, 0xfd, 0, 0x38][..], &block.repeat(blocks), &[1, 0, 0]].concat();
+    token_round_trip(&frame(1), &frame(6)).unwrap();
+    for [base, layer] in [[1, 100], [100, 1]] {
+        assert!(matches!(token_round_trip(&frame(base), &frame(layer)), Err(DeltaError::Limit(_))), "{base} {layer}");
+    }
+}
+
+#[test]
+fn the_sketch_of_zstd_finds_the_zstd_blob_with_its_content() {
+    let tar = |seeds: &[u8]| archive(&Vec::from_iter(seeds.iter().map(|seed| (*seed, 50_000))), 1);
+    let sketch = |blob: Vec<u8>| Sketch::of_zstd(&mut &blob[..], LIMITS).unwrap();
+    let held = [compress("gzip", &tar(&[2, 8])), compress("zstd", &tar(&[16])), compress("zstd -9", &tar(&[24, 2, 8]))];
+    let held = held.map(|blob| (sketch(blob), 1.0));
+    let cover = sketch(compress("zstd", &tar(&[2, 8]))).cover(&held, 1);
+    assert!(held[0].0.is_empty() && cover.bases == [2] && cover.share > 0.95, "{cover:?}");
 }

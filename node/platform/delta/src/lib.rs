@@ -10,7 +10,8 @@
 //!    do `approximate` runs with their corrections. zstd compresses the changes between them.
 //! 4. `plan` codes the matches, most of which follow from the content and from the matches of the reference.
 //!
-//! [`tokens`] is a second codec. It takes a fraction of the time and no scratch file, and its recipes are longer.
+//! [`tokens`] is a second codec. It takes a fraction of the time and no scratch file, and its recipes are longer. It alone
+//! takes zstd layers apart: to the steps above they are plain bytes.
 //!
 //! The crate opens nothing and reads no clock. Memory does not grow with the layer. A recipe is untrusted: [`Limits`]
 //! bound the work, and a reader or writer can cancel it by an error. The caller checks the digest of the result.
@@ -28,6 +29,7 @@ mod similar;
 mod sketch;
 mod tar;
 pub mod tokens;
+mod zstd;
 
 use std::io::{self, Read, Seek, Write};
 
@@ -49,13 +51,45 @@ pub enum Format {
     /// A recipe of [`tokens`] from the first base, if that takes at most this percentage of the layer, or else as `V2`.
     /// [`encode`] and [`decode`] handle only the latter.
     V3(u8),
+    /// As `V3`, and the recipe of [`tokens`] may be one of a zstd layer. Version 0.6.0 does not read it.
+    V4(u8),
 }
 
 impl Format {
+    /// The percentage of a layer with this compression up to which it gets a recipe of [`tokens`], if it can get one.
+    #[must_use]
+    pub const fn token_percent(self, compression: Compression) -> Option<u8> {
+        match (self, compression) {
+            (Self::V3(percent), Compression::Gzip) | (Self::V4(percent), _) => Some(percent),
+            (Self::V1 | Self::V2, _) | (Self::V3(_), Compression::Zstd) => None,
+        }
+    }
+
     const fn magic(self) -> [u8; 4] {
         match self {
             Self::V1 => *b"PLD1",
-            Self::V2 | Self::V3(_) => *b"PLD2",
+            Self::V2 | Self::V3(_) | Self::V4(_) => *b"PLD2",
+        }
+    }
+}
+
+/// A compression that [`tokens`] takes apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    /// RFC 1952.
+    Gzip,
+    /// RFC 8878.
+    Zstd,
+}
+
+impl Compression {
+    /// The compression of a blob that begins with these bytes, of which four are enough.
+    #[must_use]
+    pub fn of(head: &[u8]) -> Option<Self> {
+        if head.starts_with(&gzip::GZIP_MAGIC) {
+            Some(Self::Gzip)
+        } else {
+            zstd::begins_frame(head).then_some(Self::Zstd)
         }
     }
 }

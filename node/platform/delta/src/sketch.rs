@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::read_pages;
 use crate::similar::sample_hashes;
+use crate::zstd::Decompressor;
 use crate::{DeltaError, Format, Limits, Result};
 
 /// A layer of a hundredth of its base still has ten samples to compare.
@@ -46,6 +47,18 @@ impl Sketch {
             Ok(()) | Err(DeltaError::Limit(_)) => Ok(sketch),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads the content of a zstd blob, which [`Self::of`] takes for plain bytes, as a content recipe does. The sketch of
+    /// any other blob is empty, since it has no tokens for a zstd layer.
+    pub fn of_zstd(blob: &mut dyn Read, limits: Limits) -> Result<Self> {
+        Self::of(&mut Decompressor::new(blob), limits)
+    }
+
+    /// Whether it has no samples, and so resembles nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The hash up to which it has all samples.

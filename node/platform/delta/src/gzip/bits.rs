@@ -110,7 +110,7 @@ pub(super) fn low_bits(word: u64, bits: usize) -> usize {
 }
 
 #[derive(Default)]
-pub(super) struct BitWriter {
+pub(crate) struct BitWriter {
     bytes: Vec<u8>,
     pending: u64,
     pending_bits: usize,
@@ -124,7 +124,7 @@ impl BitWriter {
 
     /// Appends a value of up to 32 bits.
     #[inline]
-    pub(super) fn put(&mut self, value: usize, bits: usize) {
+    pub(crate) fn put(&mut self, value: usize, bits: usize) {
         self.pending |= (value as u64) << self.pending_bits;
         self.pending_bits += bits;
         if self.pending_bits >= 32 {
@@ -148,7 +148,7 @@ impl BitWriter {
     }
 
     /// Removes the complete bytes.
-    pub(super) fn take_bytes(&mut self) -> Vec<u8> {
+    pub(crate) fn take_bytes(&mut self) -> Vec<u8> {
         while self.pending_bits >= 8 {
             self.bytes.push(self.pending as u8);
             self.pending >>= 8;

@@ -9,7 +9,8 @@ mod stream;
 mod tokens;
 mod unpack;
 
+pub(crate) use bits::BitWriter;
 pub(crate) use inner::{InnerStreams, MAX_INNER_SEGMENTS};
 pub(crate) use pack::Packer;
 pub(crate) use tokens::{Checkpoint, MAX_HEADER_BYTES, Token, TokenReader, TokenWriter};
-pub(crate) use unpack::Unpacker;
+pub(crate) use unpack::{GZIP_MAGIC, Unpacker};

@@ -7,7 +7,7 @@ use super::stream::{Stream, copy, push_verbatim};
 use crate::segment::Segment;
 use crate::{DeltaError, Format, Result, tar};
 
-const GZIP_MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
+pub(crate) const GZIP_MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 const HAS_CHECKSUM: usize = 2;
 const HAS_EXTRA: usize = 4;
 const HAS_NAME: usize = 8;

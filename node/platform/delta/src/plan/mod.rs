@@ -133,7 +133,7 @@ impl<'a, C: Coder> Pass<'a, C> {
         let (mut matches, mut next_stretch) = (&segment.matches[..], 0);
         let spans = match self.format {
             Format::V1 => vec![Span { range: segment.start..segment.data.len(), floor: 0 }],
-            Format::V2 | Format::V3(_) => segment.spans(),
+            Format::V2 | Format::V3(_) | Format::V4(_) => segment.spans(),
         };
         let (mut spans, mut end) = (spans.into_iter(), 0);
         loop {

@@ -1,8 +1,8 @@
 //! Finds the runs of tokens that a layer shares with its base. Tokens match by their shapes.
 
-use super::pages::{MAX_PAGES, PAGE_TOKENS, PageCache};
+use super::Token;
+use super::pages::{MAX_PAGES, PAGE_TOKENS, PageCache, PagedBase, Reference};
 use crate::Result;
-use crate::gzip::Token;
 
 /// The most entries of the index, which has 8 bytes for each.
 const MAX_ENTRIES: u64 = 1 << 21;
@@ -21,7 +21,7 @@ const MAX_ALIGNED_GAP: usize = 1024;
 /// The pages that anchors may have loaded at the start of a segment. Two more follow for each page of the layer.
 const SPARE_PAGES: usize = 32;
 
-/// `len` tokens at `at` in the segment, and at `from` in the base.
+/// `len` tokens at `at` in the segment, and at `from` in the base or the reference.
 pub(super) struct Run {
     pub(super) at: usize,
     pub(super) from: usize,
@@ -35,7 +35,7 @@ struct RollingHash(u64);
 impl RollingHash {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-    fn push(&mut self, token: Token) {
+    fn push(&mut self, token: impl Token) {
         self.0 = (self.0 << 4).wrapping_add(u64::from(token.shape() + 1).wrapping_mul(Self::ODD));
     }
 
@@ -45,7 +45,7 @@ impl RollingHash {
 }
 
 /// Anchors: positions in the base that are chosen, and found, by the hash of the tokens before them.
-pub(super) struct Index {
+struct Index {
     /// A part of the hash, and the position.
     entries: Vec<(u32, u32)>,
     max_hash: u64,
@@ -53,8 +53,8 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// For a base of this many bytes, which has about half as many tokens.
-    pub(super) fn for_size(bytes: u64) -> Self {
+    /// For a base of this many bytes, which has between half as many tokens and as many.
+    fn for_size(bytes: u64) -> Self {
         let entries = (bytes / MIN_SPACING).clamp(1, MAX_ENTRIES).next_power_of_two();
         let max_hash = u64::MAX / (bytes / entries).max(MIN_SPACING);
         Self { entries: vec![(0, 0); entries as usize], max_hash, hash: RollingHash::default() }
@@ -66,7 +66,7 @@ impl Index {
         (mixed <= self.max_hash).then(|| ((mixed >> 24) as usize & (self.entries.len() - 1), (hash.0 >> 32) as u32))
     }
 
-    pub(super) fn add(&mut self, first: u32, tokens: &[Token]) {
+    fn add(&mut self, first: u32, tokens: &[impl Token]) {
         for (token, after) in tokens.iter().zip(first + 1..) {
             self.hash.push(*token);
             if let Some((slot, check)) = self.key(self.hash) {
@@ -81,20 +81,39 @@ impl Index {
     }
 }
 
-pub(super) struct Matcher {
+pub(super) struct Matcher<B: PagedBase> {
+    base: PageCache<B>,
     index: Index,
     /// The position in the base at which the last run would go on, if the new tokens since replace as much content.
     aligned: usize,
 }
 
-impl Matcher {
-    pub(super) const fn new(index: Index) -> Self {
-        Self { index, aligned: 0 }
+impl<B: PagedBase> Matcher<B> {
+    /// Indexes a base of this many bytes.
+    pub(super) fn new(base: B, bytes: u64) -> Result<Self> {
+        let mut index = Index::for_size(bytes);
+        let base = PageCache::scan(base, |position, page| index.add(position, page))?;
+        Ok(Self { base, index, aligned: 0 })
     }
 
-    /// The runs of a segment, in its order. Their pages stay loaded until the next call.
-    pub(super) fn runs(&mut self, tokens: &[Token], base: &mut PageCache<'_>) -> Result<Vec<Run>> {
-        base.clear();
+    /// Returns the runs of a segment, in its order, and the reference in which their sources lie.
+    pub(super) fn compare(&mut self, tokens: &[B::Token]) -> Result<(Vec<Run>, Reference<B>)> {
+        let mut runs = self.runs(tokens)?;
+        let page_of = |position: usize| position / PAGE_TOKENS;
+        let mut used = Vec::from_iter(runs.iter().flat_map(|run| page_of(run.from)..=page_of(run.from + run.len - 1)));
+        used.sort_unstable();
+        used.dedup();
+        for run in &mut runs {
+            run.from = used.partition_point(|page| *page < page_of(run.from)) * PAGE_TOKENS + run.from % PAGE_TOKENS;
+        }
+        let reference = self.base.reference(&used);
+        self.base.clear();
+        Ok((runs, reference))
+    }
+
+    /// The runs in the base. Their pages stay loaded.
+    fn runs(&mut self, tokens: &[B::Token]) -> Result<Vec<Run>> {
+        let base = &mut self.base;
         let (mut runs, mut done, mut at) = (Vec::new(), 0, 0);
         // The bytes of content by which the layer is ahead of `aligned`.
         let (mut lead, mut hash) = (0_isize, RollingHash::default());
@@ -127,7 +146,13 @@ impl Matcher {
 }
 
 /// The run around `at` in the tokens and `from` in the base. Its first page is loaded only within `budget`.
-fn extend(tokens: &[Token], at: usize, from: usize, base: &mut PageCache<'_>, mut budget: usize) -> Result<Run> {
+fn extend<B: PagedBase>(
+    tokens: &[B::Token],
+    at: usize,
+    from: usize,
+    base: &mut PageCache<B>,
+    mut budget: usize,
+) -> Result<Run> {
     let (mut before, mut after) = (0, 0);
     loop {
         let old = base.load(from + after, budget)?;
