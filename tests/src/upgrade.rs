@@ -22,7 +22,20 @@ pub fn tar(seed: &str, version: u64, every: usize) -> Vec<u8> {
 
 /// The same as gzip, with one new file.
 pub fn layer(seed: &str, version: u64) -> Vec<u8> {
+    compress("gzip", "-nc", &tar(seed, version, 40))
+}
+
+/// Text as zstd of about 1 MiB. Each version has a longer beginning, so no two have a compressed block in common.
+pub fn zstd_layer(seed: &str, version: u64) -> Vec<u8> {
+    let words = Vec::from_iter(include_str!("../../LICENSE").split_whitespace().filter(|word| word.len() > 3));
+    let mut choices = vec![0; 700_000];
+    blake3::Hasher::new().update(seed.as_bytes()).finalize_xof().fill(&mut choices);
+    let text = Vec::from_iter(choices.iter().map(|choice| words[usize::from(*choice)])).join(" ");
+    compress("zstd", "-c", ("0123456789".repeat(version as usize) + &text).as_bytes())
+}
+
+fn compress(program: &str, options: &str, content: &[u8]) -> Vec<u8> {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&file, tar(seed, version, 40)).expect("room for the tar");
-    Command::new("gzip").arg("-nc").arg(file.path()).output().expect("gzip").stdout
+    std::fs::write(&file, content).expect("room for the content");
+    Command::new(crate::tools::require(program)).arg(options).arg(file.path()).output().expect("a compressor").stdout
 }

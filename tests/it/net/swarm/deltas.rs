@@ -21,6 +21,10 @@ pub(super) fn version(repository: &str, version: u64) -> Layer {
     (repository, upgrade::layer(repository, version)).into()
 }
 
+pub(super) fn zstd_version(repository: &str, version: u64) -> Layer {
+    (repository, upgrade::zstd_layer(repository, version)).into()
+}
+
 /// Two versions without compression, which differ in one file in `every`.
 fn plain(repository: &str, every: usize) -> [Layer; 2] {
     [1, 2].map(|version| (repository, upgrade::tar(repository, version, every)).into())
@@ -114,6 +118,19 @@ fn pulls_and_policies_move_what_changed() {
     assert!(figure("month_bytes") < DELTA && figure("month_saved_bytes") > SIZE - DELTA, "{status}");
     let plan = run(&two.hub.node, "replication policy run small --dry-run");
     assert!(plan["sites"][0]["saved_percent"].as_u64() > Some(80), "{plan}");
+}
+
+#[test]
+fn a_zstd_layer_moves_as_tokens_of_the_base_with_its_content() {
+    let two = Two::new(80);
+    set_metered(&two.hub, &two.shop);
+    // The newer layer is the shop's first guess, and only its content tells the hub that it is the wrong one.
+    let unrelated: Layer = ("library/app", upgrade::zstd_layer("unrelated", 1)).into();
+    for layer in [zstd_version("library/app", 1), unrelated] {
+        two.moves(&layer, 0..SIZE);
+    }
+    let second = zstd_version("library/app", 2);
+    two.moves(&second, 0..second.bytes.len() / 8);
 }
 
 #[test]

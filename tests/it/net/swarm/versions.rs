@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tests::mesh::{invite, until_administered};
 use tests::net::Network;
 
-use super::deltas::{pull, release, version};
+use super::deltas::{pull, release, version, zstd_version};
 use super::kit::*;
 use crate::net::Site;
 
@@ -45,6 +45,13 @@ fn the_previous_version_sends_and_receives_large_blobs() {
             pull(&layer, to)
         });
         assert!(moved < SIZE / 2, "{name}: {moved} bytes");
+        // The older site neither makes nor reads a token recipe of zstd, and no attempt at one delays the layer.
+        for layer in [1, 2].map(|it| zstd_version(&format!("{name}-zstd"), it)) {
+            release(&layer, from, &[to]);
+            let moved = pull(&layer, to);
+            assert!((layer.bytes.len()..layer.bytes.len() * 5 / 4).contains(&moved), "{name}: {moved} bytes of zstd");
+        }
+        assert!(!to.node.log().contains("unknown version of the recipe"), "{}", to.node.log());
     }
 
     for site in [&hub, &older, &newer] {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use delta::{DeltaError, Format, Limits, tokens};
+use delta::{Compression, DeltaError, Format, Limits, tokens};
 use protocol::Digest;
 use protocol::io::File;
 use protocol::slice::{SliceStep, SliceSteps, SliceVerifier, TreeNode};
@@ -20,7 +20,6 @@ use super::choice::{
     CONTENT_DECODER, HEADER, TOKEN_DECODER, TOKEN_ENCODER, TOKEN_PERCENTS, longest_recipe, releases_tokens,
 };
 use super::recipes::{Recipe, Stage};
-use super::sketches::GZIP;
 use crate::Transfers;
 
 /// The most bytes to which a layer may unpack.
@@ -79,6 +78,24 @@ impl<F> Seek for Cursor<'_, F> {
         self.at = from.checked_add_signed(by).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(self.at)
     }
+}
+
+pub(super) fn compression_of(blob: &OpenBlob) -> io::Result<Option<Compression>> {
+    let mut head = [0; 4];
+    blob.file.read_full_at(&mut head, 0)?;
+    Ok(Compression::of(&head))
+}
+
+/// The compression of a layer and the percentage up to which it gets a token recipe from its first base, if it can.
+fn token_terms(format: Format, bases: &[OpenBlob], layer: &OpenBlob) -> io::Result<Option<(Compression, u8)>> {
+    let (Some(base), Some(compression)) = (bases.first(), compression_of(layer)?) else { return Ok(None) };
+    if compression_of(base)? != Some(compression) {
+        return Ok(None);
+    }
+    // A content recipe copies only the unchanged bytes of zstd, so it is no shorter unless it has further bases.
+    let has_no_rival = compression == Compression::Zstd && bases.len() == 1;
+    let [.., any] = TOKEN_PERCENTS;
+    Ok(format.token_percent(compression).map(|percent| (compression, if has_no_rival { any } else { percent })))
 }
 
 fn readers<'a>(blobs: &'a [OpenBlob], check: impl Fn(u64) -> io::Result<()> + Copy + 'a) -> Vec<Box<dyn Read + 'a>> {
@@ -142,7 +159,7 @@ impl Transfers {
                 Ok(Stage::Complete) => {
                     let mut magic = [0; 4];
                     let is_read = recipe.file.read_full_at(&mut magic, outboard_len(size)).is_ok();
-                    let copies_tokens = is_read && magic == tokens::MAGIC;
+                    let copies_tokens = is_read && tokens::is_recipe(&magic);
                     tracing::info!(%layer, bases, size, bytes, copies_tokens, "a recipe was made");
                     Stage::Complete
                 }
@@ -224,7 +241,7 @@ impl Transfers {
         let mut out = Cursor::new(&*recipe.file, |end| running(written.replace(end)));
         io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
         let limits = self.limits(longest_recipe(size) - outboard_len(size));
-        if let (Format::V3(percent), Some(base)) = (recipe.format, old.first()) {
+        if let (Some((compression, percent)), Some(base)) = (token_terms(recipe.format, &old, &new)?, old.first()) {
             let (is_too_long, began) = (Cell::new(false), self.0.parts.clock.monotonic());
             let mut layer = Cursor::new(&*new.file, |read| {
                 let (length, is_released) = (written.get().saturating_sub(outboard_len(size)), recipe.len() > 0);
@@ -239,9 +256,12 @@ impl Transfers {
                 running(read)
             });
             let most = if percent == TOKEN_PERCENTS[0] { size / 100 * u64::from(percent) } else { limits.output_bytes };
-            match tokens::encode(&mut Cursor::new(&*base.file, running), &mut layer, &mut out, most) {
+            match tokens::encode(compression, &mut Cursor::new(&*base.file, running), &mut layer, &mut out, most) {
                 Ok(()) if recipe.len() > 0 || written.get() - outboard_len(size) <= size / 100 * u64::from(percent) => {
-                    self.measure_codec((size.midpoint(base.size), TOKEN_ENCODER), began);
+                    // The reference rates are those of gzip.
+                    if compression == Compression::Gzip {
+                        self.measure_codec((size.midpoint(base.size), TOKEN_ENCODER), began);
+                    }
                     recipe.grow_to(written.get());
                     return Ok(Stage::Complete);
                 }
@@ -315,11 +335,11 @@ impl Transfers {
         let steps = SliceSteps::new(size, &(0..size));
         let mut layer = Verifying { tree: &*recipe.file, steps, verifier, piece: Vec::new(), out: &send };
         let mut magic = [0; 4];
-        if matches!(recipe.format, Format::V3(_)) {
+        if matches!(recipe.format, Format::V3(_) | Format::V4(_)) {
             input.read_exact(&mut magic)?;
             input.seek(SeekFrom::Start(outboard_len(size)))?;
         }
-        let rebuilt = if let Some(base) = old.first().filter(|_| magic == tokens::MAGIC) {
+        let rebuilt = if let Some(base) = old.first().filter(|_| tokens::is_recipe(&magic)) {
             tokens::decode(&mut Cursor::new(&*base.file, running), &mut input, &mut layer, size)
         } else {
             let scratch = self.0.parts.store.uploads().temporary()?;
@@ -328,13 +348,12 @@ impl Transfers {
         };
         rebuilt.map_err(io::Error::other)?;
         // Without gzip, or with much more to unpack than the layer, the time tells little.
-        let mut head = [0; 2];
         if let [base] = &old[..]
             && base.size.abs_diff(size) < size / 4
-            && base.file.read_full_at(&mut head, 0).is_ok_and(|_| head == GZIP)
+            && matches!(compression_of(base), Ok(Some(Compression::Gzip)))
         {
             self.measure_codec(
-                (size, if magic == tokens::MAGIC { TOKEN_DECODER } else { CONTENT_DECODER }),
+                (size, if tokens::is_recipe(&magic) { TOKEN_DECODER } else { CONTENT_DECODER }),
                 began.get(),
             );
         }

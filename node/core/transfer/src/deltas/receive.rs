@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use delta::Format;
 use mesh::exchange::{PIECE_TIME, PeerBlobError, PeerBlobRequest};
-use mesh::link::{Link, Recv};
+use mesh::link::{Link, Recv, StreamError};
 use protocol::slice::TreeNode;
 use protocol::transfer::TransferClass;
 use protocol::{ContentRoot, canonical};
@@ -20,7 +19,7 @@ use super::choice::{NoDelta, TOKEN_PERCENTS, is_fast, longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
 use super::sketches::MAX_BASES;
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, Reply, Request, Version};
 use crate::peers::{Found, Peers, Search};
 use crate::rate_limited::AllowedRange;
 use crate::request::{PeerSource, RequestError};
@@ -58,7 +57,8 @@ fn given_up(why: impl Display) -> Stop {
 /// The terms on which a site is asked for a recipe.
 pub(crate) struct DeltaTerms {
     pub(super) target: Target,
-    /// The percentage of [`Format::V3`].
+    pub(super) version: Version,
+    /// The percentage of the [`delta::Format`].
     pub(super) percent: u8,
     pub(super) bases: Vec<Base>,
     /// Whether these are the bases of a recipe that has begun, and no mere candidates.
@@ -168,6 +168,14 @@ impl Delta {
             else {
                 break;
             };
+            // A site that does not know a head drops the stream.
+            if self.terms.version == Version::V4
+                && let Err(RequestError::Fault(PeerBlobError::Broken(StreamError::Reset) | PeerBlobError::Truncated, _)) =
+                    reply
+            {
+                self.terms.version = Version::V3;
+                continue;
+            }
             match self.sort_out(reply)? {
                 None | Some(Reply::Pending) => {}
                 Some(Reply::Offer(chosen, offered)) if root.is_none_or(|root| root == offered) => {
@@ -180,7 +188,7 @@ impl Delta {
                         .fetch
                         .open_recipe(
                             &self.terms.target,
-                            Format::V3(self.terms.percent),
+                            self.terms.version.format(self.terms.percent),
                             &bases,
                             offered,
                             Stage::Receiving,
@@ -234,7 +242,7 @@ impl Delta {
         let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
         let is_agreed = self.terms.is_agreed || length > 0;
         let frame = canonical::encode(&(request, is_agreed, self.terms.percent));
-        let (mut send, mut recv) = link.open(RECIPE.head.as_bytes()).await?;
+        let (mut send, mut recv) = link.open(self.terms.version.protocol().head.as_bytes()).await?;
         send.send(frame.into()).await?;
         send.finish().await?;
         // The sender says once a second that it is still comparing.

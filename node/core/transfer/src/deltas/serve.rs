@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use delta::Format;
 use mesh::exchange::{PeerBlobRequest, SwarmTerms};
 use protocol::canonical;
 use protocol::identity::NodeKey;
@@ -15,7 +14,7 @@ use site::rpc::{PeerProtocols, Responder};
 use super::bases::{Base, tagged, tags};
 use super::choice::{METERED, NoDelta, is_worth_asking};
 use super::recipes::{Recipe, Stage, Target};
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, Reply, Request, Version};
 use crate::{TrafficDirection, Transfers};
 
 /// The pause before a receiver is told to wait, which paces its requests.
@@ -32,19 +31,24 @@ async fn reply(to: &mut Responder<Vec<u8>>, reply: Reply, data: &[u8]) -> io::Re
 }
 
 impl Transfers {
-    /// Adds the handler of requests for recipes.
+    /// Adds the handlers of requests for recipes.
     pub fn register(&self, protocols: &mut PeerProtocols) {
         let this = Arc::new(self.clone());
-        protocols.add_streaming(&RECIPE, &this, Self::serve_recipe);
+        for version in Version::NEWEST_FIRST {
+            protocols.add_streaming(version.protocol(), &this, move |this, peer, request, send| {
+                this.serve_recipe(version, peer, request, send)
+            });
+        }
     }
 
     async fn serve_recipe(
         self: Arc<Self>,
+        version: Version,
         peer: NodeKey,
         (request, is_agreed, percent): (Request, bool, u8),
         mut send: Responder<Vec<u8>>,
     ) -> io::Result<()> {
-        let mut search = Box::pin(self.recipe_for(&peer, percent, &request, is_agreed));
+        let mut search = Box::pin(self.recipe_for(&peer, version, percent, &request, is_agreed));
         // A silent link would count as dead.
         let found = loop {
             match self.0.parts.clock.within(ARRIVAL_WAIT / 2, &mut search).await {
@@ -67,12 +71,13 @@ impl Transfers {
     async fn recipe_for(
         &self,
         peer: &NodeKey,
+        version: Version,
         percent: u8,
         request: &Request,
         is_agreed: bool,
     ) -> io::Result<Result<(Vec<Base>, Arc<Recipe>), Reply>> {
         let Request { scope, ref repository, layer: digest, size, class, .. } = *request;
-        let format = Format::V3(percent);
+        let format = version.format(percent);
         // A policy that came with the image may be stored and not yet in the model.
         self.0.parts.model.refresh().map_err(io::Error::other)?;
         let is_allowed = self.may_serve(peer, &scope, repository) && is_worth_asking(size, 0);

@@ -1,8 +1,8 @@
 //! The sender's choice of bases, by content. State: the sketch of each blob that was ever compared, while it is stored.
 
-use std::io;
+use std::io::{self, Read};
 
-use delta::{DeltaError, Format, Limits, Sketch};
+use delta::{Compression, DeltaError, Format, Limits, Sketch};
 use protocol::Digest;
 use protocol::tree::GROUP;
 use storage::local_table;
@@ -11,11 +11,11 @@ use tokio::runtime::Handle;
 
 use super::bases::Base;
 use super::choice::{METERED, MIN_SHARED, NoDelta, Sender, TOKEN_PERCENTS, choose, search_budget};
-use super::codec::Cursor;
+use super::codec::{Cursor, compression_of};
 use super::recipes::Target;
 use crate::Transfers;
 
-// By the digest's hexadecimal digits.
+// By the digest's hexadecimal digits, and a suffix for the kind.
 local_table!(SKETCHES: (Digest, Sketch) = "sketch ", POSTCARD, Discard);
 
 /// Most bases of one recipe.
@@ -32,12 +32,38 @@ const BEGINNING: u64 = 4 << 20;
 const ALIKE: f64 = 0.8;
 
 /// The content of a blob that is sampled, since a pull waits meanwhile.
-const SAMPLED_GZIP: u64 = 768 << 20;
+const SAMPLED_UNPACKED: u64 = 768 << 20;
 const SAMPLED_PLAIN: u64 = 4 << 30;
-pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// The places at which a blob is tried for compression.
 const PROBES: u64 = 16;
+
+/// The bytes that a sketch samples, which are those that a kind of recipe can copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SketchKind {
+    /// The content of gzip, and any other blob as it is stored.
+    Content,
+    /// The content of zstd, which only a token recipe reaches.
+    Zstd,
+}
+
+impl SketchKind {
+    fn key(self, digest: &Digest) -> String {
+        format!("{:.64}{}", digest.hex(), if self == Self::Zstd { " zstd" } else { "" })
+    }
+
+    fn sketch(self, blob: &mut dyn Read, limits: Limits) -> Result<Sketch, DeltaError> {
+        match self {
+            Self::Content => Sketch::of(blob, limits),
+            Self::Zstd => Sketch::of_zstd(blob, limits),
+        }
+    }
+
+    /// A token recipe has one base.
+    fn max_bases(self) -> usize {
+        if self == Self::Zstd { 1 } else { MAX_BASES }
+    }
+}
 
 impl Transfers {
     /// The bases of a stored layer for a receiver at this rate; none if it only gains from compression. With them
@@ -50,9 +76,12 @@ impl Transfers {
         rate: u64,
     ) -> Result<(Vec<Base>, Option<u8>), NoDelta> {
         let (size, backlog, speed) = (target.size, self.0.deltas.recipes.backlog(target), self.codec_speed());
-        let (is_gzip, is_compressible) = self.probe(&target.digest).await.ok_or(NoDelta::Unreadable)?;
+        let (compression, is_compressible) = self.probe(&target.digest).await.ok_or(NoDelta::Unreadable)?;
         let mut cause = if candidates.is_empty() { NoDelta::NoBase } else { NoDelta::Unrelated };
-        let takes_tokens = is_gzip && matches!(format, Format::V3(_));
+        let is_gzip = compression == Some(Compression::Gzip);
+        let token_percent = compression.and_then(|compression| format.token_percent(compression));
+        let takes_tokens = token_percent.is_some();
+        let kind = if takes_tokens && !is_gzip { SketchKind::Zstd } else { SketchKind::Content };
         let choice = |bases: &[Base], share: f64, backlog| {
             let has_tokens = takes_tokens && bases.len() == 1 && share >= ALIKE;
             let bases = bases.iter().map(|base| base.size).sum();
@@ -64,13 +93,15 @@ impl Transfers {
             cause = NoDelta::TooSlow;
         }
         affordable.retain(|base| best(base).is_some());
-        let is_hasty = cause == NoDelta::TooSlow || format != Format::V3(TOKEN_PERCENTS[0]) && rate != METERED;
-        let predecessor = if takes_tokens && is_hasty { self.predecessor(target, &affordable).await } else { None };
+        let is_hasty = cause == NoDelta::TooSlow || token_percent != Some(TOKEN_PERCENTS[0]) && rate != METERED;
+        let predecessor =
+            if takes_tokens && is_hasty { self.predecessor(target, kind, &affordable).await } else { None };
         // Sketches read whole layers, as a content recipe does.
         affordable.retain(|base| best(base) == Some(TOKEN_PERCENTS[0]));
         let (bases, share) = match predecessor {
             Some(found) => found,
-            None => self.cover(target, affordable, rate).await,
+            None if kind == SketchKind::Zstd => self.cover_zstd(target, &affordable, rate).await,
+            None => self.cover(target, kind, &affordable, rate).await,
         };
         let options = [(share >= MIN_SHARED).then_some((bases, share)), is_compressible.then(Default::default)];
         for (bases, share) in options.into_iter().flatten() {
@@ -85,7 +116,7 @@ impl Transfers {
 
     /// The earlier version of a large layer: one of its repository and size that begins alike. Finding it reads only the
     /// beginnings, where sketches would read all of both before the first byte is sent.
-    async fn predecessor(&self, target: &Target, candidates: &[&Base]) -> Option<(Vec<Base>, f64)> {
+    async fn predecessor(&self, target: &Target, kind: SketchKind, candidates: &[&Base]) -> Option<(Vec<Base>, f64)> {
         let is_likely =
             |it: &&&Base| it.repository == target.repository && it.size.abs_diff(target.size) <= target.size / 20;
         let (base, layer) =
@@ -94,7 +125,7 @@ impl Transfers {
             let beginning = |digest| {
                 let (blob, limits) =
                     (this.open_stored(digest, runtime)?, Limits { unpacked_bytes: BEGINNING, ..this.limits(0) });
-                Sketch::of(&mut Cursor::new(&*blob.file, this.deadline(0)), limits).map_err(io::Error::other)
+                kind.sketch(&mut Cursor::new(&*blob.file, this.deadline(0)), limits).map_err(io::Error::other)
             };
             let share = beginning(&layer)?.cover(&[(beginning(&base.digest)?, 1.0)], 1).share;
             Ok((share >= ALIKE).then(|| (vec![base], share)))
@@ -102,78 +133,89 @@ impl Transfers {
         self.0.deltas.sketcher.run(self, compare).await.ok()?
     }
 
+    /// The one base of a token recipe, unless others have more of the layer's stored bytes. Several can, if the layer has a
+    /// frame for each file as in zstd:chunked.
+    async fn cover_zstd(&self, target: &Target, candidates: &[&Base], rate: u64) -> (Vec<Base>, f64) {
+        let by_tokens = self.cover(target, SketchKind::Zstd, candidates, rate).await;
+        if by_tokens.1 >= COVERED {
+            return by_tokens;
+        }
+        let by_bytes = self.cover(target, SketchKind::Content, candidates, rate).await;
+        if by_bytes.1 > by_tokens.1 { by_bytes } else { by_tokens }
+    }
+
     /// Compares the candidates that have a sketch, and reads the others until too many bytes were read in vain.
-    async fn cover(&self, target: &Target, candidates: Vec<&Base>, rate: u64) -> (Vec<Base>, f64) {
-        let layer = if candidates.is_empty() { None } else { self.sketch(target.digest).await };
+    async fn cover(&self, target: &Target, kind: SketchKind, candidates: &[&Base], rate: u64) -> (Vec<Base>, f64) {
+        let layer = if candidates.is_empty() { None } else { self.sketch(kind, target.digest).await };
         let Some(layer) = layer else { return Default::default() };
         let (mut compared, mut sketches, mut unread) = (Vec::new(), Vec::new(), Vec::new());
         let weighed = |sketch, base: &Base| (sketch, base.size as f64 / target.size as f64);
-        for base in candidates {
-            if let Some(sketch) = self.stored_sketch(&base.digest) {
+        for &base in candidates {
+            if let Some(sketch) = self.stored_sketch(kind, &base.digest) {
                 sketches.push(weighed(sketch, base));
                 compared.push(base);
             } else {
                 unread.push(base);
             }
         }
-        let (mut cover, mut wasted) = (layer.cover(&sketches, MAX_BASES), 0);
+        let (mut cover, mut wasted) = (layer.cover(&sketches, kind.max_bases()), 0);
         for base in unread {
             if cover.share >= COVERED || wasted >= search_budget(target.size, rate) {
                 break;
             }
-            sketches.push(weighed(self.sketch(base.digest).await.unwrap_or_default(), base));
+            let sketch = self.sketch(kind, base.digest).await;
+            // A blob that is no zstd was not read, and so takes nothing of the budget.
+            if kind == SketchKind::Zstd && sketch.as_ref().is_some_and(Sketch::is_empty) {
+                continue;
+            }
+            sketches.push(weighed(sketch.unwrap_or_default(), base));
             compared.push(base);
-            let before = std::mem::replace(&mut cover, layer.cover(&sketches, MAX_BASES));
+            let before = std::mem::replace(&mut cover, layer.cover(&sketches, kind.max_bases()));
             wasted += if cover.bases == before.bases { base.size } else { 0 };
         }
         (cover.bases.iter().map(|at| compared[*at].clone()).collect(), cover.share)
     }
 
-    /// Whether a blob is gzip, and whether it is not compressed at all.
-    async fn probe(&self, digest: &Digest) -> Option<(bool, bool)> {
+    /// The compression of a blob, and whether it is not compressed at all.
+    async fn probe(&self, digest: &Digest) -> Option<(Option<Compression>, bool)> {
         let blob = self.0.parts.store.load_and_keep(digest).await.ok()??;
         let probe = move || {
             let mut samples = vec![0; GROUP];
             for (sample, number) in samples.chunks_mut(GROUP / PROBES as usize).zip(0..) {
                 blob.file.read_full_at(sample, blob.size / PROBES * number).ok()?;
             }
-            Some((samples.starts_with(&GZIP), delta::is_compressible(&samples)))
+            Some((Compression::of(&samples), delta::is_compressible(&samples)))
         };
         self.0.parts.scope.run_blocking("probe a layer", probe).await.ok()?
     }
 
-    fn stored_sketch(&self, digest: &Digest) -> Option<Sketch> {
-        Some(SKETCHES.get(self.0.parts.store.meta(), &format!("{:.64}", digest.hex())).ok()??.1)
+    fn stored_sketch(&self, kind: SketchKind, digest: &Digest) -> Option<Sketch> {
+        Some(SKETCHES.get(self.0.parts.store.meta(), &kind.key(digest)).ok()??.1)
     }
 
-    async fn sketch(&self, digest: Digest) -> Option<Sketch> {
-        if let Some(sketch) = self.stored_sketch(&digest) {
+    async fn sketch(&self, kind: SketchKind, digest: Digest) -> Option<Sketch> {
+        if let Some(sketch) = self.stored_sketch(kind, &digest) {
             return Some(sketch);
         }
-        self.0.deltas.sketcher.run(self, move |this, runtime| this.make_sketch(digest, runtime)).await.ok()
+        self.0.deltas.sketcher.run(self, move |this, runtime| this.make_sketch(kind, digest, runtime)).await.ok()
     }
 
     /// A blob that the codec refuses gets an empty sketch, which resembles nothing.
-    fn make_sketch(&self, digest: Digest, runtime: &Handle) -> io::Result<Sketch> {
-        if let Some(sketch) = self.stored_sketch(&digest) {
+    fn make_sketch(&self, kind: SketchKind, digest: Digest, runtime: &Handle) -> io::Result<Sketch> {
+        if let Some(sketch) = self.stored_sketch(kind, &digest) {
             return Ok(sketch);
         }
         let blob = self.open_stored(&digest, runtime)?;
-        let mut magic = [0; 2];
-        blob.file.read_full_at(&mut magic, 0)?;
+        let is_unpacked = kind == SketchKind::Zstd || compression_of(&blob)? == Some(Compression::Gzip);
         let limits =
-            Limits { unpacked_bytes: if magic == GZIP { SAMPLED_GZIP } else { SAMPLED_PLAIN }, ..self.limits(0) };
-        let sketch = match Sketch::of(&mut Cursor::new(&*blob.file, self.deadline(blob.size)), limits) {
+            Limits { unpacked_bytes: if is_unpacked { SAMPLED_UNPACKED } else { SAMPLED_PLAIN }, ..self.limits(0) };
+        let sketch = match kind.sketch(&mut Cursor::new(&*blob.file, self.deadline(blob.size)), limits) {
             Err(DeltaError::Io(error)) if error.kind() != io::ErrorKind::TimedOut => return Err(error),
             made => made.unwrap_or_default(),
         };
         let row = (digest, sketch);
         // On a full disk it is made again.
-        drop(
-            runtime.block_on(async {
-                SKETCHES.put(self.0.parts.store.meta(), format!("{:.64}", digest.hex()), &row).await
-            }),
-        );
+        drop(runtime.block_on(async { SKETCHES.put(self.0.parts.store.meta(), kind.key(&digest), &row).await }));
         Ok(row.1)
     }
 

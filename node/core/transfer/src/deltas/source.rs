@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use delta::Format;
 use mesh::link::Link;
 use protocol::identity::NodeKey;
 use protocol::transfer::SMALL_BLOB;
@@ -13,6 +12,7 @@ use super::bases::Base;
 use super::choice::{FAST, METERED, NoDelta, Receiver, SMALL_LAYER, TOKEN_PERCENTS, choose, is_worth_asking};
 use super::receive::{Delta, DeltaTerms};
 use super::recipes::{Stage, Target};
+use super::wire::Version;
 use crate::background::is_authority;
 use crate::helpers::Ordered;
 use crate::peers::{Found, Peers, Search};
@@ -57,7 +57,7 @@ impl Peers {
             return Err(NoDelta::FastLink);
         }
         let bases = self.fetch.candidates(&target, |_| true).await.unwrap_or_default();
-        let is_begun = self.begun_percent(&target).is_some();
+        let is_begun = self.begun_format(&target).is_some();
         if !is_begun && self.is_first_image(wanted, &bases, false) {
             return Err(NoDelta::NoBase);
         }
@@ -82,9 +82,10 @@ impl Peers {
             && bases.iter().all(|base| kind(base.digest).is_some() && self.rate_limit() != METERED)
     }
 
-    /// The percentage of a token recipe for this layer that has begun to arrive.
-    fn begun_percent(&self, target: &Target) -> Option<u8> {
-        TOKEN_PERCENTS.into_iter().find(|percent| !self.fetch.recipes(target, Format::V3(*percent)).is_empty())
+    /// The version and the percentage of a recipe for this layer that has begun to arrive.
+    fn begun_format(&self, target: &Target) -> Option<(Version, u8)> {
+        let mut formats = Version::NEWEST_FIRST.into_iter().flat_map(|it| TOKEN_PERCENTS.map(|percent| (it, percent)));
+        formats.find(|(version, percent)| !self.fetch.recipes(target, version.format(*percent)).is_empty())
     }
 
     /// Whether the peer of a link is behind this site's uplink, where a delta saves nothing.
@@ -121,15 +122,16 @@ impl Peers {
             }
             let here = Receiver { speed: self.fetch.codec_speed(), scratch_bytes: self.fetch.limits(0).scratch_bytes };
             // A recipe that has begun is resumed, although the rate or the free space has changed.
-            let percent = match self.begun_percent(&target) {
-                Some(percent) => percent,
-                None => choose(target.size, rate, Some(here), None)?,
+            let (version, percent) = match self.begun_format(&target) {
+                Some(begun) => begun,
+                None => (Version::V4, choose(target.size, rate, Some(here), None)?),
             };
-            let mut known = self.fetch.recipes(&target, Format::V3(percent)).into_iter();
+            let mut known = self.fetch.recipes(&target, version.format(percent)).into_iter();
             let begun =
                 known.find(|(used, it)| it.stage() != Stage::Useless && used.iter().all(|base| bases.contains(base)));
             Ok(DeltaTerms {
                 target,
+                version,
                 percent,
                 is_agreed: begun.is_some(),
                 bases: begun.map_or(bases, |(used, _)| used),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use delta::Format;
 use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{ContentRoot, Digest, RepositoryName};
@@ -12,18 +13,48 @@ use super::bases::{BaseTag, MAX_NAMED};
 use super::choice::{NoDelta, TOKEN_PERCENTS};
 use super::sketches::MAX_BASES;
 
-/// A new format of recipes needs a new head. The receiver reads the stream itself, paced like a blob.
-/// The flag says that the bases are those of an earlier offer.
-/// The number is the percentage of [`delta::Format::V3`].
-pub(super) const RECIPE: PeerProtocol<(Request, bool, u8), Vec<u8>> = PeerProtocol {
-    head: "recipe/3",
-    callers: Callers::Members,
-    request: Message::<(Request, bool, u8)>::canonical(4096)
-        .checked(|(request, is_agreed, percent)| request.is_bounded(*is_agreed) && TOKEN_PERCENTS.contains(percent)),
-    reply: Message::raw(2 * MAX_DATA),
-    route: Route::Separate,
-    timeout: ANSWER_LASTS,
-};
+/// The receiver reads the stream itself, paced like a blob. The flag says that the bases are those of an earlier offer.
+/// The number is the percentage of the [`Format`].
+type RecipeProtocol = PeerProtocol<(Request, bool, u8), Vec<u8>>;
+
+const fn recipe_protocol(head: &'static str) -> RecipeProtocol {
+    PeerProtocol {
+        head,
+        callers: Callers::Members,
+        request: Message::<(Request, bool, u8)>::canonical(4096).checked(|(request, is_agreed, percent)| {
+            request.is_bounded(*is_agreed) && TOKEN_PERCENTS.contains(percent)
+        }),
+        reply: Message::raw(2 * MAX_DATA),
+        route: Route::Separate,
+        timeout: ANSWER_LASTS,
+    }
+}
+
+/// The version of the exchange. A new format of recipes needs a new one, since its head tells what the receiver reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    /// The newest that sites of 0.6.0 know. They drop a stream with a later head.
+    V3,
+    V4,
+}
+
+impl Version {
+    pub(super) const NEWEST_FIRST: [Self; 2] = [Self::V4, Self::V3];
+
+    pub(super) const fn protocol(self) -> &'static RecipeProtocol {
+        match self {
+            Self::V3 => const { &recipe_protocol("recipe/3") },
+            Self::V4 => const { &recipe_protocol("recipe/4") },
+        }
+    }
+
+    pub(super) const fn format(self, percent: u8) -> Format {
+        match self {
+            Self::V3 => Format::V3(percent),
+            Self::V4 => Format::V4(percent),
+        }
+    }
+}
 
 /// Most bytes of the recipe in one reply.
 pub(super) const MAX_DATA: usize = 32 << 10;
