@@ -1,13 +1,14 @@
 //! The round trips that `apply --dry-run` and `export` wait for, with many projects and with few.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
 use tests::engines::{Fault, FaultProxy};
 use tests::net::Space;
-use tests::node::{PASSWORD, Setup, TestNode};
+use tests::node::{PASSWORD, TestNode};
 use tests::process;
 
 use crate::links::Rig;
@@ -20,7 +21,6 @@ const FEW: usize = 5;
 /// The delay of each request. It only has to make requests that are sent together overlap.
 const DELAY: Duration = Duration::from_millis(10);
 
-const PORT: u16 = 5000;
 const BAR: Bar = Bar::AtMost(20.0);
 
 pub(in crate::links) fn run(rig: &Rig<'_>) {
@@ -30,8 +30,10 @@ pub(in crate::links) fn run(rig: &Rig<'_>) {
     let (mut setup, _data) = Sites::new(rig, case.name()).setup(&space, None);
     // Syncs would only slow down the creation of the projects.
     setup.set("PORTOLAN__STORAGE__SYNC", "off");
-    let node = TestNode::with(Setup { public_port: Some(PORT), ..setup });
-    let remote = |words: &[&str], expected: &str| round_trips(&rig.ground.portolan, &space, words, expected);
+    let node = TestNode::with(setup);
+    let addr: SocketAddr = node.registry().host.parse().expect("an address");
+    let remote =
+        |words: &[&str], expected: &str| round_trips(&rig.ground.portolan, &space, addr.port(), words, expected);
     let [control, subject] = [FEW, many].map(|count| {
         let unchanged = declare(&rig.ground.dir.join("unchanged.json"), count, "10GiB");
         let changed = declare(&rig.ground.dir.join("changed.json"), count, "20GiB");
@@ -74,9 +76,9 @@ fn declare(file: &Path, count: usize, quota: &str) -> String {
     file.display().to_string()
 }
 
-/// Runs a command through a proxy before the node, and counts its round trips. Its output has to contain `expected`.
-fn round_trips(program: &Path, space: &Space, words: &[&str], expected: &str) -> f64 {
-    let proxy = FaultProxy::start(space, PORT);
+/// Runs a command through a proxy before the node's port, and counts its round trips. Its output has to contain `expected`.
+fn round_trips(program: &Path, space: &Space, port: u16, words: &[&str], expected: &str) -> f64 {
+    let proxy = FaultProxy::start(space, port);
     proxy.set(Fault::Slow(DELAY));
     let server = format!("http://127.0.0.1:{}", proxy.port());
     let arguments: Vec<_> = ["--server", &server].iter().chain(words).map(ToString::to_string).collect();
