@@ -9,7 +9,7 @@ use base::FastMap;
 use base::cost::RwLock;
 use bytes::Bytes;
 use http::header::{IF_NONE_MATCH, RANGE};
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, Version};
 use registry::{PullDecision, PullGeneration};
 
 use super::push_check::{self, Intent};
@@ -102,9 +102,9 @@ impl PreparedAnswer {
             body
         };
         let mut response = Response::new(body);
-        // The request id and the date are added later, which would make a clone grow.
+        // The request id is added later, and over HTTP/2 the date. They would make a clone grow.
         let headers = response.headers_mut();
-        headers.reserve(self.headers.len() + 2);
+        headers.reserve(self.headers.len() + 1 + usize::from(call.head.version == Version::HTTP_2));
         for (name, value) in &self.headers {
             headers.insert(name, value.clone());
         }
