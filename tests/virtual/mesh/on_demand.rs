@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::image::digest_of;
 use tests::mesh::APP;
 use tests::mesh::on_demand::{REPOSITORIES, SIGNATURE, blob_at, counts, large, sign, until_in_step};
-use tests::mesh::prune::{pull, run, stores};
+use tests::mesh::prune::{run, stores};
 use tests::push::PushedImage;
 
 use super::*;
@@ -121,7 +121,9 @@ fn a_platform_is_stored_with_every_signed_index_above_it() {
         [holder["state"].clone(), explained["sites"][0]["held"].clone()]
     };
 
-    pull(&shop, APP, &platform);
+    shop.web().get("/v2/library/app/manifests/one").expect(200);
+    shop.web().get(&blob_at(&platform.layers[0])).expect(200);
+    shop.await_kept();
     assert_eq!(states_at_shop(), ["partly", "partly"]);
 
     run(&hub, "replication policy create one --project library --tag one --to shop");
