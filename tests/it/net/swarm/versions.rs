@@ -45,7 +45,7 @@ fn the_previous_version_sends_and_receives_large_blobs() {
             pull(&layer, to)
         });
         assert!(moved < SIZE / 2, "{name}: {moved} bytes");
-        // The older site neither makes nor reads a token recipe of zstd, and no attempt at one delays the layer.
+        // The older site neither makes nor reads a token recipe of zstd, so the layer moves whole.
         for layer in [1, 2].map(|it| zstd_version(&format!("{name}-zstd"), it)) {
             release(&layer, from, &[to]);
             let moved = pull(&layer, to);
