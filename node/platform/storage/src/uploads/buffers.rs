@@ -1,11 +1,13 @@
 //! The buffers in which uploads collect their batches, with one bound for the node.
 //!
 //! Nobody waits for a buffer: an upload that gets none writes its bytes as they come. So clients that stall with a
-//! buffer each can cost the others some speed, but can't stop them.
+//! buffer each can cost the others some speed, but can't stop them. The writes take turns, since each thread costs
+//! memory too. A turn is held only while a batch is hashed and written, never while a client or a sync is awaited.
 
 use std::sync::Arc;
 
 use base::cost::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The length of a batch: whole groups of the tree, so that they are hashed in place.
 pub(super) const SHORT: usize = 128 << 10;
@@ -16,22 +18,39 @@ pub(super) const MAX_SHORT: usize = 80;
 const LONG: usize = 2 << 20;
 const MAX_LONG: usize = 4;
 
+/// The most batches that are written at once.
+pub(super) const MAX_WRITES: usize = 8;
+
+/// With more writes at once, long buffers gain nothing.
+const MAX_WRITES_FOR_LONG: usize = 2;
+
 /// The node's buffers: at most 18 MiB.
 #[derive(Debug)]
 pub(super) struct Buffers {
     short: Arc<Pool>,
     long: Arc<Pool>,
+    turns: Arc<Semaphore>,
 }
 
 impl Buffers {
     pub(super) fn new() -> Self {
         let pool = |size, limit, kept| Arc::new(Pool { size, limit, kept, state: Mutex::default() });
-        Self { short: pool(SHORT, MAX_SHORT, 2), long: pool(LONG, MAX_LONG, 0) }
+        Self {
+            short: pool(SHORT, MAX_SHORT, 2),
+            long: pool(LONG, MAX_LONG, 0),
+            turns: Arc::new(Semaphore::new(MAX_WRITES)),
+        }
     }
 
     /// Lends an empty buffer, unless all are in use.
-    pub(super) fn lend(&self, prefers_long: bool) -> Option<Buffer> {
+    pub(super) fn lend(&self, is_fast: bool) -> Option<Buffer> {
+        let prefers_long = is_fast && MAX_WRITES - self.turns.available_permits() <= MAX_WRITES_FOR_LONG;
         prefers_long.then(|| self.long.lend()).flatten().or_else(|| self.short.lend())
+    }
+
+    /// Waits for a turn to write a batch.
+    pub(super) async fn turn(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.turns).acquire_owned().await.ok()
     }
 
     /// The bytes of all buffers, lent or free.

@@ -261,12 +261,15 @@ impl Writer {
     async fn hand_over(&mut self) -> Result<(), StagingError> {
         self.home.record_progress(&self.info);
         self.settle().await?;
+        // The first batch takes no turn, because opening the session of an earlier process copies all its bytes.
+        let turn = if matches!(self.state, WriterState::Open(_)) { self.home.buffers.turn().await } else { None };
         let state = std::mem::replace(&mut self.state, WriterState::Gone);
         let batch = self.batch.take();
         let home = Arc::clone(&self.home);
         let work = move || {
             let mut upload_file = state.upload_file()?;
             batch.map_or(Ok(()), |batch| batch.write_to(&mut upload_file))?;
+            drop(turn);
             *upload_file = upload_file.keep_pace()?;
             Ok(upload_file)
         };

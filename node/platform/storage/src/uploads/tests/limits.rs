@@ -244,7 +244,28 @@ async fn stalled_uploads_share_one_bound_of_buffers_and_stop_no_other() {
 
 #[test]
 fn fast_uploads_get_at_most_eighteen_mebibytes_of_buffers() {
-    let buffers = crate::uploads::buffers::Buffers::new();
+    let buffers = buffers::Buffers::new();
     let _lent = Vec::from_iter(std::iter::from_fn(|| buffers.lend(true)).take(1000));
     assert_eq!(buffers.allocated(), 18 << 20);
+}
+
+#[tokio::test]
+async fn batch_waits_for_a_turn_and_a_stalled_upload_holds_none() {
+    use crate::uploads::buffers::{MAX_WRITES, SHORT};
+
+    let test_disk = TestDisk::new();
+    let batch = Bytes::from(content(SHORT));
+    let mut writer = test_disk.uploads.begin_unlisted(SHA256).unwrap();
+    writer.append(batch.clone()).await.unwrap();
+    writer.append(batch.clone()).await.unwrap();
+    // Nothing polls the writer meanwhile, as when its client stalls.
+    let mut turns = Vec::new();
+    for _ in 0..MAX_WRITES {
+        turns.push(test_disk.uploads.0.buffers.turn().await);
+    }
+    writer.flush().await.unwrap();
+    let mut append = Box::pin(writer.append(batch));
+    assert!(append.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    drop(turns);
+    append.await.unwrap();
 }
