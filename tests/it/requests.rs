@@ -15,7 +15,8 @@ use tests::server::{Request, Server};
 
 const REFERENCE: &str = include_str!("../../docs/cli.md");
 
-/// The projects, and those among them that have an item of each kind. A list takes a second request from 100 items on.
+/// The projects, and those among them that have an item of each kind. A list takes a second request from 100 items on,
+/// and so do names that are too many for a URL, which is why these are short.
 const SIZES: [(usize, usize); 2] = [(100, 2), (200, 6)];
 
 /// The most requests of a command. Those of `support-bundle` are a fixed list of files.
@@ -37,7 +38,25 @@ const LEFT_OUT: &[(&str, &[&str])] = &[
 const LINES: &[(&str, &str)] = &[
     ("apply", "--dry-run --exit-code -f state.json"),
     ("apply", "--dry-run --strict --exit-code -f export.json"),
+    ("artifact annotation", "--from images.txt --except-image one/** --image one/app:v1"),
+    ("artifact copy", "one/app:v1 one/other"),
+    ("config set", "log.level=info --at one"),
+    ("config unset", "log.level --at one"),
+    ("conflicts resolve", "one/app:v1 sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
     ("gate enable", "--dry-run"),
+    ("identity link", "one --to one"),
+    ("mesh approve", "one"),
+    ("mesh edit", "one --add-project one"),
+    ("mesh invite", "one"),
+    ("mesh root request", "renew one"),
+    ("problem close-site", "one --until 14d"),
+    ("project edit", "one --quota 2GiB"),
+    ("replication policy run", "--dry-run"),
+    ("robot create", "one --project one"),
+    ("role create", "one --permission repository:pull"),
+    ("tag pending", "--project one"),
+    ("upstream create", "one --url https://example.test"),
+    ("user create", "one --generate"),
 ];
 
 /// The value for a placeholder of a usage. The node has an item of most kinds that is called `one`.
@@ -72,14 +91,15 @@ fn lines() -> Vec<String> {
         if given.is_empty() {
             let required = usage.split(' ').filter(|word| !word.starts_with('['));
             let words = required.map(|word| if word.starts_with('<') { value(command, word) } else { word });
-            lines.push(Vec::from_iter(words).join(" "));
+            let change = if section.contains("--rename <NAME>") { " --rename two" } else { "" };
+            lines.push(Vec::from_iter(words).join(" ") + change);
         }
     }
     lines
 }
 
 fn project(number: usize, has_items: bool) -> Value {
-    let name = if number == 0 { "one".to_owned() } else { format!("team-{number}") };
+    let name = if number == 0 { "one".to_owned() } else { format!("p{number}") };
     if !has_items {
         return json!({ "name": name });
     }
@@ -126,7 +146,7 @@ impl CountingProxy {
     fn start(node: &TestNode, folder: &Path, refused: Option<&'static str>) -> Self {
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&requests);
-        let address = node.registry().address();
+        let address = node.registry().host;
         let server = Server::start(move |mut client| {
             let request = Request::read(&client)?;
             counted.fetch_add(1, Ordering::SeqCst);

@@ -108,7 +108,7 @@ impl PolicyCommand<'_> {
         };
         let projects: BTreeSet<_> = status.policies.into_iter().filter_map(|it| it.project).collect();
         let paths = Collection::reads(self.policies.spec(), Some((read_ahead::NAME, PROJECT_ID)));
-        let read = (!projects.is_empty()).then(|| Read::projects().for_each(paths).only(self.node, &projects));
+        let read = (!projects.is_empty()).then(|| Read::projects().for_each(paths).only(&projects));
         let node = self.node.read_ahead(read.as_slice())?;
         for project in projects {
             for mut policy in Collection::open(&node, self.policies.spec(), Some(&project))?.list()? {

@@ -38,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) type Responses = HashMap<String, Answer>;
 
 /// A path to read. A list is read with all its pages.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Read {
     path: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,14 +67,41 @@ impl Read {
         Self { for_each, ..self }
     }
 
-    /// Limits [`Read::for_each`] to the items with these names, unless they are too many for a URL.
-    ///
-    /// A site that `--site` names is told none, because it may not learn of projects that it does not carry.
-    pub(crate) fn only<'a>(self, node: &Connection, names: impl IntoIterator<Item = &'a String>) -> Self {
-        let names: BTreeSet<String> = names.into_iter().cloned().collect();
-        let bytes: usize = names.iter().map(|name| name.len() + NAME_FRAME).sum();
-        Self { names: (bytes <= MAX_NAME_BYTES && !node.is_for_another_site()).then_some(names), ..self }
+    /// Limits [`Read::for_each`] to the items with these names.
+    pub(crate) fn only<'a>(self, names: impl IntoIterator<Item = &'a String>) -> Self {
+        Self { names: Some(names.into_iter().cloned().collect()), ..self }
     }
+
+    /// Splits it into reads that name only `listed` items, each with a short URL and only the pages that it needs.
+    fn narrowed(&self, listed: &[Named]) -> Vec<Self> {
+        let is_wanted = |item: &Named| self.names.as_ref().is_none_or(|names| names.contains(&item.name));
+        // Names would save little if most items are wanted, and would split the read.
+        if 2 * listed.iter().filter(|item| is_wanted(item)).count() > listed.len() {
+            return vec![Self { names: None, ..self.clone() }];
+        }
+        let mut reads: Vec<Self> = Vec::new();
+        for (index, item) in listed.iter().enumerate().filter(|(_, item)| is_wanted(item)) {
+            let page = Some(index / PAGE + 1);
+            if reads.last().is_none_or(Self::has_many_names) {
+                let for_each = self.for_each.clone();
+                reads.push(Self { first_page: page, for_each, ..Self::of(self.path.clone()) });
+            }
+            if let Some(read) = reads.last_mut() {
+                read.names.get_or_insert_default().insert(item.name.clone());
+                read.last_page = page;
+            }
+        }
+        reads
+    }
+
+    fn has_many_names(&self) -> bool {
+        self.names.iter().flatten().map(|name| name.len() + NAME_FRAME).sum::<usize>() > MAX_NAME_BYTES
+    }
+}
+
+#[derive(PartialEq, Deserialize)]
+struct Named {
+    name: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -96,16 +123,42 @@ impl Connection {
     /// # Errors
     /// [`Failure`] if the node can't be reached. A refused read fails when the command asks for it.
     pub(crate) fn read_ahead(&self, reads: &[Read]) -> Result<Self, Failure> {
-        self.read_parts(reads, MAX_PARTS)
+        let mut responses = Responses::new();
+        let mut batches = vec![Vec::new()];
+        for read in reads {
+            // Another site may not learn the names of projects that it does not carry.
+            let needs_list = read.has_many_names() || (read.names.is_some() && self.is_for_another_site());
+            if !needs_list {
+                batches[0].push(read.clone());
+                continue;
+            }
+            let pages = self.fetch(&[Read::of(read.path.clone())], MAX_PARTS)?;
+            if pages.is_empty() {
+                return Ok(self.clone());
+            }
+            let mut narrowed = read.narrowed(&self.knowing(pages.clone()).list_of::<Named>(&read.path)?).into_iter();
+            responses.extend(pages);
+            batches[0].extend(narrowed.next());
+            batches.extend(narrowed.map(|read| vec![read]));
+        }
+        // A list keeps the pages that were read with it whole: pages of different times could skip an item.
+        for batch in batches {
+            let is_partial = batch.iter().any(|read| read.first_page.is_some());
+            let mut fetched = self.fetch(&batch, MAX_PARTS)?;
+            fetched.retain(|path, _| !is_partial || !responses.contains_key(path));
+            responses.extend(fetched);
+        }
+        Ok(self.knowing(responses))
     }
 
-    fn read_parts(&self, reads: &[Read], parts: usize) -> Result<Self, Failure> {
+    /// Sends a batch in up to `parts` requests.
+    fn fetch(&self, reads: &[Read], parts: usize) -> Result<Responses, Failure> {
+        let mut responses = Responses::new();
         // A batch would read the real state, and not that of the dry run.
         if reads.is_empty() || self.dry_run.is_some() {
-            return Ok(self.clone());
+            return Ok(responses);
         }
         let path = format!("{API}/mesh/batch?reads={}", segment(&json!(reads).to_string()));
-        let mut responses = Responses::new();
         let mut cursor = String::new();
         for _ in 0..parts {
             let part = self.part(&format!("{path}&cursor={}", segment(&cursor)))?;
@@ -115,14 +168,15 @@ impl Connection {
             let Some(next) = part.next.filter(|next| *next != cursor) else { break };
             cursor = next;
         }
-        Ok(self.knowing(responses))
+        Ok(responses)
     }
 
     /// Sends one request of a batch. A refusal gives no responses, and leaves the error to the single reads.
+    /// So does a timeout, because a slow link may still carry each of those in time.
     fn part(&self, path: &str) -> Result<Part, Failure> {
         match self.ask(Method::GET, path, Bytes::new(), TIMEOUT) {
             Ok(answer) if answer.status.is_success() => Ok(serde_json::from_slice(&answer.body).unwrap_or_default()),
-            Err(failure) if failure.code != Code::Unexpected => Err(failure),
+            Err(failure) if !matches!(failure.code, Code::Unexpected | Code::Late) => Err(failure),
             Ok(_) | Err(_) => Ok(Part::default()),
         }
     }
@@ -142,7 +196,7 @@ impl Connection {
             if page > 1 && has_batches && !node.knows(&target) {
                 // One part at a time bounds the memory that a long list needs besides its items.
                 let rest = Read { first_page: Some(page), last_page: Some(last_page), ..Read::of(path.to_owned()) };
-                node = self.read_parts(&[rest], 1)?;
+                node = self.knowing(self.fetch(&[rest], 1)?);
                 has_batches = node.knows(&target);
             }
             let more: Vec<T> = node.get(&target)?;
@@ -162,8 +216,6 @@ impl Connection {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
     use crate::connection::tests::canned;
 
@@ -214,13 +266,26 @@ mod tests {
     }
 
     #[test]
-    fn another_site_is_told_no_names_and_inherits_no_responses() {
-        let (node, _) = canned(&[(200, &part(&[("/a", 200, "1")], None))]);
-        let node = node.read_ahead(&[Read::of("/a".into())]).unwrap();
-        let names = ["vault".to_owned()];
-        assert_eq!(json!(Read::projects().only(&node, &names))["names"], json!(names));
-        let node = node.at(Some("shop"));
-        assert_eq!(json!(Read::projects().only(&node, &names))["names"], Value::Null);
-        assert!(!node.knows("/a"));
+    fn another_site_is_told_only_the_names_that_it_has_listed() {
+        let listed = json!(["a", "b", "c"].map(|name| json!({ "name": name }))).to_string();
+        let list = part(&[("/api/v2.0/projects?page=1&page_size=100", 200, &listed)], None);
+        let (node, client) = canned(&[(200, &list), (200, &part(&[("/b", 200, "1")], None))]);
+        let read = Read::projects().for_each([format!("/{NAME}")]).only(&["b".to_owned(), "vault".to_owned()]);
+        let node = node.at(Some("shop")).read_ahead(&[read]).unwrap();
+        let asked = client.asked.lock().concat();
+        assert!(asked.contains(&segment(r#""names":["b"]"#)) && !asked.contains("vault"), "{asked}");
+        assert!(node.knows("/b") && !node.at(Some("plant")).knows("/b"));
+    }
+
+    #[test]
+    fn many_names_are_split_unless_most_items_are_wanted() {
+        let names = Vec::from_iter((0..1000).map(|number| format!("project-{number:03}")));
+        let listed = Vec::from_iter(names.iter().map(|name| Named { name: name.clone() }));
+        let reads = Read::projects().only(&names[300..600]).narrowed(&listed);
+        let pages = Vec::from_iter(reads.iter().map(|read| read.first_page.zip(read.last_page).unwrap()));
+        assert_eq!(pages, [(4, 5), (5, 6)]);
+        assert!(reads.iter().flat_map(|read| read.names.iter().flatten()).eq(&names[300..600]));
+        let reads = Read::projects().only(&names[..600]).narrowed(&listed);
+        assert!(reads.len() == 1 && reads[0].names.is_none());
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn check(node: &Connection, projects: &BTreeMap<String, Expected>) ->
     doubtful.retain(|(project, _)| !trusted.contains(&raw(project, "/owner_name")));
     let names: Vec<_> = doubtful.iter().map(|(project, _)| raw(project, "/name")).collect();
     let needs_holders = accounts.is_some() && !names.is_empty();
-    let read = needs_holders.then(|| Read::projects().for_each(reads_of_holders()).only(node, &names));
+    let read = needs_holders.then(|| Read::projects().for_each(reads_of_holders()).only(&names));
     let node = &node.read_ahead(read.as_slice())?;
     let mut warnings = Vec::new();
     let mut details = Vec::new();

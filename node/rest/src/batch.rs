@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api_types::JsonSchema;
 use base::codec::url_encoded;
-use http::{Method, StatusCode, Uri};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use model::DryRun;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::q::MAX_PAGE_SIZE;
 use crate::request::ApiRequest;
 use crate::route::Need::LoggedIn;
-use crate::route::{Answer, Listing, Matched, Names, Param, Route, get, of, routes};
+use crate::route::{Answer, Listing, Matched, Names, Param, ProjectKey, Route, get, of, routes};
 use crate::rules::Quotes;
 use crate::{dispatch, error, paths, residency};
 
@@ -33,8 +33,10 @@ const MAX_READS: usize = 64;
 const PART_BYTES: usize = 4 << 20;
 /// The time after which the rest is left to the next request, so that the caller's other lists get their turn.
 const PART_TIME: Duration = Duration::from_secs(5);
-/// The size at which a batch fails, because the reads for a single item are too large.
+/// The size at which a batch fails, because a single response is too large.
 const MAX_BYTES: usize = 8 << 20;
+/// The longest path that a template may give.
+const MAX_PATH: usize = 8 << 10;
 /// The bytes counted for a response besides its path and its body.
 const RESPONSE_BYTES: usize = 40;
 
@@ -80,29 +82,54 @@ struct BatchedResponse {
     body: String,
 }
 
-/// The point at which a batch goes on: an item on a page of a read.
+/// The point at which a batch goes on: a page of a read, and one of the reads for the items of that page.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
     read: usize,
     page: u64,
-    item: usize,
+    step: usize,
 }
 
 impl Cursor {
     fn parse(text: &str) -> Option<Self> {
         let (read, rest) = text.split_once('.')?;
-        let (page, item) = rest.split_once('.')?;
-        Some(Self { read: read.parse().ok()?, page: page.parse().ok()?, item: item.parse().ok()? })
+        let (page, step) = rest.split_once('.')?;
+        Some(Self { read: read.parse().ok()?, page: page.parse().ok()?, step: step.parse().ok()? })
     }
 }
 
-async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = req.call.query()?;
-    let reads: Vec<Read> = serde_json::from_str(query.one("reads")?.unwrap_or_default())
+fn reads_of(call: &ApiContext) -> Result<Vec<Read>, Error> {
+    let reads: Vec<Read> = serde_json::from_str(call.query()?.one("reads")?.unwrap_or_default())
         .map_err(|why| error::bad_request(format!("reads in query must be a JSON list of reads: {why}")))?;
     if reads.len() > MAX_READS || reads.iter().any(|read| read.for_each.len() > MAX_READS) {
         return Err(error::bad_request(format!("reads and for_each may each have {MAX_READS} paths")));
     }
+    Ok(reads)
+}
+
+/// The projects that a request names inside its reads, if it is a batch.
+pub(crate) fn named_projects(call: &ApiContext, matched: &Matched) -> Result<Vec<ProjectKey>, Error> {
+    if matched.route.path == PATH { Ok(projects_in(&reads_of(call)?, call.headers())) } else { Ok(Vec::new()) }
+}
+
+fn projects_in(reads: &[Read], headers: &HeaderMap) -> Vec<ProjectKey> {
+    let find = |path: &str| paths::find(&Method::GET, path.split('?').next()?).ok();
+    let mut projects = Vec::new();
+    for read in reads {
+        let paths = read.for_each.iter().chain([&read.path]);
+        projects.extend(paths.filter_map(|path| find(path)?.project(headers).ok()?));
+        if find(&read.path).is_some_and(|matched| matched.route.path == "/projects") {
+            projects.extend(read.names.iter().flatten().cloned().map(ProjectKey::Name));
+        }
+    }
+    // A placeholder stands for a project that the answering site has listed itself.
+    projects.retain(|key| !matches!(key, ProjectKey::Name(name) if name.contains('{')));
+    projects
+}
+
+async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let reads = reads_of(req.call)?;
+    let query = req.call.query()?;
     let start = match query.one("cursor")? {
         None | Some("") => Cursor::default(),
         Some(text) => Cursor::parse(text).ok_or_else(|| error::bad_request("cursor must be the next of an answer"))?,
@@ -122,7 +149,7 @@ async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
             break;
         }
     }
-    let next = rest.map(|Cursor { read, page, item }| format!("{read}.{page}.{item}"));
+    let next = rest.map(|Cursor { read, page, step }| format!("{read}.{page}.{step}"));
     ApiRequest::json(&BatchResponses { responses: batch.responses, next })
 }
 
@@ -151,21 +178,20 @@ impl Batch {
                 return Ok(Some(at));
             }
             let items = self.page(&read.path, at.page).await?;
-            for (index, item) in items.iter().enumerate().skip(at.item) {
+            for step in at.step..items.len() * read.for_each.len() {
+                let item = &items[step / read.for_each.len()];
                 if !read.selects(item) {
                     continue;
                 }
-                if index > at.item && self.is_full() {
-                    return Ok(Some(Cursor { item: index, ..at }));
+                if step > at.step && self.is_full() {
+                    return Ok(Some(Cursor { step, ..at }));
                 }
-                for template in &read.for_each {
-                    self.pages(&fill(template, item)?).await?;
-                }
+                self.pages(&fill(&read.for_each[step % read.for_each.len()], item)?).await?;
             }
             if is_last_page(&items) || at.page >= read.last_page.unwrap_or(u64::MAX) {
                 return Ok(None);
             }
-            at = Cursor { read: at.read, page: at.page + 1, item: 0 };
+            at = Cursor { read: at.read, page: at.page + 1, step: 0 };
         }
     }
 
@@ -261,6 +287,9 @@ fn fill(template: &str, item: &Value) -> Result<String, Error> {
             }
         };
         path.extend([before, &value]);
+        if path.len() > MAX_PATH {
+            return Err(error::bad_request(format!("a path of for_each may have {MAX_PATH} bytes")));
+        }
         rest = after;
     }
     Ok(path + rest)
@@ -271,6 +300,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn long_field_cannot_be_multiplied() {
+        let item = json!({ "description": "d".repeat(MAX_PATH / 2) });
+        assert!(fill("/x?q={description}", &item).is_ok());
+        assert_eq!(fill(&"{description}".repeat(3), &item).unwrap_err().status(), 400);
+    }
+
+    #[test]
+    fn projects_are_found_in_paths_templates_and_names() {
+        let reads = json!([
+            { "path": "/api/v2.0/projects/a/members?entityname=x" },
+            { "path": "/api/v2.0/users", "for_each": ["/api/v2.0/projects/b/members/{user_id}"], "names": ["eve"] },
+            { "path": "/api/v2.0/projects", "for_each": ["/api/v2.0/projects/{name}"], "names": ["c"] },
+        ]);
+        let reads: Vec<Read> = serde_json::from_value(reads).unwrap();
+        assert_eq!(projects_in(&reads, &HeaderMap::new()), ["a", "b", "c"].map(|name| ProjectKey::Name(name.into())));
+    }
 
     #[test]
     fn field_of_an_item_stays_in_its_place() {

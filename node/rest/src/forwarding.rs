@@ -166,17 +166,22 @@ fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) 
         ));
     }
     check_for_secrets(body)?;
-    let Some(key) = matched.project(call.headers())? else { return Ok(()) };
+    let mut projects = matched.project(call.headers())?.into_iter().chain(crate::batch::named_projects(call, matched)?);
+    projects.try_for_each(|key| may_name(call, site, &key))
+}
+
+/// Refuses to tell a site the name of a project that it does not carry.
+fn may_name(call: &ApiContext, site: &NodeKey, key: &ProjectKey) -> Result<(), Error> {
     // A name that is hidden from the caller is forwarded like an absent one, or the response time would tell them
     // apart.
-    let is_known = call.authorizer().visible(&call.principal, |seen| match &key {
+    let is_known = call.authorizer().visible(&call.principal, |seen| match key {
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
     // A fleet viewer knows names that are hidden from it here. From an administrator none is hidden.
     let is_viewer = call.authorizer().permit_fleet(&call.principal).is_some()
         && call.authorizer().permit_administration(&call.principal).is_err();
-    if (is_known || is_viewer) && !call.services().projects.site_covers_project(site, &key) {
+    if (is_known || is_viewer) && !call.services().projects.site_covers_project(site, key) {
         Err(error::not_found("project"))
     } else {
         Ok(())

@@ -28,7 +28,7 @@ pub(super) struct Shown {
 
 /// Reads the node's state for the kinds that the file mentions.
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
-    let node = &node.read_ahead(&reads::of(node, desired))?;
+    let node = &node.read_ahead(&reads::of(desired))?;
     let mut state = items::current(node, desired, None)?;
     state.extend(mesh::current(node, desired)?);
     let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);

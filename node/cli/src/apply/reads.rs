@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use super::plan::{Desired, Kind};
 use super::{mesh, projects};
-use crate::connection::Connection;
 use crate::governed::Collection;
 use crate::read_ahead::{ID, NAME, PROJECT_ID, Read};
 use crate::transport::{API, project};
 use crate::{group, member, quota, robot, settings};
 
 /// The reads for the kinds and the projects that the file mentions.
-pub(super) fn of(node: &Connection, desired: &Desired) -> Vec<Read> {
+pub(super) fn of(desired: &Desired) -> Vec<Read> {
     let sections = desired.covers.iter().map(|(kind, project)| (*kind, project.is_some()));
     let items = desired.things.keys().map(|key| (key.kind, key.project.is_some()));
     let mentioned: BTreeSet<(Kind, bool)> = sections.chain(items).collect();
@@ -30,7 +29,7 @@ pub(super) fn of(node: &Connection, desired: &Desired) -> Vec<Read> {
             Kind::Robot => reads.push(Read::of(format!("{API}/robots"))),
             Kind::Project => {
                 let names = desired.things.keys().filter(|key| key.kind == Kind::Project).map(|key| &key.name);
-                reads.push(Read::projects().for_each(of_each_project(desired, &mentioned)).only(node, names));
+                reads.push(Read::projects().for_each(of_each_project(desired, &mentioned)).only(names));
                 reads.extend(desired.wants_of_projects(projects::QUOTA).then(|| Read::of(quota::list_path())));
             }
             Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::LateItem(spec) | Kind::ProjectItem(spec) => {
