@@ -46,30 +46,6 @@ pub const fn outboard_len(size: u64) -> u64 {
     if groups < 2 { 0 } else { (groups - 1) * NODE as u64 }
 }
 
-/// Whether `outboard` is the tree of the blob with this size and root. The blob's bytes are not needed for that.
-#[must_use]
-pub fn is_outboard_of(outboard: &[u8], size: u64, root: ContentRoot) -> bool {
-    let merge = |left: &_, right: &_| *hazmat::merge_subtrees_root(left, right, Mode::Hash).as_bytes();
-    outboard.len() as u64 == outboard_len(size) && is_subtree_of(outboard, &root.0, merge)
-}
-
-/// Whether the last of these nodes merges to `value`, and each of the others to its half of its parent.
-fn is_subtree_of(
-    nodes: &[u8],
-    value: &ChainingValue,
-    merge: fn(&ChainingValue, &ChainingValue) -> ChainingValue,
-) -> bool {
-    let Some((rest, right)) = nodes.split_last_chunk() else { return true };
-    let Some((children, left)) = rest.split_last_chunk() else { return false };
-    // The left subtree has the largest power of two of groups that leaves one for the right.
-    let left_groups = 1_usize << (nodes.len() / NODE).ilog2();
-    let (left_nodes, right_nodes) = children.split_at((left_groups - 1) * NODE);
-    let merge_inner = |left: &_, right: &_| hazmat::merge_subtrees_non_root(left, right, Mode::Hash);
-    merge(left, right) == *value
-        && is_subtree_of(left_nodes, left, merge_inner)
-        && is_subtree_of(right_nodes, right, merge_inner)
-}
-
 /// The state needed to resume a tree after a restart, at a group boundary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeState {
@@ -215,21 +191,6 @@ mod tests {
         }
         let root = tree.finish(&mut outboard);
         (root, outboard)
-    }
-
-    #[test]
-    fn outboard_check_finds_each_changed_node_and_a_wrong_length() {
-        for size in [1, GROUP + 1, 3 * GROUP, 4 * GROUP, 4 * GROUP + 1, 7 * GROUP] {
-            let bytes: Vec<u8> = (0..size).map(|at| (at / 251) as u8).collect();
-            let (root, outboard) = tree_of(&bytes, GROUP);
-            assert!(is_outboard_of(&outboard, size as u64, root), "{size}");
-            assert!(!is_outboard_of(&outboard, (size + GROUP) as u64, root), "{size}");
-            for at in (0..outboard.len()).step_by(NODE / 2) {
-                let mut changed = outboard.clone();
-                changed[at] ^= 1;
-                assert!(!is_outboard_of(&changed, size as u64, root), "{size}, byte {at}");
-            }
-        }
     }
 
     #[test]

@@ -9,4 +9,3 @@
 
 mod crash;
 mod kill;
-mod notes;

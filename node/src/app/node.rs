@@ -269,8 +269,6 @@ impl Node {
         let _ = TaskScope::new().run_blocking("write the series", move || admin.save_series()).await;
         self.handles.audit.log().end_counting();
         drain_audit(TaskScope::new(), Arc::clone(self.handles.audit.log()), Drain::IfAnyWaits).await;
-        let closed = self.handles.store.close_notes().await;
-        base::workers::report("the notes of pushed blobs stay until the next start", closed);
         workers::sync_deferred(Arc::clone(&self.handles.store)).await;
     }
 }

@@ -89,8 +89,7 @@ impl OpenedStorage {
         let meta = Arc::new(meta?);
         let disk =
             DiskSpace::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
-        let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone())
-            .map_err(unusable)?;
+        let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone());
         let uploads = Uploads::recover(OpenUploads {
             fs: Arc::clone(fs),
             dir: data.join("uploads"),
@@ -105,17 +104,14 @@ impl OpenedStorage {
         let kept = config.storage.snapshots_kept as usize;
         let mut snapshots =
             Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
-        let engines_of_store =
-            Backends { meta, blobs: Arc::new(blobs.clone()), uploads, health: health.clone(), room: disk.clone() };
+        let engines_of_store = Backends {
+            meta,
+            blobs: Arc::new(blobs.map_err(unusable)?),
+            uploads,
+            health: health.clone(),
+            room: disk.clone(),
+        };
         let mut store = Store::new(engines_of_store, leases(config), Arc::clone(clock));
-        if !is_shared {
-            // Notes would save nothing without syncs, nor with a bucket, whose objects need synced rows.
-            let takes_new = bucket.is_none() && config.storage.sync == config::Sync::On;
-            store = store.with_notes(blobs, takes_new).map_err(|error| match error {
-                StoreError::Meta(error) => error.into(),
-                StoreError::Blobs(_) | StoreError::Uploads(_) => unusable(io::Error::other(error)),
-            })?;
-        }
         if let Some(bucket) = bucket {
             store = store.with_bucket(OpenBucketBlobs {
                 bucket,

@@ -39,9 +39,6 @@ const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 /// The interval for syncing deferred commits, and so the pull counts that a crash can lose.
 const DEFERRED_PERIOD: Duration = Duration::from_secs(300);
 
-/// The shortest interval for settling the notes of pushed blobs.
-const NOTES_PERIOD: Duration = Duration::from_secs(1);
-
 /// The interval for updating a follower's files of the audit log.
 const AUDIT_COPY_PERIOD: Duration = Duration::from_secs(5);
 
@@ -212,14 +209,6 @@ impl Node {
             }
         });
         node.periodic("deferred commits", DEFERRED_PERIOD, store, sync_deferred);
-        let parts = (self.workers.clone(), Arc::clone(store));
-        node.periodic("notes of pushes", NOTES_PERIOD, &parts, async |(scope, store)| {
-            scope.wait_for(store.notes_due()).await;
-            // The node settles the rest when it stops, and after a failed sync when it has restarted.
-            if !scope.is_stopping() && store.health().read_only().is_none() {
-                report("the notes of pushed blobs could not be settled yet", store.settle_notes().await);
-            }
-        });
         node.periodic("caches of other registries", CACHES_PERIOD, cache, async |cache| cache.maintain(false).await);
         let parts = (self.workers.clone(), disk.clone(), Arc::clone(store), Arc::clone(model));
         node.periodic("housekeeping", HOUSEKEEPING_PERIOD, &parts, housekeeping);

@@ -151,23 +151,27 @@ pub trait FileSystem: Debug + Send + Sync + 'static {
     /// Any I/O error. See [`File::sync`] for its consequences.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
+    /// Whether a written file may be closed and left to [`FileSystem::sync_together`]. Otherwise only its own
+    /// [`File::sync`] would report a failed write.
+    fn shares_syncs(&self, _file: &dyn File) -> bool {
+        true
+    }
+
     /// Has the effect of [`File::sync`] on each of `files`, and of [`FileSystem::sync_dir`] on each of `dirs`. Absent ones
     /// are skipped. It may wait for the writes of other programs too, so no client should wait for it.
     ///
+    /// `witness` is a file beside them that was opened before the first write to any of `files`. The kernel reports a
+    /// failed write only to files that were open when it failed.
+    ///
     /// # Errors
     /// Any I/O error. See [`File::sync`] for its consequences.
-    fn sync_together(&self, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
+    fn sync_together(&self, _witness: Option<&dyn File>, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
         let files = files.iter().map(|path| self.open(path, Access::Write)?.sync());
         let mut outcomes = files.chain(dirs.iter().map(|path| self.sync_dir(path)));
         outcomes.try_for_each(|outcome| match outcome {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             outcome => outcome,
         })
-    }
-
-    /// Lists the names in a directory that begin with `prefix`, which is much faster than a full listing.
-    fn list_names(&self, path: &Path, prefix: &str) -> io::Result<Vec<String>> {
-        Ok(self.list(path)?.into_iter().map(|entry| entry.name).filter(|name| name.starts_with(prefix)).collect())
     }
 
     /// Lists a directory in no particular order. Returns at most the entries that existed when the call began.

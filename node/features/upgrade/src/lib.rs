@@ -112,13 +112,12 @@ pub fn check_config(config: &Config) -> Result<(), String> {
     }
 }
 
-/// Keeps a program on trial from stating or writing a level, or relying on notes, that its predecessor does not read.
+/// Keeps a program on trial from stating or writing a level that its predecessor does not read.
 pub fn limit_level(programs: &Programs, meta: &MetaStore) {
     if let (Some(image), mut state) = (launcher::this_process().1, programs.state())
         && let Some(trial) = state.trial_of(image)
     {
         meta.limit_level(FormatLevel(trial.level));
-        meta.set_on_trial(true);
     }
 }
 

@@ -122,7 +122,6 @@ impl Upgrade {
                     drop(self.change(move |state| state.note_obstacle(image, cause, false)).await);
                 } else if now >= end && self.try_to_confirm(trial).await {
                     self.store.meta().limit_level(FormatLevel::CURRENT);
-                    self.store.meta().set_on_trial(false);
                     return tracing::info!(version = trial.program.version, "the upgrade is confirmed");
                 }
             }

@@ -15,7 +15,7 @@
 //! row may remain; rows without bytes may not.
 //!
 //! - A blob is durable before its 201: its file is synced and renamed, the directory synced, and its link committed, in
-//!   that order. The commit is synced too, unless the directory has a note of the link (`store/notes.rs`).
+//!   that order.
 //! - After `kill -9`, an upload session continues at the last checkpoint in its sidecar file: the end of the last request,
 //!   or the last 64 MiB step of a `PATCH` without a range. Its bytes are hashed again, and a session that differs is dropped.
 //! - Quotas and immutable tags are enforced in the transaction of the push. Only a user's decision on a conflict may move
@@ -36,7 +36,6 @@ pub mod health;
 pub mod identity;
 pub mod keep;
 pub mod layout;
-mod link_note;
 pub mod locks;
 pub mod meta;
 pub mod rebuild;

@@ -18,7 +18,7 @@ use super::blobs::{BlobStore, BlobStoreError, OpenBlob, StagedBlob, Trash};
 use super::disk_space::DiskSpace;
 use super::health::Health;
 use super::locks::DigestLocks;
-use super::meta::{AuditContext, BlobRow, LinkBlob, MetaError, MetaFuture, MetaStore, PublishManifest, PublishOutcome};
+use super::meta::{AuditContext, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, PublishOutcome};
 use super::uploads::{StagingError, Uploads};
 
 pub use self::objects::{BlobLocation, BucketUsage, MoveReport, ObjectDownload, ObjectProgress, OpenBucketBlobs};
@@ -83,15 +83,6 @@ pub(crate) enum Damage {
     Content,
 }
 
-/// The way by which a blob came.
-#[derive(Clone, Copy, Debug)]
-enum Arrival {
-    /// A client waits for the commit.
-    Pushed { quota: Option<u64> },
-    /// This site fetched it.
-    Fetched { lease: Timestamp },
-}
-
 /// The mode of a garbage collection run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GcMode {
@@ -121,7 +112,6 @@ pub struct Store {
     spared: Mutex<SparedBlobs>,
     damaged: Arc<damaged::DamagedBlobs>,
     objects: Option<Arc<objects::BucketBlobs>>,
-    notes: Option<notes::Notes>,
 }
 
 /// Blobs that are kept without a row, because rows for them are still to come.
@@ -169,7 +159,6 @@ impl Store {
             spared: Mutex::new(SparedBlobs::Nothing),
             damaged: Default::default(),
             objects: None,
-            notes: None,
             early_snapshot: Default::default(),
         }
     }
@@ -350,8 +339,8 @@ impl Store {
 
     /// Commits staged bytes as a blob of `repository`. Returns `false` if its project is absent or not the intended
     /// one. When it returns `true`, the blob survives a power cut: [`StagedBlob`] proves that its bytes are synced,
-    /// the file is renamed and its directory synced, and then the link is committed. That commit is synced unless the
-    /// directory has a note of the link. With `storage.sync = off` nothing is synced.
+    /// [`BlobStore::commit`] renames the file and syncs its directory, and then [`MetaStore::link_blob`] commits the
+    /// link in a synced transaction. With `storage.sync = off` nothing is synced.
     ///
     /// Expected refusals are checked before the bytes leave their session, which then stays for a retry. If the
     /// metadata still refuses, the session ends and the bytes are removed.
@@ -379,7 +368,7 @@ impl Store {
         quota: Option<u64>,
         act: AuditContext,
     ) -> Result<bool, StoreError> {
-        self.commit(staged, (repository, project), Arrival::Pushed { quota }, act).await
+        self.commit(staged, (repository, project), (self.lease_end(), quota), act).await
     }
 
     /// Commits a blob that this site fetched itself. No client was promised that it outlives its references.
@@ -394,7 +383,7 @@ impl Store {
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let lease = self.lease_of_fetched(repository, staged.digest())?;
-        self.commit(staged, (repository, project), Arrival::Fetched { lease }, act).await
+        self.commit(staged, (repository, project), (lease, None), act).await
     }
 
     /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
@@ -414,7 +403,7 @@ impl Store {
         &self,
         staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
-        arrival: Arrival,
+        (lease, quota): (Timestamp, Option<u64>),
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let (digest, size, root) = (*staged.digest(), staged.size(), staged.root());
@@ -424,17 +413,9 @@ impl Store {
         if named.is_none() || project.is_some() && project != named {
             return Ok(false);
         }
-        let (lease, quota) = match arrival {
-            Arrival::Pushed { quota } => (self.lease_end(), quota),
-            Arrival::Fetched { lease } => (lease, None),
-        };
-        let link = LinkBlob { repository: repository.clone(), project: named, digest, size, root, lease, quota, act };
-        let linked = if matches!(arrival, Arrival::Pushed { .. }) {
-            self.commit_pushed(staged, &link).await?
-        } else {
-            self.place(staged).await?;
-            self.link(link).await
-        };
+        self.place(staged).await?;
+        let link = LinkBlob { repository: repository.clone(), project, digest, size, root, lease, quota, act };
+        let linked = self.link(link).await;
         // In the trash, refused bytes would count for no quota.
         let is_refused = matches!(linked, Err(MetaError::OverQuota { .. }));
         if is_refused && self.meta().held(&digest)?.is_none() {
@@ -445,19 +426,15 @@ impl Store {
         Ok(linked?)
     }
 
+    /// Links a blob, retrying while the write queue is full, since the client's upload is already complete.
     async fn link(&self, link: LinkBlob) -> Result<bool, MetaError> {
-        self.while_busy(|| self.meta().link_blob(link.clone())).await
-    }
-
-    /// Retries a link while the write queue is full, since the client's upload is already complete.
-    async fn while_busy<'a>(&self, link: impl Fn() -> MetaFuture<'a, bool>) -> Result<bool, MetaError> {
         for wait in BUSY_WAITS {
-            match link().await {
+            match self.meta().link_blob(link.clone()).await {
                 Err(MetaError::Busy) => self.clock.sleep(wait).await,
                 outcome => return outcome,
             }
         }
-        link().await
+        self.meta().link_blob(link).await
     }
 
     /// Removes bytes for which no row was written, unless they have another holder. The caller holds the digest's lock.
@@ -564,7 +541,6 @@ mod collection;
 mod collection_tests;
 mod damaged;
 mod holds;
-mod notes;
 mod objects;
 mod pending;
 pub mod recovery;

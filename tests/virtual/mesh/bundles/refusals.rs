@@ -50,11 +50,7 @@ fn flipped(bundle: &[u8], near: &[u8]) -> Vec<u8> {
 }
 
 fn files_in(folder: &Path) -> usize {
-    // The note of a push goes away by itself.
-    let is_note = |entry: &std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("link-");
-    let count = |entry: std::fs::DirEntry| {
-        if entry.path().is_dir() { files_in(&entry.path()) } else { usize::from(!is_note(&entry)) }
-    };
+    let count = |entry: std::fs::DirEntry| if entry.path().is_dir() { files_in(&entry.path()) } else { 1 };
     std::fs::read_dir(folder).unwrap().map(|entry| count(entry.unwrap())).sum()
 }
 

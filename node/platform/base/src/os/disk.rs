@@ -10,7 +10,7 @@
 //! - [`FileSystem::rename_no_replace`] is `renameat2(RENAME_NOREPLACE)`; where the file system knows no such call, a
 //!   link and an unlink, which a crash may leave half done: both names, never none.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -143,31 +143,33 @@ impl FileSystem for RealDisk {
         fs::File::open(path)?.sync_all()
     }
 
-    fn sync_together(&self, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
+    fn shares_syncs(&self, file: &dyn File) -> bool {
+        file.descriptor().is_some_and(has_reliable_syncfs)
+    }
+
+    fn sync_together(&self, witness: Option<&dyn File>, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
         let are_many = files.len() + dirs.len() > MAX_SINGLE_SYNCS;
-        let mut synced_devices = BTreeMap::new();
+        let mut synced_devices = BTreeSet::new();
         for path in files.iter().chain(dirs) {
             let file = match fs::File::open(path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened?,
             };
             let device = file.metadata()?.dev();
-            if synced_devices.get(&device) == Some(&true) {
+            if synced_devices.contains(&device) {
                 continue;
             }
-            synced_devices.entry(device).or_insert_with(|| are_many && sync_file_system(&file));
+            // Directories have no data whose write could have failed earlier.
+            let witness = if files.is_empty() { Some(file.as_fd()) } else { witness.and_then(|it| it.descriptor()) };
+            if let Some(witness) = witness.filter(|_| are_many)
+                && sync_file_system(witness, device)?
+            {
+                synced_devices.insert(device);
+            }
             // The first path is synced in any case: ext4 without a journal writes blocks after the flush of `syncfs`.
             file.sync_all()?;
         }
         Ok(())
-    }
-
-    fn list_names(&self, path: &Path, prefix: &str) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(path)? {
-            names.extend(entry?.file_name().into_string().ok().filter(|name| name.starts_with(prefix)));
-        }
-        Ok(names)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -217,10 +219,19 @@ impl FileSystem for RealDisk {
     }
 }
 
-/// Writes back the file system of a file, and returns whether all of it is known to be durable. An error may concern
-/// another program's file, so it only counts as not knowing.
+/// Writes back a device through one of its files. Returns `false` if that can't be relied on, and does nothing then.
 #[cfg(target_os = "linux")]
-fn sync_file_system(file: &fs::File) -> bool {
+fn sync_file_system(witness: BorrowedFd<'_>, device: u64) -> io::Result<bool> {
+    if rustix::fs::fstat(witness)?.st_dev != device || !has_reliable_syncfs(witness) {
+        return Ok(false);
+    }
+    rustix::fs::syncfs(witness)?;
+    Ok(true)
+}
+
+/// Whether `syncfs` flushes the device of a file, and reports failed writes.
+#[cfg(target_os = "linux")]
+fn has_reliable_syncfs(file: BorrowedFd<'_>) -> bool {
     /// The magic numbers of ext4, XFS, Btrfs, F2FS and tmpfs. FUSE and SMB do not pass the call on to their servers.
     const LOCAL: [u32; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994];
     /// The first version of Linux whose `syncfs` reports failed writes.
@@ -229,13 +240,17 @@ fn sync_file_system(file: &fs::File) -> bool {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
     let version: Vec<u32> = release.split(['.', '-']).map_while(|number| number.parse().ok()).collect();
-    rustix::fs::syncfs(file).is_ok()
-        && version.as_slice() >= FIRST_REPORTING.as_slice()
+    version.as_slice() >= FIRST_REPORTING.as_slice()
         && rustix::fs::fstatfs(file).is_ok_and(|found| LOCAL.contains(&(found.f_type as u32)))
 }
 
 #[cfg(not(target_os = "linux"))]
-fn sync_file_system(_: &fs::File) -> bool {
+fn sync_file_system(_: BorrowedFd<'_>, _: u64) -> io::Result<bool> {
+    Ok(false)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn has_reliable_syncfs(_: BorrowedFd<'_>) -> bool {
     false
 }
 
@@ -256,10 +271,10 @@ mod tests {
     fn many_paths_are_synced_together_and_absent_ones_are_skipped() {
         let dir = Scratch::new();
         let files = Vec::from_iter((0..2 * MAX_SINGLE_SYNCS).map(|number| dir.path(&format!("file-{number}"))));
+        let witness = RealDisk.open(&dir.path("witness"), Access::CreateNew).unwrap();
         files[1..].iter().for_each(|path| fs::write(path, b"bytes").unwrap());
-        RealDisk.sync_together(&files, &[dir.root().to_owned()]).unwrap();
-        assert!(RealDisk.sync_together(&[files[1].join("below a file")], &[]).is_err());
-        assert_eq!(RealDisk.list_names(dir.root(), "file-2").unwrap(), ["file-2"]);
+        RealDisk.sync_together(Some(&*witness), &files, &[dir.root().to_owned()]).unwrap();
+        assert!(RealDisk.sync_together(None, &[files[1].join("below a file")], &[]).is_err());
     }
 
     #[test]

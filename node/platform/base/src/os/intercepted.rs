@@ -81,15 +81,16 @@ impl<I: Interceptor> FileSystem for Intercepted<I> {
         let is_skipped = self.0.skips_sync(Call::SyncDir, path);
         if is_skipped { Ok(()) } else { self.0.around(Call::SyncDir, path, || self.1.sync_dir(path)) }
     }
+    fn shares_syncs(&self, file: &dyn File) -> bool {
+        self.1.shares_syncs(file)
+    }
+
     /// The hooks see one sync, of the first path.
-    fn sync_together(&self, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
+    fn sync_together(&self, witness: Option<&dyn File>, files: &[PathBuf], dirs: &[PathBuf]) -> io::Result<()> {
         match files.iter().chain(dirs).next().filter(|first| !self.0.skips_sync(Call::Sync, first)) {
-            Some(first) => self.0.around(Call::Sync, first, || self.1.sync_together(files, dirs)),
+            Some(first) => self.0.around(Call::Sync, first, || self.1.sync_together(witness, files, dirs)),
             None => Ok(()),
         }
-    }
-    fn list_names(&self, path: &Path, prefix: &str) -> io::Result<Vec<String>> {
-        self.1.list_names(path, prefix)
     }
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.1.list(path)

@@ -14,7 +14,7 @@ use protocol::io::{Access, Entropy, EntryKind, File, FileSystem};
 use tokio::runtime::Handle;
 
 use super::copying::{BlobCheck, Sink, append_to, read_file};
-use super::parts::{Part, PendingParts};
+use super::parts::{OpenPart, Part, PendingParts};
 use super::source::Condition;
 use super::{BackupError, about, unless_absent};
 use crate::layout::OF_THE_DISK;
@@ -172,14 +172,23 @@ impl Location {
         let path = target.with_added_extension(self.io.random_name() + PART);
         target.parent().map_or(Ok(()), |folder| fs.create_dir_all(folder).map_err(about(folder)))?;
         let file = fs.open(&path, Access::CreateNew).map_err(about(target))?;
+        let number = self.pending.next_number();
+        let is_shared = fs.shares_syncs(&*file);
         let mut append = append_to(target, &*file);
         let mut len = 0;
         let filled = fill(&mut |bytes| {
             len += bytes.len() as u64;
             self.io.check_stop().and_then(|()| append(bytes))
         });
-        let value = filled.inspect_err(|_| drop(fs.remove_file(&path)))?;
-        Ok((value, Part { path, target: target.to_owned(), len }))
+        let finished = filled.and_then(|value| {
+            if !is_shared {
+                file.sync().map_err(about(target))?;
+            }
+            Ok(value)
+        });
+        let value = finished.inspect_err(|_| drop(fs.remove_file(&path)))?;
+        let unsynced = is_shared.then(|| OpenPart { number, file: Arc::clone(&file) });
+        Ok((value, Part { path, target: target.to_owned(), len, unsynced }))
     }
 
     /// Makes all added files durable, and all names in a folder, down to `depth` levels below it. A bucket needs nothing.
@@ -188,7 +197,7 @@ impl Location {
         self.flush()?;
         let mut folders = Vec::new();
         self.collect_folders(root.join(folder), depth, &mut folders)?;
-        self.io.fs.sync_together(&[], &folders).map_err(about(root))
+        self.io.fs.sync_together(None, &[], &folders).map_err(about(root))
     }
 
     fn collect_folders(&self, path: PathBuf, depth: usize, folders: &mut Vec<PathBuf>) -> Result<(), BackupError> {
@@ -326,7 +335,7 @@ impl Location {
                 }
                 let folders: BTreeSet<_> =
                     names.iter().map(|name| root.join(name.rsplit_once('/').unwrap_or_default().0)).collect();
-                self.io.fs.sync_together(&[], &Vec::from_iter(folders)).map_err(about(root))
+                self.io.fs.sync_together(None, &[], &Vec::from_iter(folders)).map_err(about(root))
             }
             Medium::Bucket(bucket) => self.wait(bucket.delete(names)),
         }

@@ -110,6 +110,7 @@ struct Target<'a> {
 impl Target<'_> {
     fn fill(&mut self, input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
         let report = archive::read(input, Some(self), progress)?;
+        self.close_file()?;
         let blobs = self.data.join("blobs");
         let damaged: BTreeSet<_> = report.contents.damaged.iter().collect();
         let check = |CopiedBlob { digest, row, .. }: &CopiedBlob| {
@@ -131,13 +132,28 @@ impl Target<'_> {
         Ok(report)
     }
 
+    /// Leaves the file that was written to the shared sync, or else syncs it.
+    fn close_file(&mut self) -> Result<(), BackupError> {
+        let Some((path, file)) = self.open.take().filter(|(_, file)| !Arc::ptr_eq(file, &self.metadata)) else {
+            return Ok(());
+        };
+        if !self.fs.shares_syncs(&*file) {
+            return file.sync().map_err(about(&path));
+        }
+        self.unsynced.push(path);
+        Ok(())
+    }
+
     fn sync(&mut self, folders: &[PathBuf]) -> Result<(), BackupError> {
-        self.fs.sync_together(&std::mem::take(&mut self.unsynced), folders).map_err(about(self.data))
+        // The metadata was opened before any other file.
+        let witness = Some(&*self.metadata);
+        self.fs.sync_together(witness, &std::mem::take(&mut self.unsynced), folders).map_err(about(self.data))
     }
 }
 
 impl Unpack for Target<'_> {
     fn begin(&mut self, name: &Path) -> Result<(), BackupError> {
+        self.close_file()?;
         if self.unsynced.len() == MAX_UNSYNCED {
             self.sync(&[])?;
         }
@@ -150,7 +166,6 @@ impl Unpack for Target<'_> {
         let file = if name == Path::new(METADATA) {
             Arc::clone(&self.metadata)
         } else {
-            self.unsynced.push(path.clone());
             self.fs.open(&path, Access::CreateNew).map_err(about(&path))?
         };
         self.open = Some((path, file));

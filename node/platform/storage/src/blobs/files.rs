@@ -3,7 +3,6 @@
 //! ```text
 //! blobs/<algorithm>/<first two hex>/<hex>        the bytes
 //! blobs/<algorithm>/<first two hex>/<hex>.tree   the tree over them, above one group
-//! blobs/<algorithm>/<first two hex>/link-<note>  empty; a recent push whose link and tree may be unsynced
 //! trash/<milliseconds>-<algorithm>-<hex>[.tree]  removed, until its time is over
 //! quarantine/<algorithm>-<hex>[.tree]            damaged, until a person looks
 //! quarantine/<algorithm>-<hex>.missing           empty; the blob's file was gone
@@ -14,8 +13,6 @@
 //!
 //! A crash loses no committed blob. It may lose that a blob was removed: its row, which went first, is gone, and the next
 //! scrub moves the file again. Or that one was quarantined: its row says so, and the file stays until a push replaces it.
-
-mod notes;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -33,13 +30,6 @@ use crate::Health;
 use crate::uploads::is_full;
 
 const FAN_OUT: usize = 256;
-
-/// The moment at which a new blob's tree is synced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TreeSync {
-    Now,
-    WhenSettled,
-}
 
 /// Blobs in a data directory. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -166,23 +156,12 @@ impl Inner {
     fn commit(&self, staged: StagedBlob, replace: bool) -> Result<(), BlobStoreError> {
         self.check_health()?;
         let digest = *staged.digest();
-        if self.place(staged, replace, TreeSync::Now)? { self.sync_dir_of(&digest) } else { Ok(()) }
-    }
-
-    /// Gives staged bytes their name, which is not synced yet. Returns `false` if an existing file was kept.
-    fn place(&self, staged: StagedBlob, replace: bool, tree: TreeSync) -> Result<bool, BlobStoreError> {
-        let path = self.path(staged.digest());
+        let path = self.path(&digest);
         let there = self.fs.file_len(&path)?;
         if !replace && there == Some(staged.size()) {
             // The existing file is trusted: its writer waited for the sync.
             staged.discard();
-            return Ok(false);
-        }
-        if let Some(tree) = staged.tree().filter(|_| tree == TreeSync::Now)
-            && let Err(error) = self.sync_tree(tree)
-        {
-            staged.discard();
-            return Err(error);
+            return Ok(());
         }
         // A file of another length is damaged, whatever its row says.
         let replace = replace || there.is_some();
@@ -190,7 +169,7 @@ impl Inner {
             Ok(()) => {}
             Err(error) if !replace && error.kind() == io::ErrorKind::AlreadyExists => {
                 staged.discard();
-                return Ok(false);
+                return Ok(());
             }
             Err(error) => {
                 // The tree may already have moved, so the staged blob can't be resumed.
@@ -199,34 +178,7 @@ impl Inner {
             }
         }
         staged.taken();
-        Ok(true)
-    }
-
-    /// Syncs the tree of a staged blob. A full disk affects only this file, which the caller discards.
-    fn sync_tree(&self, path: &Path) -> Result<(), BlobStoreError> {
-        match self.fs.open(path, Access::Write)?.sync() {
-            Err(error) if is_full(error.kind()) => Err(BlobStoreError::Full),
-            outcome => outcome.map_err(|error| BlobStoreError::ReadOnly(self.sync_failed(path, &error))),
-        }
-    }
-
-    /// Makes the store read-only, and returns the cause.
-    fn sync_failed(&self, path: &Path, error: &io::Error) -> String {
-        let cause = format!("syncing {} failed: {error}", path.display());
-        self.health.fail(cause.as_str());
-        cause
-    }
-
-    fn patch_tree(&self, digest: &Digest, patches: &[(u64, Vec<u8>)]) -> Result<(), BlobStoreError> {
-        self.check_health()?;
-        let Some(size) = self.fs.file_len(&self.path(digest))? else { return Ok(()) };
-        let tree = self.fs.open(&tree_of(&self.path(digest)), Access::Create)?;
-        patches.iter().try_for_each(|(offset, nodes)| tree.write_all_at(nodes, *offset))?;
-        Ok(tree.set_len(protocol::tree::outboard_len(size)).and_then(|()| tree.sync())?)
-    }
-
-    fn sync_dir_of(&self, digest: &Digest) -> Result<(), BlobStoreError> {
-        self.sync_dir(digest.algorithm(), Self::first(digest))
+        self.sync_dir(digest.algorithm(), Self::first(&digest))
     }
 
     /// Renames the tree first, so that a committed blob always has its tree.
@@ -242,8 +194,14 @@ impl Inner {
     fn sync_dir(&self, algorithm: Algorithm, first: u8) -> Result<(), BlobStoreError> {
         let Some(sync) = self.syncs.get(Self::slot(algorithm, first)) else { return Ok(()) };
         let dir = self.dir(algorithm, first);
-        sync.run(|| self.fs.sync_dir(&dir).map_err(|error| self.sync_failed(&dir, &error)))
-            .map_err(BlobStoreError::ReadOnly)
+        sync.run(|| {
+            self.fs.sync_dir(&dir).map_err(|error| {
+                let cause = format!("syncing {} failed: {error}", dir.display());
+                self.health.fail(cause.as_str());
+                cause
+            })
+        })
+        .map_err(BlobStoreError::ReadOnly)
     }
 
     /// Moves a blob and its tree to `to`, the blob first: a tree without its blob is never looked up.
@@ -307,7 +265,7 @@ impl Inner {
             return Ok(false);
         }
         self.handles.forget(digest);
-        self.sync_dir_of(digest)?;
+        self.sync_dir(digest.algorithm(), Self::first(digest))?;
         Ok(true)
     }
 
@@ -407,7 +365,13 @@ impl BlobStore for FileBlobs {
     }
 
     fn patch_tree(&self, digest: Digest, patches: Vec<(u64, Vec<u8>)>) -> BlobFuture<'_, ()> {
-        Box::pin(self.run("mend a tree", move |inner| inner.patch_tree(&digest, &patches)))
+        Box::pin(self.run("mend a tree", move |inner| {
+            inner.check_health()?;
+            let Some(size) = inner.fs.file_len(&inner.path(&digest))? else { return Ok(()) };
+            let tree = inner.fs.open(&tree_of(&inner.path(&digest)), Access::Create)?;
+            patches.iter().try_for_each(|(offset, nodes)| tree.write_all_at(nodes, *offset))?;
+            Ok(tree.set_len(protocol::tree::outboard_len(size)).and_then(|()| tree.sync())?)
+        }))
     }
 
     fn open_damaged(&self, digest: &Digest) -> Result<Option<super::DamagedBlob>, BlobStoreError> {

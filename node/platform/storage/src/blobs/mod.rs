@@ -91,9 +91,9 @@ impl Trash {
 
 /// The contract of a blob engine.
 pub trait BlobStore: Debug + Send + Sync + 'static {
-    /// Commits staged bytes under their digest. On return, the blob and its tree survive a power cut. If `replace` is
-    /// false, an existing blob of the same length is kept and the staged bytes are dropped. If true, the existing
-    /// blob is replaced (it is damaged or untrusted).
+    /// Commits staged bytes under their digest. On return, the blob survives a power cut. If `replace` is false, an
+    /// existing blob of the same length is kept and the staged bytes are dropped. If true, the existing blob is
+    /// replaced (it is damaged or untrusted).
     fn commit(&self, staged: StagedBlob, replace: bool) -> BlobFuture<'_, ()>;
 
     /// Opens a blob; `None` when there is none of that name. Does not block on the disk beyond the open itself.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 
-use super::{Arrival, Store, StoreError};
+use super::{Store, StoreError};
 use crate::meta::{AuditContext, BlobRow, Candidate, GcDecision, LinkBlob, LinkOf};
 use crate::verify::SmallBlobRead;
 
@@ -20,7 +20,7 @@ impl Store {
         act: AuditContext,
     ) -> Result<bool, StoreError> {
         let staged = self.engines.uploads.stage(bytes, digest).await?;
-        self.commit(staged, (repository, Some(project)), Arrival::Fetched { lease: self.lease_end() }, act).await
+        self.commit_blob(staged, (repository, Some(project)), act).await
     }
 
     /// Reads and verifies content of at most `most` bytes. Returns `None` if it is longer, damaged or absent.

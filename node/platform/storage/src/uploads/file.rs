@@ -21,9 +21,6 @@ use crate::hasher::BlobHasher;
 /// Bytes between two writeback hints. Each also checks for free space.
 const WRITEBACK: u64 = 8 << 20;
 
-/// Bytes between the hints before that. The sync of a small layer then finds most of it written.
-const EARLY_WRITEBACK: u64 = 1 << 20;
-
 /// Bytes of tree buffered before they are written, which cover 16 MiB of content.
 const NODES: usize = 16 * 1024;
 
@@ -219,13 +216,10 @@ impl UploadFile {
         if self.nodes.len() >= NODES || self.is_shared {
             self.write_nodes()?;
         }
-        let is_early = self.hinted < WRITEBACK;
-        if self.offset - self.hinted >= if is_early { EARLY_WRITEBACK } else { WRITEBACK } {
+        if self.offset - self.hinted >= WRITEBACK {
             self.data.start_writeback(self.hinted, self.offset - self.hinted);
             self.hinted = self.offset;
-            if self.offset >= WRITEBACK {
-                self.claim.home.check_room()?;
-            }
+            self.claim.home.check_room()?;
         }
         Ok(())
     }
@@ -272,7 +266,7 @@ impl UploadFile {
         Ok(self.saved.info.clone())
     }
 
-    /// Ends the session: compares, then syncs the bytes. The blob engine decides when the tree is synced.
+    /// Ends the session: compares, then syncs.
     pub(super) fn finish(mut self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         self.claim.home.check_health()?;
         let actual = self.digest(expected.algorithm())?;
@@ -319,10 +313,11 @@ impl UploadFile {
 
     fn sync(&self) -> io::Result<()> {
         self.saved.sync.wait()?;
-        if let Some(file) = &self.tree_file
-            && file.len()? > self.nodes_at
-        {
-            file.set_len(self.nodes_at)?;
+        if let Some(file) = &self.tree_file {
+            if file.len()? > self.nodes_at {
+                file.set_len(self.nodes_at)?;
+            }
+            file.sync()?;
         }
         self.data.sync()
     }

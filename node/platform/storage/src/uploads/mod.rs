@@ -83,7 +83,7 @@ impl StagedBlob {
         &self.path
     }
 
-    /// The unsynced tree beside them, when the blob is larger than one group.
+    /// The tree beside them, when the blob is larger than one group.
     pub(crate) fn tree(&self) -> Option<&Path> {
         self.tree.as_deref()
     }
@@ -283,13 +283,6 @@ impl Uploads {
         let path = self.0.data_path(&self.0.new_id());
         let file = self.0.fs.open(&path, Access::CreateNew)?;
         self.0.fs.remove_file(&path).map(|()| file)
-    }
-
-    /// Returns random bytes.
-    pub(crate) fn nonce(&self) -> [u8; 8] {
-        let mut bytes = [0; 8];
-        self.0.entropy.fill(&mut bytes);
-        bytes
     }
 
     /// See [`DiskSpace::spare`].

@@ -42,7 +42,7 @@ pub(super) struct Home {
     pub(super) fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) entropy: Arc<dyn Entropy>,
+    entropy: Arc<dyn Entropy>,
     pub(super) scope: TaskScope,
     pub(super) health: Health,
     pub(super) room: DiskSpace,

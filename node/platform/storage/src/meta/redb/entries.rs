@@ -178,6 +178,6 @@ impl View {
 }
 
 /// Returns the settings key of a local value.
-pub(super) fn local(name: &str) -> String {
+fn local(name: &str) -> String {
     format!("local.{name}")
 }

@@ -42,7 +42,6 @@ mod listing;
 mod lists;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod memory_disk;
-mod noted_links;
 mod operations;
 mod packing;
 mod past_deletes;

@@ -1,12 +1,12 @@
 //! The open database, shared by readers and the writer.
 //!
 //! Owns the database handle and its recovery after a failed write, when redb also refuses reads from the disk. If the
-//! disk was full, the database is reopened on the same file and continues. After
+//! disk was full, the database is reopened on the same file and continues, since nothing unsynced was relied on. After
 //! any other failure the store is read-only. So that pulls continue, the database is then reopened on [`Frozen`], which
-//! passes no write to the disk. Noted links are the only unsynced rows that a client relies on, and are written again.
+//! passes no write to the disk.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLockReadGuard};
 
 use base::cost::{CostUnit, RwLock, spend};
@@ -18,7 +18,6 @@ use tokio::sync::watch;
 use super::backend::{End, Fate, Frozen, OnDisk};
 use super::failure::{Failure, is_damage};
 use super::journal::Journal;
-use super::noted_links::NamedLink;
 use super::replica::{Replica, StartAs};
 use super::row_cache::RowCache;
 use super::tables::View;
@@ -46,10 +45,6 @@ pub(super) struct Shared {
     pub(super) commits: watch::Sender<u64>,
     /// The highest mode among the commits that are only in memory.
     pub(super) deferred: base::cost::Mutex<Option<SyncMode>>,
-    /// The noted links among those commits.
-    pub(super) noted: base::cost::Mutex<Vec<NamedLink>>,
-    /// See [`crate::meta::MetaStore::set_on_trial`].
-    pub(super) is_on_trial: AtomicBool,
     /// See [`crate::meta::MetaStore::generation`].
     pub(super) generation: AtomicU64,
     pub(super) tag_index: TagIndex,
@@ -111,8 +106,6 @@ impl Shared {
             trust: RwLock::new(trust),
             commits,
             deferred: Default::default(),
-            noted: Default::default(),
-            is_on_trial: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             tag_index: TagIndex::default(),
             replica: Replica::new(start, position),
@@ -122,16 +115,6 @@ impl Shared {
 
     pub(super) fn has_deferred_records(&self) -> bool {
         *self.deferred.lock() == Some(SyncMode::DeferredRecords)
-    }
-
-    /// Records that a synced commit has written the deferred ones.
-    pub(super) fn forget_deferred(&self) {
-        self.noted.lock().clear();
-        *self.deferred.lock() = None;
-    }
-
-    pub(super) fn with_database<T>(&self, work: impl FnOnce(&Database) -> T) -> T {
-        work(&self.opened().database)
     }
 
     /// Returns the committed trust state.
@@ -210,8 +193,7 @@ impl Shared {
     fn open_again(&self, open: &mut Open, failure: &Failure) -> bool {
         // Reopening loses deferred records, and only a new start makes their readers forget them.
         if failure.is_full() && open.fate.end() == Some(End::NoRoom) && !self.has_deferred_records() {
-            let opened = Open::on_disk(Arc::clone(&self.file), self.sync, self.cache).map_err(Failure::from);
-            match opened.and_then(|again| self.repeat_noted(&again.database).map(|()| again)) {
+            match Open::on_disk(Arc::clone(&self.file), self.sync, self.cache) {
                 Ok(again) => {
                     tracing::warn!("a commit failed because the disk is full: the metadata was reopened without it");
                     *open = again;
@@ -222,12 +204,7 @@ impl Shared {
         }
         self.health.fail(format!("the metadata engine failed: {failure}"));
         match Open::frozen(Arc::clone(&self.file), self.cache) {
-            Ok(frozen) => {
-                *open = frozen;
-                if let Err(error) = self.repeat_noted(&open.database) {
-                    tracing::error!(%error, "the latest blobs can't be read until the store is reopened");
-                }
-            }
+            Ok(frozen) => *open = frozen,
             Err(error) => tracing::error!(%error, "metadata can't be read until the store is reopened"),
         }
         false

@@ -37,7 +37,7 @@ const ROOM_EACH: u64 = 64 * 1024;
 /// don't fit are refused.
 pub const COMMIT_ROOM: u64 = room_for(GROUP, GROUP_BYTES);
 
-/// With less disk space, records and links are synced at once: a later sync might fail.
+/// With less disk space, records are synced at once: a later sync might fail.
 const ROOM_TO_DEFER: u64 = 2 * COMMIT_ROOM;
 
 /// Returns the disk space needed by this many intents with this many bytes of rows.
@@ -269,24 +269,21 @@ impl Writer {
     }
 
     /// Commits at a node without a cluster.
-    fn commit_alone(&self, mut transaction: WriteTransaction, mut ended: Ended, sync: SyncMode) -> Result<(), Failure> {
+    fn commit_alone(&self, mut transaction: WriteTransaction, ended: Ended, sync: SyncMode) -> Result<(), Failure> {
         let is_owed = sync == SyncMode::Always || sync == SyncMode::IfChanged && self.shared.has_deferred_records();
         if !ended.changed && !is_owed {
             // Nothing to make durable, so no sync to wait for.
             return Ok(transaction.abort()?);
         }
-        if sync == SyncMode::Deferred || sync < SyncMode::IfChanged && self.has_space(ROOM_TO_DEFER) {
+        if sync == SyncMode::Deferred || sync == SyncMode::DeferredRecords && self.has_space(ROOM_TO_DEFER) {
             transaction.set_durability(redb::Durability::None)?;
             // Before the commit, so that whoever reads a row knows that it is unsynced.
             let earlier = *self.shared.deferred.lock();
             *self.shared.deferred.lock() = earlier.max(Some(sync));
-            let noted = std::mem::take(&mut ended.noted);
-            self.shared.commit(transaction, ended)?;
-            self.shared.noted.lock().extend(noted);
-            return Ok(());
+            return self.shared.commit(transaction, ended);
         }
         self.shared.commit(transaction, ended)?;
-        self.shared.forget_deferred();
+        *self.shared.deferred.lock() = None;
         Ok(())
     }
 }

@@ -14,7 +14,6 @@ use redb::{ReadableTable, WriteTransaction};
 
 use super::failure::Failure;
 use super::journal::Commit;
-use super::noted_links::NamedLink;
 use super::row_cache::{ChangedKeys, PullTable};
 use super::tables::{CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable};
 use super::{records, tables};
@@ -29,8 +28,6 @@ use crate::meta::{
 pub(super) enum SyncMode {
     /// Readers see the rows at once, and the next synced commit writes them. Only for rows that a crash may lose.
     Deferred,
-    /// The same for links that a note on the disk repeats after a crash.
-    Noted,
     /// The same for records that a peer can send again. Any intent that is not deferred syncs them, as it may rely on them.
     DeferredRecords,
     #[default]
@@ -59,8 +56,6 @@ pub(super) struct Writing<'t> {
     pub(super) sync: SyncMode,
     /// The changes that the journal gets.
     pub(super) journaled: Commit,
-    /// The links that were written with [`SyncMode::Noted`].
-    pub(super) noted: Vec<NamedLink>,
     before: (Totals, Option<AuthorState>),
 }
 
@@ -75,7 +70,6 @@ pub(super) struct Ended {
     pub(super) images: crate::meta::ImageChanges,
     pub(super) listings: crate::meta::ImageChanges,
     pub(super) journaled: Commit,
-    pub(super) noted: Vec<NamedLink>,
     /// The new trust state.
     pub(super) trust: Arc<MeshTrust>,
 }
@@ -107,7 +101,6 @@ impl<'t> Writing<'t> {
             listings: Default::default(),
             sync: SyncMode::default(),
             journaled: Commit::default(),
-            noted: Vec::new(),
             before: (totals, before),
         })
     }
@@ -133,7 +126,6 @@ impl<'t> Writing<'t> {
             images: self.images,
             listings: self.listings,
             journaled: self.journaled,
-            noted: self.noted,
             trust: self.trust,
         })
     }
