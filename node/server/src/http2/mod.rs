@@ -9,6 +9,7 @@ mod request_body;
 mod response;
 #[cfg(test)]
 mod tests;
+mod throttled;
 mod windows;
 
 use std::future::poll_fn;
@@ -34,6 +35,7 @@ use pings::RoundTrip;
 use request_body::OpenBodies;
 pub(crate) use request_body::RequestBody;
 use response::DateCache;
+use throttled::Throttled;
 use windows::Windows;
 
 /// The first bytes from a client that speaks HTTP/2.
@@ -79,20 +81,21 @@ impl Http2Server {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let mut closing = pin!(closing.fuse());
+        let bodies = OpenBodies::default();
+        let stream = Throttled { inner: stream, bodies: bodies.clone() };
         let mut connection = tokio::select! {
             connection = self.builder().handshake(stream) => connection?,
             () = &mut closing => return Ok(()),
         };
         let pings = connection.ping_pong();
         let round_trip = RoundTrip::default();
-        let bodies = OpenBodies::default();
         let dates = Arc::new(DateCache::new(Arc::clone(&self.clock)));
         let mut windows = Windows::new(&bodies, &round_trip, &self.budget, &*self.clock);
         let streams = poll_fn(|cx| {
             if closing.as_mut().poll(cx).is_ready() {
                 connection.graceful_shutdown();
             }
-            ready!(windows.poll_adjust(&mut connection, cx));
+            windows.adjust(&mut connection);
             // A response wakes the connection's last waker. A task that wakes itself is polled once more and rouses
             // another thread, so the first poll leaves no waker. The polls after it send the response, and leave one.
             let mut accepted = connection.poll_accept(&mut Context::from_waker(Waker::noop()));

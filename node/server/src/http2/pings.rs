@@ -58,7 +58,7 @@ pub(super) async fn until_silent(
                 () = sleep(KEEP_ALIVE) => {}
             }
             // A pong can wait long behind the data on a slow link, or in a socket that the node does not read.
-            if traffic.bytes_received() == received && bodies.lock().paused.is_none() {
+            if traffic.bytes_received() == received && !bodies.lock().is_full() {
                 return;
             }
         }

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 
 use base::cost::Mutex;
 use bytes::Bytes;
 use h2::{FlowControl, RecvStream, StreamId};
 
+use super::windows::STREAM_WINDOW;
 use crate::body::Source;
 
 /// The open bodies of one connection. Clones share them.
@@ -21,14 +22,26 @@ pub(super) struct BodyTable {
     pub(super) uploads: usize,
     /// The bytes that were read from such bodies.
     pub(super) uploaded: u64,
+    /// The connection's window.
+    pub(super) window: u32,
     /// The connection's waker, while it waits for unread bytes to go.
-    pub(super) paused: Option<Waker>,
+    paused: Option<Waker>,
 }
 
 impl BodyTable {
-    /// The bytes that have arrived and wait for their handlers.
-    pub(super) fn unread(&self) -> usize {
-        self.streams.values().map(FlowControl::used_capacity).sum()
+    /// Whether more bytes wait for their handlers than the streams' first windows allow, or than the connection's does.
+    pub(super) fn is_full(&self) -> bool {
+        let unread: usize = self.streams.values().map(FlowControl::used_capacity).sum();
+        unread > (self.streams.len() * STREAM_WINDOW as usize).min(self.window as usize)
+    }
+
+    /// Waits until the connection may be read.
+    pub(super) fn poll_room(&mut self, cx: &Context<'_>) -> Poll<()> {
+        if self.is_full() {
+            self.paused = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(())
     }
 
     fn resume(&mut self) {

@@ -65,7 +65,8 @@ impl Link {
         let clock = Stepped::default();
         let traffic = Traffic::new(Arc::new(clock.clone()));
         let (near_end, far_end) = tokio::io::duplex(PIPE as usize);
-        let (client, connection) = h2::client::handshake(far_end).await.unwrap();
+        let (client, connection) =
+            h2::client::Builder::new().max_send_buffer_size(64 << 20).handshake(far_end).await.unwrap();
         let (requests, handlers) = mpsc::unbounded_channel();
         let link = Self {
             client,
@@ -167,19 +168,27 @@ impl Link {
 async fn windows_grow_only_for_an_authorised_upload_from_far_away() {
     for (round_trip, is_authorised, grows) in [(FAR, true, true), (FAR, false, false), (NEAR, true, false)] {
         let mut link = Link::open(round_trip).await;
-        let mut upload = link.upload(32 * MIB).await;
+        let mut upload = link.upload(9 * MIB).await;
         if is_authorised {
             upload.handler.body.mark_authorised();
         }
         link.read_fast(&mut upload.handler.body).await;
-        let buffered = link.buffered(upload.handler.body.taken()).await;
-        let expected = if grows { MAX_GROWTH / 2..MAX_GROWTH + CONNECTION_WINDOW } else { 0..STREAM_WINDOW };
-        assert!(
-            (expected.start..expected.end + PIPE).contains(&buffered),
-            "{round_trip:?} {is_authorised}: {buffered}"
-        );
+        while upload.handler.body.taken() < 9 * MIB {
+            upload.handler.body.next().await.unwrap().unwrap();
+        }
+        upload.stream.reserve_capacity(32 << 20);
+        link.settle().await;
+        let credit = upload.stream.capacity() as u32;
+        let expected = if grows { MAX_GROWTH / 2..=MAX_GROWTH + STREAM_WINDOW } else { 1..=STREAM_WINDOW };
+        assert!(expected.contains(&credit), "{round_trip:?} {is_authorised}: {credit}");
         assert_eq!(link.budget.used() > 0, grows);
     }
+}
+
+#[tokio::test]
+async fn a_grown_window_fills_no_memory_behind_a_slow_handler() {
+    let (link, upload) = Link::grown(32 * MIB).await;
+    assert!(link.buffered(upload.handler.body.taken()).await < STREAM_WINDOW + 2 * PIPE);
 }
 
 #[tokio::test]
@@ -194,8 +203,9 @@ async fn unread_bodies_of_a_stranger_share_one_small_window() {
 
 #[tokio::test]
 async fn the_budget_returns_when_a_connection_ends() {
-    let (link, _upload) = Link::grown(9 * MIB).await;
+    let (link, mut upload) = Link::grown(9 * MIB).await;
     link.cut.notify_one();
+    while upload.handler.body.next().await.is_ok() {}
     link.settle().await;
     assert_eq!(link.budget.used(), 0);
 }
@@ -210,7 +220,7 @@ async fn the_budget_returns_with_an_upload_and_the_credit_that_is_left_fills_no_
     assert_eq!(link.budget.used(), 0);
 
     let mut second = link.upload(20 * MIB).await;
-    assert!(link.buffered(9 * MIB).await < CONNECTION_WINDOW + 3 * PIPE);
+    assert!(link.buffered(9 * MIB).await < CONNECTION_WINDOW);
     // The upload outlasts the credit, so the small window has to work again.
     while second.handler.body.taken() < 20 * MIB {
         second.handler.body.next().await.unwrap().unwrap();

@@ -1,9 +1,8 @@
 //! The receive windows of an HTTP/2 connection.
 //!
-//! A client can send one window in each round trip, and the node may have to hold all of it. So the windows are small,
+//! A client can send one window in each round trip, and the machine may have to hold all of it. So the windows are small,
 //! and grow only while an authorised upload runs: by its rate times the round trip, and out of the node's budget.
 
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,8 +43,6 @@ pub(super) struct Windows<'a> {
     sample: Option<Sample>,
     /// The growth. A connection that needs none does not count as a holder of the budget.
     share: Option<WindowShare>,
-    /// The connection's window as `h2` has it.
-    window: u32,
     are_streams_wide: bool,
 }
 
@@ -56,20 +53,12 @@ impl<'a> Windows<'a> {
         budget: &'a WindowBudget,
         clock: &'a dyn Clock,
     ) -> Self {
-        Self {
-            bodies,
-            round_trip,
-            budget,
-            clock,
-            sample: None,
-            share: None,
-            window: CONNECTION_WINDOW,
-            are_streams_wide: false,
-        }
+        bodies.lock().window = CONNECTION_WINDOW;
+        Self { bodies, round_trip, budget, clock, sample: None, share: None, are_streams_wide: false }
     }
 
-    /// Brings the windows up to date. The result is pending while the connection must not be read.
-    pub(super) fn poll_adjust<S>(&mut self, connection: &mut Connection<S, Bytes>, cx: &Context<'_>) -> Poll<()>
+    /// Brings the windows up to date.
+    pub(super) fn adjust<S>(&mut self, connection: &mut Connection<S, Bytes>)
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -81,8 +70,8 @@ impl<'a> Windows<'a> {
             self.follow_rate(Sample { time: self.clock.monotonic(), uploaded: bodies.uploaded });
         }
         let window = CONNECTION_WINDOW + self.growth();
-        if window != self.window {
-            self.window = window;
+        if window != bodies.window {
+            bodies.window = window;
             connection.set_target_window_size(window);
         }
         // The streams' windows open once, and the connection's window bounds them from then on. They never shrink,
@@ -90,12 +79,6 @@ impl<'a> Windows<'a> {
         if window > CONNECTION_WINDOW && !self.are_streams_wide {
             self.are_streams_wide = connection.set_initial_window_size(STREAM_WINDOW + MAX_GROWTH).is_ok();
         }
-        // A client keeps the credit that it got before its window shrank. The excess has to wait in the socket.
-        if bodies.unread() > window as usize {
-            bodies.paused = Some(cx.waker().clone());
-            return Poll::Pending;
-        }
-        Poll::Ready(())
     }
 
     fn growth(&self) -> u32 {
