@@ -130,9 +130,12 @@ fn a_blob_two_repositories_hold_stays_for_the_second() {
 
 /// Pushes images that share layers and deletes older ones. Returns the remaining digests, and counts in `told` how
 /// often a layer already existed.
-fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64) -> Vec<String> {
+fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64, cycles: &AtomicU64) -> Vec<String> {
     let mut left: Vec<String> = Vec::new();
     for round in 0..rounds {
+        // On a busy machine the pushes would otherwise end after a few long collections.
+        let has_kept_up = || cycles.load(Ordering::Relaxed) >= round as u64 / 5;
+        wait::until("the collector", Duration::from_secs(120), || has_kept_up().then_some(()));
         let repository = format!("soak/app{}", worker % 2);
         let shared = format!("layer shared by many {}", round % 3).repeat(40).into_bytes();
         let config = format!("{{\"worker\":{worker},\"round\":{round}}}").into_bytes();
@@ -175,7 +178,8 @@ fn pushes_beside_collections_lose_nothing() {
         let workers: Vec<_> = (0..4)
             .map(|worker| {
                 let (web, told) = (&web, &told);
-                scope.spawn(move || churn(web, worker, 120, told))
+                let cycles = &cycles;
+                scope.spawn(move || churn(web, worker, 120, told, cycles))
             })
             .collect();
         let left = workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect();
@@ -184,7 +188,6 @@ fn pushes_beside_collections_lose_nothing() {
         left
     });
     assert!(told.load(Ordering::Relaxed) > 50, "layers were hardly ever shared");
-    assert!(cycles.load(Ordering::Relaxed) > 20, "the collector hardly ran");
     for manifest in left {
         let body = web.get(&format!("/v2/{manifest}")).expect(200).json();
         let repository = manifest.split("/manifests/").next().unwrap();
