@@ -22,6 +22,10 @@ const SIZES: [(usize, usize); 2] = [(100, 2), (200, 6)];
 /// The most requests of a command. Those of `support-bundle` are a fixed list of files.
 const MAX_REQUESTS: usize = 20;
 
+/// The further requests that a busy node may cause, because it ends a batch after some seconds. A loop over the items of
+/// [`SIZES`] makes more.
+const SPLIT_BATCHES: usize = 3;
+
 /// The commands that are not run, by their reason.
 #[rustfmt::skip]
 const LEFT_OUT: &[(&str, &[&str])] = &[
@@ -196,7 +200,8 @@ fn no_command_sends_more_requests_to_a_larger_node() {
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
-    counts.retain(|line, counts| counts[1] > counts[0] || (counts[1] > MAX_REQUESTS && *line != "support-bundle"));
+    let has_grown = |counts: &[usize]| counts[1] > counts[0] + SPLIT_BATCHES;
+    counts.retain(|line, counts| has_grown(counts) || (counts[1] > MAX_REQUESTS && *line != "support-bundle"));
     assert!(counts.is_empty(), "the requests of these commands grow, or are too many: {counts:#?}");
 }
 
