@@ -76,7 +76,7 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     let away = until_problem(&first, "site_away", "shut down");
     assert_eq!((text(&away, "site"), text(&away, "command")), ("shop-2", "portolan mesh ping shop-2"));
     until_links(&first, 1, &["shop-2"]);
-    push_image(&first, "library/app", "2");
+    let [_, late_layer] = push_image(&first, "library/app", "2");
     // The site may have dropped even its own push since, and no report says otherwise.
     assert_eq!(
         lacks(&first, "shop-2"),
@@ -92,7 +92,10 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     second.restart();
     until_links(&first, 3, &[]);
     assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
-    until_lacks(&first, "shop-2", &["library/app:1 partly", "library/app:2 partly", "plant/press:1 partly"]);
+    // The authority becomes the second copy of the images that only one site has.
+    until_lacks(&first, "shop-2", &["library/app:1 partly"]);
+    let hex = late_layer.trim_start_matches("sha256:");
+    assert!(second.data().join("blobs/sha256").join(&hex[..2]).join(hex).exists());
     third.kill9();
     let away = until_problem(&first, "site_away", "nobody answers (quic:127.0.0.1:");
     assert!(away["site"] == "shop-3" && text(&away, "cause").contains("broke without notice"), "{away}");
