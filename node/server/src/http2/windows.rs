@@ -24,6 +24,9 @@ pub(super) const MAX_GROWTH: u32 = 16 << 20;
 /// The window, as a multiple of the bytes of one round trip. A change takes two round trips to show, in which TCP's slow
 /// start quadruples the rate.
 const HEADROOM: u128 = 4;
+/// The longest round trip that counts. A client that delays its pongs could otherwise hold the budget with a trickle.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
+
 /// The shortest time over which a rate is measured, so that one burst on a local network does not count as a rate.
 const MIN_SAMPLE: Duration = Duration::from_millis(20);
 
@@ -106,7 +109,7 @@ impl<'a> Windows<'a> {
 
 /// The growth for uploads that brought `bytes` in `elapsed`. A window shrinks by at most a quarter, to outlast a pause.
 fn wanted_growth(growth: u32, bytes: u64, elapsed: Duration, round_trip: Duration) -> u32 {
-    let needed = HEADROOM * u128::from(bytes) * round_trip.as_micros() / elapsed.as_micros();
+    let needed = HEADROOM * u128::from(bytes) * round_trip.min(MAX_ROUND_TRIP).as_micros() / elapsed.as_micros();
     let window = u32::try_from(needed).unwrap_or(u32::MAX).max((STREAM_WINDOW + growth) / 4 * 3);
     window.saturating_sub(STREAM_WINDOW).min(MAX_GROWTH)
 }
@@ -122,6 +125,7 @@ mod tests {
     fn growth_follows_rate_times_round_trip() {
         assert_eq!(wanted_growth(0, 125_000_000, SECOND, Duration::from_micros(300)), 0, "a fast local link");
         assert_eq!(wanted_growth(0, 500_000, SECOND, FAR), 0, "a slow distant link");
+        assert_eq!(wanted_growth(0, 50_000, SECOND, 10 * SECOND), 0, "a trickle with late pongs");
         assert_eq!(wanted_growth(0, 10_000_000, SECOND, FAR), 4_000_000 - STREAM_WINDOW);
         assert_eq!(wanted_growth(0, u64::MAX, SECOND, FAR), MAX_GROWTH);
     }
