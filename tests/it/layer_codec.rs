@@ -383,6 +383,24 @@ fn zstd_with_far_more_tokens_than_bytes_is_refused_as_a_layer_and_as_a_base() {
 }
 
 #[test]
+fn a_few_new_zstd_tokens_do_not_walk_through_the_base() {
+    let frame = |blocks: &[u8]| [&[0x28, 0xb5, 0x2f, 0xfd, 0, 0x38][..], blocks, &[1, 0, 0]].concat();
+    // A raw block and an RLE block have 128 KiB of content each, and an empty block has none.
+    let raw_block = [&[0, 0, 0x10][..], &content(0, 128 << 10)].concat();
+    let rle_block = [2, 0, 0x10, b'x'];
+    let empty_block = [0; 3];
+    let layer = frame(&rle_block.repeat(8));
+    for blocks in [raw_block.repeat(8), empty_block.repeat(350_000)] {
+        let mut base = Cursor::new(frame(&blocks));
+        let mut recipe = Vec::new();
+        tokens::encode(Compression::Zstd, &mut base, &mut &layer[..], &mut recipe, LIMITS.output_bytes).unwrap();
+        // The position is the end of the last page that was loaded after the base was indexed.
+        assert!(base.position() < blocks.len() as u64 / 4, "the base was read up to {}", base.position());
+        assert!(from_tokens(base.get_ref(), &recipe).unwrap() == layer, "the layer from tokens differs");
+    }
+}
+
+#[test]
 fn the_sketch_of_zstd_finds_the_zstd_blob_with_its_content() {
     let tar = |seeds: &[u8]| archive(&Vec::from_iter(seeds.iter().map(|seed| (*seed, 50_000))), 1);
     let sketch = |blob: Vec<u8>| Sketch::of_zstd(&mut &blob[..], LIMITS).unwrap();

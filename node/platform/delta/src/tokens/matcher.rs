@@ -18,6 +18,10 @@ const MIN_ANCHORED: usize = 24;
 /// The new tokens after which only anchors are tried.
 const MAX_ALIGNED_GAP: usize = 1024;
 
+/// The most tokens of the base that are passed for a new one, which is as many as deflate's longest match can replace. A
+/// match of zstd can replace 131,072 and its framing has no content, so the work for a token needs this bound.
+const MAX_PASSED: usize = 258;
+
 /// The pages that anchors may have loaded at the start of a segment. Two more follow for each page of the layer.
 const SPARE_PAGES: usize = 32;
 
@@ -120,7 +124,9 @@ impl<B: PagedBase> Matcher<B> {
         while let Some(&token) = tokens.get(at) {
             let mut found = None;
             if at - done < MAX_ALIGNED_GAP {
+                let farthest = self.aligned + MAX_PASSED;
                 while lead > 0
+                    && self.aligned < farthest
                     && let Some(passed) = base.load(self.aligned, MAX_PAGES)?.first()
                 {
                     (lead, self.aligned) = (lead - passed.content_len() as isize, self.aligned + 1);
