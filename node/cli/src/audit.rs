@@ -202,7 +202,8 @@ impl List {
 
     /// Reads the node's list, or the own log of the named site.
     fn read(&self, node: &Connection, site: Option<&str>) -> Result<(Vec<Entry>, Vec<LackingSite>), Failure> {
-        let (node, mut entries) = (node.clone().at(site), Vec::new());
+        let node = node.clone().at(site);
+        let mut entries = Vec::new();
         let outcome = self.pages(&node, self.at.as_deref().or(site), self.limit as usize, |page| {
             entries.extend(page);
             Ok(())

@@ -55,7 +55,8 @@ impl Check<'_> {
 
     fn try_all(&self, node: &Connection, steps: &mut [Step]) -> Result<Vec<String>, Failure> {
         let (mut errors, mut code, mut warnings) = (Vec::new(), None, Vec::new());
-        let (mut failed_projects, mut unchanged) = (BTreeSet::<String>::new(), BTreeSet::new());
+        let mut failed_projects = BTreeSet::<String>::new();
+        let mut unchanged = BTreeSet::new();
         let guards_caller = self.desired.is_whole && is_administrator(node)?;
         let ordered = in_order(steps);
         for mut lanes in stages(&ordered) {

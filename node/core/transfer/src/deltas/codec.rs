@@ -88,7 +88,8 @@ pub(super) fn compression_of(blob: &OpenBlob) -> io::Result<Option<Compression>>
 
 /// The compression of a layer and the percentage up to which it gets a token recipe from its first base, if it can.
 fn token_terms(format: Format, bases: &[OpenBlob], layer: &OpenBlob) -> io::Result<Option<(Compression, u8)>> {
-    let (Some(base), Some(compression)) = (bases.first(), compression_of(layer)?) else { return Ok(None) };
+    let Some(compression) = compression_of(layer)? else { return Ok(None) };
+    let Some(base) = bases.first() else { return Ok(None) };
     if compression_of(base)? != Some(compression) {
         return Ok(None);
     }
@@ -241,7 +242,9 @@ impl Transfers {
         let mut out = Cursor::new(&*recipe.file, |end| running(written.replace(end)));
         io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
         let limits = self.limits(longest_recipe(size) - outboard_len(size));
-        if let (Some((compression, percent)), Some(base)) = (token_terms(recipe.format, &old, &new)?, old.first()) {
+        if let Some((compression, percent)) = token_terms(recipe.format, &old, &new)?
+            && let Some(base) = old.first()
+        {
             let (is_too_long, began) = (Cell::new(false), self.0.parts.clock.monotonic());
             let mut layer = Cursor::new(&*new.file, |read| {
                 let (length, is_released) = (written.get().saturating_sub(outboard_len(size)), recipe.len() > 0);

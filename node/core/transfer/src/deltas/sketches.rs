@@ -158,7 +158,8 @@ impl Transfers {
                 unread.push(base);
             }
         }
-        let (mut cover, mut wasted) = (layer.cover(&sketches, kind.max_bases()), 0);
+        let mut cover = layer.cover(&sketches, kind.max_bases());
+        let mut wasted = 0;
         for base in unread {
             if cover.share >= COVERED || wasted >= search_budget(target.size, rate) {
                 break;

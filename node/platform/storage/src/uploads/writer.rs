@@ -248,7 +248,8 @@ impl Writer {
 
     /// Counts a wait if the last batch is not written yet.
     async fn record_wait(&mut self) -> Result<(), StagingError> {
-        let (WriterState::Writing(burst), Some(waits)) = (&mut self.state, &mut self.waits) else { return Ok(()) };
+        let WriterState::Writing(burst) = &mut self.state else { return Ok(()) };
+        let Some(waits) = &mut self.waits else { return Ok(()) };
         if let Poll::Ready(outcome) = std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
             self.state = WriterState::Gone;
             return self.put_down(outcome);
