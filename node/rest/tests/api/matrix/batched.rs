@@ -7,9 +7,13 @@ use super::rows;
 use super::world::World;
 use crate::batch::target;
 
-/// Some answers have the present time, which moves between two requests.
-fn without_digits(body: &str) -> String {
-    body.replace(|character: char| character.is_ascii_digit(), "")
+/// The next run of a job is the present time plus the rest of a timer, so it can differ between two requests.
+fn without_next_runs(body: &str) -> String {
+    const KEY: &str = "\"next_run\":";
+    let mut parts = body.split(KEY);
+    let mut kept = Vec::from_iter(parts.next());
+    kept.extend(parts.map(|part| part.trim_start_matches(|character: char| character.is_ascii_digit())));
+    kept.join(KEY)
 }
 
 #[tokio::test]
@@ -35,8 +39,8 @@ async fn batch_shows_each_actor_what_single_requests_show() {
             for response in responses {
                 let path = response["path"].as_str().unwrap();
                 let single = world.edge.send("GET", path, &headers, b"").await;
-                let batched_body = without_digits(response["body"].as_str().unwrap());
-                let single_body = without_digits(&String::from_utf8_lossy(&single.body));
+                let batched_body = without_next_runs(response["body"].as_str().unwrap());
+                let single_body = without_next_runs(&String::from_utf8_lossy(&single.body));
                 assert_eq!(response["status"], single.status, "{}: {path}", actor.title());
                 assert_eq!(batched_body, single_body, "{}: {path}", actor.title());
                 statuses.insert(single.status);
