@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use quinn::congestion::{Controller, ControllerFactory, Cubic, CubicConfig};
 use quinn_proto::RttEstimator;
 
+use super::bottleneck::{Bottleneck, Limit};
 use super::lateness::Lateness;
 
 /// The name of this controller, for operators.
@@ -119,6 +120,7 @@ pub(super) struct DelayWindow {
     crowded_rounds: u32,
     cubic: Option<Cubic>,
     lateness: Lateness,
+    pub(super) bottleneck: Bottleneck,
 }
 
 impl DelayWindow {
@@ -137,6 +139,7 @@ impl DelayWindow {
             crowded_rounds: 0,
             cubic: None,
             lateness: Lateness::default(),
+            bottleneck: Bottleneck::default(),
         }
     }
 
@@ -195,6 +198,11 @@ impl DelayWindow {
         if rate > before || !is_sender_limited && self.phase != Phase::Drain {
             self.rates.rotate_right(1);
             self.rates[0] = rate;
+        }
+        if was_late || !round.is_app_limited {
+            let sender_limit = if was_late { Limit::Machine } else { Limit::Window };
+            let limit = if is_path_idle { sender_limit } else { Limit::Path };
+            self.bottleneck.add(limit, self.best_rate() as u64);
         }
         self.crowded_rounds = if queue > 2 * allowance { self.crowded_rounds + 1 } else { 0 };
         let competes =

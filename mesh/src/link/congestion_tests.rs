@@ -6,6 +6,7 @@ use std::ops::Range;
 use protocol::rng::SeededRandom;
 
 use super::*;
+use crate::link::HeldBack;
 
 const MTU: u16 = 1400;
 const PACKET: u64 = MTU as u64;
@@ -32,6 +33,8 @@ struct Outcome {
     overflow: f64,
     /// The mean time in the queue.
     wait_ms: f64,
+    /// The verdict at the end.
+    held_back: Option<HeldBack>,
 }
 
 struct Packet {
@@ -99,6 +102,7 @@ fn send(path: Path, measured_ms: Range<u64>, budget: impl Fn(u64) -> u64) -> Out
         share: carried * per_packet.as_secs_f64() / seconds,
         overflow: dropped / (carried + dropped),
         wait_ms: queued_ms / carried,
+        held_back: control.bottleneck.held_back(),
     }
 }
 
@@ -155,4 +159,29 @@ fn a_sender_whose_machine_is_free_again_fills_the_path_like_a_new_one() {
 fn the_bursts_of_a_late_sender_yield_to_a_short_queue() {
     let outcome = send(Path::new(50.0, 50, 4, 0), 5_000..15_000, busy(1, 19, 100));
     assert!(outcome.overflow < 0.15, "{outcome:?}");
+}
+
+#[test]
+fn a_sender_knows_that_its_machine_holds_it_back_until_that_is_free() {
+    let path = Path::new(100.0, 100, 100, 0);
+    // The machine allows 2.8 MB/s.
+    let late = busy(1, 9, 20);
+    let held = send(path, 0..2_000, &late).held_back.unwrap();
+    assert!((2_000_000..3_500_000).contains(&held.rate) && held.path_rate.is_none(), "{held:?}");
+    let freed = send(path, 0..3_000, |ms| if ms < 2_000 { late(ms) } else { u64::MAX });
+    assert_eq!(freed.held_back, None);
+}
+
+#[test]
+fn a_busy_sender_does_not_take_a_thin_path_for_a_wide_one() {
+    for path in [Path::new(12.0, 20, 50, 0), Path::new(2.0, 100, 200, 1), Path::new(20.0, 50, 100, 0)] {
+        for (on, off) in [(1, 0), (1, 4), (1, 9), (3, 14), (10, 50)] {
+            // Receivers ask for a delta as early as in the slow start.
+            for end in [140, 200, 400, 3_000] {
+                let held = send(path, 0..end, busy(on, off, 100)).held_back;
+                let is_right = held.is_none_or(|held| held.path_rate.is_some_and(|rate| rate < 5_000_000));
+                assert!(is_right, "{on} ms in {}, {path:?}, after {end} ms: {held:?}", on + off);
+            }
+        }
+    }
 }

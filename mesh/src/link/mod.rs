@@ -4,6 +4,7 @@
 //! not block each other. All per-peer state is bounded: concurrent streams, frame length, bytes in flight, and the
 //! rates of streams and frames. A link owns its connection: dropping its last clone closes it and its streams.
 
+mod bottleneck;
 mod congestion;
 mod driver;
 mod end;
@@ -35,6 +36,7 @@ use tokio::sync::{Mutex, mpsc};
 use crate::guard::Guards;
 use driver::{Source, Terms};
 
+pub use bottleneck::HeldBack;
 pub use congestion::QUIC_CONTROLLER;
 pub(crate) use driver::LinkContext;
 pub use end::{CloseCode, LinkEnd, StreamError};

@@ -69,6 +69,10 @@ impl Carrier {
         self.1.delivered.load(Ordering::Relaxed)
     }
 
+    pub(super) fn held_back(&self) -> Option<super::HeldBack> {
+        self.0.congestion_state().into_any().downcast::<DelayWindow>().ok()?.bottleneck.held_back()
+    }
+
     pub(super) fn prepare_bulk(&self, is_urgent: bool, limits: &LinkLimits) {
         self.1.is_urgent.store(is_urgent, Ordering::Relaxed);
         let wanted = (2 * self.1.window.load(Ordering::Relaxed)).min(limits.for_downloads().window.into());

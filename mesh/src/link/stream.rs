@@ -50,6 +50,15 @@ impl Send {
         Self { to, terms, mute: false, finished: false, is_bulk: false }
     }
 
+    /// The rates of the link, if this machine and not the path limited its last transfer. Only QUIC can tell.
+    #[must_use]
+    pub fn held_back(&self) -> Option<super::HeldBack> {
+        match &self.to {
+            ToPeer::Quic(_, carrier) => carrier.held_back(),
+            ToPeer::Tcp(_) | ToPeer::Memory(_) => None,
+        }
+    }
+
     /// Sends a frame, waiting up to [`STALL_TIME`] while the peer reads nothing. Cancelling midway breaks the stream.
     pub async fn send(&mut self, frame: Bytes) -> Result<(), StreamError> {
         let most = self.terms.lane.max_frame();

@@ -62,6 +62,8 @@ pub(super) struct History {
     pub(super) has_another: bool,
     /// Whether a delta was refused or has failed.
     pub(super) wants_whole: bool,
+    /// A source that its own machine holds back. Its rate says nothing about the link.
+    pub(super) busy_source: Option<NodeKey>,
 }
 
 impl History {

@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use base::workers::erased;
 use bytes::Bytes;
-use mesh::link::Exchange;
+use mesh::link::{Exchange, HeldBack};
 use mesh::ports::{PeerTerms, PortFuture, RecordStore};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -136,6 +136,12 @@ impl<R: Send> Responder<R> {
             sync.await;
             send.await
         })
+    }
+
+    /// The rates of the caller's link, if this machine and not the path limited its last transfer.
+    #[must_use]
+    pub fn held_back(&self) -> Option<HeldBack> {
+        self.exchange.send.held_back()
     }
 
     /// The next frame of a request that has several; `None` at its end.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mesh::link::HeldBack;
 use protocol::tree::GROUP;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,8 @@ pub(crate) enum NoDelta {
     Failed,
     #[error("this site would rebuild it more slowly than the link carries it")]
     SlowProcessor,
+    #[error("the busy machine of its source was the limit, and not the link")]
+    BusySender,
 }
 
 /// The size up to which a layer is not worth the round trips of a delta.
@@ -76,6 +79,9 @@ const SLOW_START: Duration = Duration::from_secs(1);
 
 /// The allowance for delays at either end.
 const JITTER: Duration = Duration::from_millis(60);
+
+/// The factor by which a receiver's figure, which includes the slow start, may be below the sender's.
+const RATE_SPREAD: u64 = 3;
 
 fn time(bytes: u64, rate: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(1000).checked_div(rate).unwrap_or(u64::MAX))
@@ -140,6 +146,12 @@ pub(super) fn is_fast(bytes: u64, elapsed: Duration) -> bool {
 fn is_slow(bytes: u64, elapsed: Duration, round_trip: Duration) -> bool {
     let slow_start = round_trip.mul_f64((1.0 + bytes as f64 / FIRST_WINDOW).log2()).min(SLOW_START);
     elapsed > JITTER + slow_start + time(bytes, FAST)
+}
+
+/// Whether the rate that a receiver states is only that of a busy sender, which a recipe would cost more than the layer.
+/// A rate far below the sender's has another cause, such as a policy.
+pub(super) fn is_sender_the_limit(rate: u64, held: HeldBack) -> bool {
+    rate != METERED && rate >= held.rate / RATE_SPREAD && held.path_rate.is_none_or(|path| path >= FAST)
 }
 
 /// Whether enough of a layer is missing. A recipe always describes all of it.
@@ -253,6 +265,19 @@ mod tests {
             let mut waits = Waits::default();
             millis.into_iter().for_each(|wait| waits.add(Duration::from_millis(wait)));
             assert_eq!(waits.slow_rate(5 * GROUP as u64, Duration::from_millis(10)).is_some(), expected, "{millis:?}");
+        }
+    }
+
+    #[test]
+    fn a_busy_sender_is_no_slow_link() {
+        for (case, rate, path_rate, expected) in [
+            ("a path that was never full", 1_500_000, None, true),
+            ("a fast path", 1_500_000, Some(100_000_000), true),
+            ("a thin path", 1_500_000, Some(3_000_000), false),
+            ("the rate of a policy", 100_000, None, false),
+            ("a metered site", METERED, None, false),
+        ] {
+            assert_eq!(is_sender_the_limit(rate, HeldBack { rate: 2_000_000, path_rate }), expected, "{case}");
         }
     }
 

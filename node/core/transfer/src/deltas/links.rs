@@ -122,7 +122,8 @@ impl Peers {
     ) -> Box<dyn Pieces> {
         let is_large = wanted.size.is_some_and(|size| size.saturating_sub(from) > SMALL_BLOB);
         let link = link.filter(|link| is_large && !self.shares_uplink(link) && self.rate_limit() >= choice::FAST);
-        let Some(link) = link else { return pieces };
+        let busy_source = self.history().busy_source;
+        let Some(link) = link.filter(|link| Some(link.peer()) != busy_source) else { return pieces };
         let (peers, wanted, waits) = (self.clone(), Some(wanted.clone()), Waits::default());
         let (round_trip, received, trail, began) = (link.round_trip(), link.received(), trail.handle(), self.now());
         Box::new(Measured {

@@ -47,7 +47,7 @@ enum Stop {
     /// The download goes on with the layer itself.
     GivenUp(String),
     /// The same, but a delta may pay on a slower link.
-    TooSlow,
+    TooSlow(NoDelta),
 }
 
 fn given_up(why: impl Display) -> Stop {
@@ -123,7 +123,7 @@ impl Delta {
     fn error(&self, stop: Stop) -> SourceError {
         let why = match stop {
             Stop::Interrupted(error) => return error,
-            Stop::TooSlow => NoDelta::TooSlow.to_string(),
+            Stop::TooSlow(cause) => cause.to_string(),
             Stop::GivenUp(why) => {
                 let mut layers = self.peers.fetch.0.deltas.given_up.lock();
                 layers.push_front(self.terms.target.digest);
@@ -151,7 +151,7 @@ impl Delta {
         };
         match done {
             Ok(()) => recipe.end(Stage::Complete),
-            Err(Stop::GivenUp(_) | Stop::TooSlow) => recipe.end(Stage::Failed),
+            Err(Stop::GivenUp(_) | Stop::TooSlow(_)) => recipe.end(Stage::Failed),
             Err(Stop::Interrupted(_)) => {}
         }
         done
@@ -199,7 +199,12 @@ impl Delta {
                 Some(Reply::Needs(percent)) if TOKEN_PERCENTS.contains(&percent) && self.terms.percent < percent => {
                     self.terms.percent = percent;
                 }
-                Some(Reply::Declined(NoDelta::TooSlow)) => return Err(Stop::TooSlow),
+                Some(Reply::Declined(NoDelta::TooSlow)) => return Err(Stop::TooSlow(NoDelta::TooSlow)),
+                Some(Reply::Declined(NoDelta::BusySender)) => {
+                    self.peers.fetch.0.set_link_rate(Some(self.source.site), None);
+                    self.peers.history().busy_source = Some(self.source.site);
+                    return Err(Stop::TooSlow(NoDelta::BusySender));
+                }
                 Some(Reply::Declined(cause)) => return Err(given_up(cause)),
                 Some(_) => return Err(given_up("the source has no recipe")),
             }

@@ -12,7 +12,7 @@ use site::blobs::read_part;
 use site::rpc::{PeerProtocols, Responder};
 
 use super::bases::{Base, tagged, tags};
-use super::choice::{METERED, NoDelta, is_worth_asking};
+use super::choice::{METERED, NoDelta, is_sender_the_limit, is_worth_asking};
 use super::recipes::{Recipe, Stage, Target};
 use super::wire::{ANSWER_LASTS, MAX_DATA, Reply, Request, Version};
 use crate::{TrafficDirection, Transfers};
@@ -48,7 +48,9 @@ impl Transfers {
         (request, is_agreed, percent): (Request, bool, u8),
         mut send: Responder<Vec<u8>>,
     ) -> io::Result<()> {
-        let mut search = Box::pin(self.recipe_for(&peer, version, percent, &request, is_agreed));
+        // A recipe that has begun to arrive is resumed.
+        let is_busy = !is_agreed && send.held_back().is_some_and(|held| is_sender_the_limit(request.rate, held));
+        let mut search = Box::pin(self.recipe_for(&peer, version, percent, &request, is_agreed, is_busy));
         // A silent link would count as dead.
         let found = loop {
             match self.0.parts.clock.within(ARRIVAL_WAIT / 2, &mut search).await {
@@ -67,7 +69,7 @@ impl Transfers {
     }
 
     /// The recipe for a request, or else the reply. The peer must be entitled to the repository of the layer, and to
-    /// that of each base.
+    /// that of each base. A busy sender offers only the recipes that it has.
     async fn recipe_for(
         &self,
         peer: &NodeKey,
@@ -75,6 +77,7 @@ impl Transfers {
         percent: u8,
         request: &Request,
         is_agreed: bool,
+        is_busy: bool,
     ) -> io::Result<Result<(Vec<Base>, Arc<Recipe>), Reply>> {
         let Request { scope, ref repository, layer: digest, size, class, .. } = *request;
         let format = version.format(percent);
@@ -106,8 +109,12 @@ impl Transfers {
                 return Ok(Ok((bases, recipe)));
             }
         }
-        let candidates = tagged(&self.candidates(&target, is_usable).await?, &request.bases);
         let declined = |cause| Ok(Err(Reply::Declined(cause)));
+        if is_busy && row.is_some() {
+            // Sites of 0.6.0 can't read the newer reason.
+            return declined(if version == Version::V3 { NoDelta::TooSlow } else { NoDelta::BusySender });
+        }
+        let candidates = tagged(&self.candidates(&target, is_usable).await?, &request.bases);
         let is_promising = || {
             request.rate == METERED
                 || candidates.iter().any(|base| base.repository == *repository)
