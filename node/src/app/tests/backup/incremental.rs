@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicUsize;
 
 use base::os::intercepted::{Call, Intercepted, Interceptor};
+use simulations::disk::{Fault, Injection, OpKind, Outcome};
 use storage::backup::{BackupIo, BackupStore, Location, RestoreTarget, TakenBackup};
 
 use super::*;
@@ -195,4 +196,28 @@ fn back_up_after_a_power_cut_reuses_no_torn_file() {
         }
     }
     assert!(named > 0);
+}
+
+#[test]
+fn write_that_fails_in_the_shared_sync_fails_the_back_up_and_is_never_reused() {
+    let node = Original::with(&[b"old"]);
+    let disk = SimDisk::new();
+    node.add_backup(&disk, || ()).unwrap();
+    let content_before = files_in(&disk, "content");
+    (0..3_u8).for_each(|blob| node.push(&[blob]));
+
+    // The disk drops the bytes of the second new blob. Its cache still has them, and a later sync would succeed.
+    let failed = node.add_backup(&disk, || {
+        disk.heal();
+        disk.inject(Injection { kind: Some(OpKind::Sync), nth: 2, fault: Fault::Io });
+    });
+    assert!(matches!(failed, Err(BackupError::File { .. })), "{failed:?}");
+    let struck = disk.ops().into_iter().find(|op| op.outcome == Outcome::Failed).unwrap();
+    assert!(struck.path.starts_with(Path::new(FOLDER).join("content")), "{struck}");
+    assert_eq!(files_in(&disk, "content"), content_before);
+    assert_eq!(node.intact_backups(&disk), [1]);
+
+    assert_eq!(node.add_backup(&disk, || ()).unwrap().new_blobs, 3);
+    disk.drop_caches();
+    assert_eq!(node.intact_backups(&disk), [1, 2]);
 }
