@@ -5,10 +5,11 @@ use protocol::Algorithm;
 use protocol::io::Space;
 
 use super::*;
+use crate::blobs::files::FileBlobs;
 use crate::blobs::memory::MemoryBlobs;
 use crate::meta::{MetaStore, StoredProject};
 use crate::uploads::UploadId;
-use crate::uploads::testing::{TestDisk, begin};
+use crate::uploads::testing::{TestDisk, begin, content};
 
 struct Site {
     test_disk: TestDisk,
@@ -90,4 +91,34 @@ async fn what_the_metadata_refuses_leaves_no_bytes_and_a_full_queue_is_waited_fo
     let again = site.test_disk.uploads.stage(Bytes::from_static(b"abc"), &digest()).await.unwrap();
     assert!(site.store.commit_blob(again, (&repository(), None), act()).await.is_err());
     assert!(site.has_bytes(), "a row holds them");
+}
+
+#[tokio::test]
+async fn upload_syncs_only_at_its_end_and_each_file_once() {
+    let site = Site::new().await;
+    site.make_project().await;
+    let TestDisk { disk, dir, clock, scope, health, uploads, .. } = &site.test_disk;
+    let blobs =
+        FileBlobs::open(Arc::new(disk.clone()), dir.root(), Arc::new(clock.clone()), scope.clone(), health.clone());
+    // The metadata is on another disk, so its syncs are not counted.
+    let store = site.test_disk.store(Arc::new(site.meta.clone()), Arc::new(blobs.unwrap()));
+
+    // Only a blob above 64 KiB has a tree.
+    for (size, files) in [(64 << 10, 1), (200_000, 2)] {
+        let bytes = content(size);
+        let digest = Digest::sha256(&bytes);
+        let syncs_before = disk.syncs();
+        let dir_syncs_before = disk.dir_syncs();
+        let syncs = || (disk.syncs() - syncs_before, disk.dir_syncs() - dir_syncs_before);
+
+        let id = uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;
+        let mut writer = uploads.open(&id).await.unwrap();
+        writer.append(bytes.into()).await.unwrap();
+        writer.checkpoint().await.unwrap();
+        assert_eq!(syncs(), (0, 0), "POST and PATCH of {size} bytes");
+
+        let staged = uploads.open(&id).await.unwrap().finish(&digest).await.unwrap();
+        assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
+        assert_eq!(syncs(), (files, 1), "PUT of {size} bytes");
+    }
 }
