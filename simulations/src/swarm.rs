@@ -11,7 +11,8 @@ use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::transfer::{
-    ARRIVAL_WAIT, Admission, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB, SlotRequest, UploadSlots,
+    ARRIVAL_WAIT, Admission, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB, SlotRequest, TransferClass,
+    UploadSlots,
 };
 use protocol::tree::GROUP;
 
@@ -362,6 +363,7 @@ impl Run {
             peer: key(pair.1),
             blob: (ScopeId([0; 32]), blob),
             size,
+            class: TransferClass::Pull,
             state: request.state,
             length: request.range.end - request.range.start,
             is_last: request.range.end == size,

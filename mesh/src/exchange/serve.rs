@@ -366,7 +366,7 @@ async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to:
         let (BlobOffer { size, available, .. }, round_trip) = (offer, link.round_trip());
         let (peer, blob, length, is_last) =
             (link.peer(), (request.scope, request.digest), request.length, range.end >= size);
-        let slot = SlotRequest { peer, blob, size, state, length, is_last, upload, available, round_trip };
+        let slot = SlotRequest { peer, blob, size, class, state, length, is_last, upload, available, round_trip };
         Ok((copy, size, verdict, offer, slot))
     });
     let found = match found {

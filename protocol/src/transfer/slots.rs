@@ -8,7 +8,8 @@
 //! Referrals begin with a trial. The sender first holds the surplus requests back for a moment: if the remaining receivers
 //! don't speed up, its line is not the bottleneck. Then it refers them: if all together don't speed up, and their measured
 //! uploads are below half of their share of the sender's, sharing is not worth their uploads. In both cases it serves all again.
-//! So it does if most of the named sites fail the receivers' probes.
+//! So it does if most of the named sites fail the receivers' probes. While no client waits, the hold is longer, and keeps the
+//! same receivers for all blobs.
 //!
 //! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
 //! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{ReceiverState, Referral, SMALL_BLOB};
+use super::{ReceiverState, Referral, SMALL_BLOB, TransferClass};
 use crate::Digest;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
@@ -93,6 +94,10 @@ const SLOT_TRIAL: u32 = 2;
 /// The longest hold. It is shorter than the silence after which receivers doubt a link.
 const MAX_HOLD: Duration = Duration::from_millis(1500);
 
+/// The same while no client waits. The ranges that a shop has requested of several layers take over a second to arrive, and
+/// the upload stays full until then.
+const MAX_REPLICATION_HOLD: Duration = Duration::from_millis(2500);
+
 /// The pause of referrals after a failed trial. It doubles up to the life of a measurement.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
 
@@ -108,6 +113,8 @@ pub struct SlotRequest {
     pub blob: (ScopeId, Digest),
     /// Its size.
     pub size: u64,
+    /// The urgency of the site's transfer.
+    pub class: TransferClass,
     /// The state of the site's transfer.
     pub state: ReceiverState,
     /// The length of the range; 0 for a poll, which takes no slot.
@@ -253,6 +260,8 @@ struct Trial {
     refers: bool,
     /// The receivers that were served before it.
     receivers: usize,
+    /// The receivers that are served during a hold of replication.
+    kept: BTreeSet<NodeKey>,
     /// The bytes by which all receivers have advanced.
     progress: u64,
     /// The transfers that have probed a named site, and those of them that have then insisted on this sender.
@@ -263,6 +272,16 @@ struct Trial {
     /// The periods in which a few receivers did not fill the upload, and the highest rate of one receiver in those.
     idle_periods: u32,
     fastest: f64,
+}
+
+impl Trial {
+    /// Whether a receiver is served during the hold: it is among the first `limit` that have won a slot of any blob.
+    fn keeps(&mut self, peer: NodeKey, wins_slot: bool, limit: usize) -> bool {
+        if wins_slot && self.kept.len() < limit {
+            self.kept.insert(peer);
+        }
+        self.kept.contains(&peer)
+    }
 }
 
 /// The upload slots of a sender, for all blobs.
@@ -295,6 +314,8 @@ pub struct UploadSlots {
     /// Consecutive periods with a backlog.
     backlog_periods: u32,
     trial: Option<Trial>,
+    /// The time until which a client counts as waiting, because a pull has made a request.
+    urgent_until: Duration,
     /// After a failed trial, all receivers are served until this time, or until they are this many.
     paused_until: (Duration, usize),
     pause: Duration,
@@ -324,6 +345,7 @@ impl UploadSlots {
             slow_referred: None,
             backlog_periods: 0,
             trial: None,
+            urgent_until: Duration::ZERO,
             paused_until: (Duration::ZERO, 0),
             pause: FIRST_PAUSE,
             swept: Duration::ZERO,
@@ -358,6 +380,9 @@ impl UploadSlots {
             return Admission::Serve;
         }
         self.forwards |= request.available < u64::MAX;
+        if request.class == TransferClass::Pull {
+            self.urgent_until = now + RECENT;
+        }
         self.measure(now, sent);
         let (is_thin, is_holding) = (self.is_thin_origin(), self.is_holding(now));
         // Only a backlog shows the capacity: without one, a receiver is as fast as the blob arrives here.
@@ -406,7 +431,12 @@ impl UploadSlots {
         let is_short = request.is_last || request.size <= SMALL_BLOB;
         let is_full = (taken >= limit && !is_short || is_repeat) && !insists;
         let is_full = is_full && (has_slot || !swarm.displace(&receiver, request.length > 0));
-        if is_full && is_holding && receiver.granted > 0 && receiver.parent.is_none() {
+        let may_hold = is_holding && receiver.granted > 0 && receiver.parent.is_none();
+        // The slots of several layers go to different receivers. Most lines would then stay busy, and the trial show nothing.
+        let holds_by_site = may_hold && now >= self.urgent_until && !insists && !is_short;
+        let trial = self.trial.as_mut().filter(|_| holds_by_site);
+        let is_full = trial.map_or(is_full, |trial| !trial.keeps(peer, !is_full && request.length > 0, limit));
+        if is_full && may_hold {
             swarm.receivers.insert(peer, receiver);
             return Admission::Hold(PERIOD / 8);
         }
@@ -435,7 +465,8 @@ impl UploadSlots {
     }
 
     fn is_holding(&self, now: Duration) -> bool {
-        self.trial.as_ref().is_some_and(|trial| !trial.refers && now < trial.start + MAX_HOLD)
+        let longest = if now < self.urgent_until { MAX_HOLD } else { MAX_REPLICATION_HOLD };
+        self.trial.as_ref().is_some_and(|trial| !trial.refers && now < trial.start + longest)
     }
 
     /// Whether this site saves its upload for new bytes. One that forwards does not: a large swarm needs all of its upload.
@@ -573,6 +604,7 @@ mod tests {
                     peer,
                     blob: (ScopeId([0; 32]), blob),
                     size,
+                    class: TransferClass::Pull,
                     state,
                     length: 1,
                     is_last: false,
@@ -592,6 +624,71 @@ mod tests {
             (sent, each) = (sent + rate(served) / 10, each + rate(served) / 10 / served.max(1));
         }
         parents
+    }
+
+    /// Six shops with lines of 1 MB/s replicate four layers from a sender with `upload` bytes per second. Each layer has
+    /// another shop in the lead. Returns the time of the first referral within 15 seconds.
+    fn first_referral(upload: u64) -> Option<Duration> {
+        const RANGE: u64 = 125_000;
+        const STEPS_PER_SECOND: u64 = 20;
+        let mut slots = UploadSlots::new([0; 32]);
+        let mut requested = [[0_u64; 4]; 6];
+        let mut received = [[0_u64; 4]; 6];
+        let mut unmeasured = [0_u64; 6];
+        let mut sent = 0;
+        for step in 0..15 * STEPS_PER_SECOND {
+            let now = Duration::from_millis(step * 1000 / STEPS_PER_SECOND);
+            for (shop, layer) in (0..6).flat_map(|shop| (0..4).map(move |layer| (shop, layer))) {
+                if requested[shop][layer] >= received[shop][layer] + 2 * RANGE {
+                    continue;
+                }
+                let lead = if shop == layer { 4 * RANGE } else { 0 };
+                let request = SlotRequest {
+                    peer: NodeKey([shop as u8; 32]),
+                    blob: (ScopeId([0; 32]), Digest::sha256(&[layer as u8])),
+                    size: 1 << 30,
+                    class: TransferClass::Replication,
+                    state: ReceiverState { progress: lead + received[shop][layer], ..ReceiverState::default() },
+                    length: RANGE,
+                    is_last: false,
+                    upload: u64::MAX,
+                    available: u64::MAX,
+                    round_trip: Duration::from_millis(30),
+                };
+                let measure = || (sent, std::mem::take(&mut unmeasured).into_iter().max().unwrap_or(0));
+                match slots.admit(&request, now, measure) {
+                    Admission::Serve => requested[shop][layer] += RANGE,
+                    Admission::Hold(_) => {}
+                    Admission::Refer(_) => return Some(now),
+                }
+            }
+            let busy: Vec<usize> = (0..6).filter(|shop| requested[*shop] != received[*shop]).collect();
+            let share = (upload / busy.len().max(1) as u64).min(1_000_000) / STEPS_PER_SECOND;
+            for shop in busy {
+                let open: Vec<usize> =
+                    (0..4).filter(|layer| requested[shop][*layer] > received[shop][*layer]).collect();
+                let each = share / open.len() as u64;
+                for layer in open {
+                    let bytes = each.min(requested[shop][layer] - received[shop][layer]);
+                    received[shop][layer] += bytes;
+                    unmeasured[shop] += bytes;
+                    sent += bytes;
+                }
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn an_idle_hub_refers_no_shop_that_replicates_several_layers() {
+        assert_eq!(first_referral(60_000_000), None);
+    }
+
+    #[test]
+    fn a_full_upload_refers_shops_that_replicate_several_layers() {
+        for upload in [1_000_000, 2_500_000] {
+            assert!(first_referral(upload).is_some(), "{upload}");
+        }
     }
 
     #[test]
@@ -621,6 +718,7 @@ mod tests {
                 peer: NodeKey([site; 32]),
                 blob: (ScopeId([scope; 32]), blob),
                 size: 1 << 30,
+                class: TransferClass::Pull,
                 state: ReceiverState { progress, ..ReceiverState::default() },
                 length: 1,
                 is_last: false,
