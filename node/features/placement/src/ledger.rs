@@ -23,7 +23,7 @@ pub(super) type PartId = u32;
 pub(super) type HeldParts = BTreeSet<PartId>;
 
 /// The table of parts. A part that two projects share has two ids, because sites answer for one project at a time.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PartLedger {
     parts: Vec<(ScopeId, ImagePart)>,
     ids: HashMap<(ScopeId, Digest), PartId>,

@@ -102,6 +102,7 @@ pub struct Placement {
     /// Each tenant's slots for prefetch jobs.
     prefetches: WorkSlots,
     plans: Arc<plan::FinishedPlans>,
+    paused_plans: Arc<plan::PausedPlans>,
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
     /// The last count of the bytes that this site stores outside their regions.
@@ -123,6 +124,7 @@ impl Placement {
             troubles: watch::Sender::default(),
             prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),
             plans: Arc::default(),
+            paused_plans: Arc::default(),
             pruning: Arc::new(prune::PruneState::new(&node.config)),
             copies: Arc::new(copies::CopiesState::new(&node.config)),
             confined: Arc::default(),

@@ -19,7 +19,7 @@ use crate::Placement;
 /// Most warnings of one plan.
 const MAX_WARNINGS: usize = 100;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PlanWarnings {
     sentences: Vec<String>,
     /// For each policy that places an image, the projects of those images.

@@ -1,16 +1,20 @@
 //! The rows that each GET route reads, in a store of two sizes. The benchmark's row `scale` times the same requests.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use base::cost::count_rows_in;
+use base::os::RealClock;
 use node_rest::route::{Answer, PREFIX};
 use node_rest::table;
+use protocol::io::{Clock, Sleep};
 use protocol::{Digest, Manifest, Timestamp};
 use serde_json::json;
 use storage::meta::{AuditContext, PublishManifest};
 
-use super::{Edge, basic};
+use super::{Config, Edge, basic};
 
 /// Repositories in `wide`, and images in `deep/app`. The smaller number fills every page.
 const SIZES: [u64; 2] = [130, 190];
@@ -146,6 +150,74 @@ fn the_newest_images_of_a_policy_cost_the_same_in_a_larger_repository() {
         assert_eq!(page["rollouts"][0]["tag"], format!("v{}", SIZES[1] - 1), "{page}");
         let rows = ROWS.load(Ordering::Relaxed);
         assert!(rows < before["rollouts"] + 2 * SIZES[1] as usize, "{before:?}, then {rows}");
+    });
+}
+
+/// A clock whose monotonic time stands still, but for one step once a number of rows has been read.
+#[derive(Debug)]
+struct RowClock {
+    real: RealClock,
+    rows: &'static AtomicUsize,
+    step_at: AtomicUsize,
+    steps: AtomicU32,
+}
+
+impl Clock for RowClock {
+    fn now(&self) -> Timestamp {
+        self.real.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        let is_due = self.rows.load(Ordering::SeqCst) >= self.step_at.load(Ordering::SeqCst);
+        if is_due && self.step_at.swap(usize::MAX, Ordering::SeqCst) != usize::MAX {
+            self.steps.fetch_add(1, Ordering::SeqCst);
+        }
+        // A step is longer than the time after which a job takes over a plan.
+        Duration::from_secs(4) * self.steps.load(Ordering::SeqCst)
+    }
+
+    /// A long sleep never ends, so that a paused plan waits for its job on the slowest machine.
+    fn sleep(&self, time: Duration) -> Sleep {
+        if time < Duration::from_secs(5) { self.real.sleep(time) } else { Box::pin(std::future::pending()) }
+    }
+}
+
+#[test]
+fn the_job_of_a_long_plan_does_not_repeat_the_reads_of_its_request() {
+    static ROWS: AtomicUsize = AtomicUsize::new(0);
+    counting(&ROWS, async {
+        let step_at = AtomicUsize::new(usize::MAX);
+        let clock = Arc::new(RowClock { real: RealClock::new(), rows: &ROWS, step_at, steps: AtomicU32::new(0) });
+        let edge = Edge::at(Config::default(), Arc::<RowClock>::clone(&clock)).await;
+        let start = edge.app.clock().now();
+        let path = format!("{PREFIX}/mesh/placement/plan?background=true");
+        let plan = async |body: String| edge.send("POST", &path, &basic(), body.as_bytes()).await.json();
+        for numbers in [0..SIZES[0], SIZES[0]..SIZES[1]] {
+            fill(&edge, numbers.clone(), start).await;
+            for project in ["deep", "wide"] {
+                let request = json!({ "policy": { "name": "all", "scope": "g", "projects": [project] } });
+                // The first plan fills the caches.
+                let whole = plan(request.to_string()).await;
+                assert_eq!(whole["images"], numbers.end, "{whole}");
+                ROWS.store(0, Ordering::SeqCst);
+                assert_eq!(plan(request.to_string()).await, whole);
+                let in_request = ROWS.swap(0, Ordering::SeqCst);
+
+                clock.step_at.store(in_request / 2, Ordering::SeqCst);
+                let part = plan(request.to_string()).await;
+                assert_eq!(part["truncated"], true, "{part}");
+                let job = part["job"].as_str().unwrap();
+                let job_path = format!("{PREFIX}/mesh/jobs/{job}");
+                // The state of a job is in memory, so these requests add no rows.
+                while edge.send("GET", &job_path, &basic(), b"").await.json()["ended"].is_null() {
+                    clock.real.sleep(Duration::from_millis(10)).await;
+                }
+                let with_job = ROWS.load(Ordering::SeqCst);
+                assert_eq!(plan(json!({ "job": job }).to_string()).await, whole);
+                // A job that begins anew adds at least a half. A pause only asks about its open batch twice.
+                assert!(with_job < in_request + in_request / 3, "{project}: {in_request} rows, with a job {with_job}");
+            }
+        }
     });
 }
 

@@ -1,6 +1,7 @@
 //! The plan for saved or proposed policies: the placement of images, the transfers needed, and the data that would be
-//! pruned. A request computes a short one, and the job `plan` a long one.
+//! pruned. A request computes a short one, and the job `plan` finishes a long one.
 
+mod computation;
 mod planner;
 mod tally;
 
@@ -8,12 +9,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use api_types::fingerprint::Fingerprint;
-use api_types::jobs::JobRequest;
 use api_types::placement::{PolicyPlan, PolicyPlanReq, PolicyReq};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules, Removes, parameters_of};
+use jobs::{JobHandle, JobKind, JobRules, Removes};
 use model::{ModelError, StoredItem};
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::{RecordKind, ScopeId};
@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::meta::{AuditContext, MetaError};
 
+use self::computation::Computation;
+pub(super) use self::computation::PausedPlans;
 use crate::Placement;
 use crate::policy_kind::PolicyKind;
 
@@ -32,7 +34,7 @@ const BEFORE_JOB: Duration = Duration::from_secs(3);
 pub(super) type FinishedPlans = Mutex<VecDeque<(String, PolicyPlan)>>;
 
 /// The subject of a plan: one policy with its scope, or all saved ones.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct PlanJob {
     scope: Option<ScopeId>,
@@ -58,11 +60,16 @@ impl JobKind for PlanJob {
     };
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Value, ArtifactError> {
-        let plan = self.compute(placement, Duration::MAX, &|images| job.progress(images, None, "images")).await?;
+        let id = job.info().id;
+        let mut computation =
+            placement.take_paused_plan(&id).await.unwrap_or_else(|| Computation::new(placement, self));
+        let progress = |images: u64| job.progress(images, None, "images");
+        let plan = computation.run(Duration::MAX, &progress).await?;
+        progress(plan.images);
         plan.warnings.iter().for_each(|warning| job.log(warning));
         let totals = json!({ "repositories": plan.repositories, "images": plan.images, "bytes": plan.bytes });
         let mut plans = placement.plans.lock();
-        plans.push_front((job.info().id, plan));
+        plans.push_front((id, plan));
         plans.truncate(Self::RULES.keep);
         Ok(totals)
     }
@@ -87,15 +94,14 @@ impl Placement {
         let (this, (scope, policy)) = (self.clone(), self.policy_to_plan(permit, request)?.unzip());
         let job = PlanJob { scope: scope.flatten(), policy, offline: request.offline, only_pruning: false };
         Ok(async move {
-            let mut plan =
-                job.compute(&this, if background.is_some() { BEFORE_JOB } else { IN_REQUEST }, &drop).await?;
+            let mut computation = Computation::new(&this, &job);
+            let limit = if background.is_some() { BEFORE_JOB } else { IN_REQUEST };
+            let mut plan = computation.run(limit, &drop).await?;
             if let Some(act) = background.filter(|_| plan.truncated) {
-                let request =
-                    JobRequest { kind: PlanJob::RULES.name.into(), parameters: parameters_of(&job), external: false };
-                match this.jobs.start(request, act).await {
-                    Ok(job) => plan.job = Some(job.id),
-                    Err(error) => {
-                        plan = job.compute(&this, IN_REQUEST, &drop).await?;
+                match this.continue_in_job(&job, computation, act).await {
+                    Ok(id) => plan.job = Some(id),
+                    Err((mut computation, error)) => {
+                        plan = computation.run(IN_REQUEST, &drop).await?;
                         plan.warnings.extend(plan.truncated.then(|| format!("no job could finish the plan: {error}")));
                     }
                 }
@@ -111,9 +117,9 @@ impl Placement {
         policy: PlacementPolicy,
     ) -> Result<Option<Fingerprint>, ModelError> {
         crate::check_policy(&policy)?;
-        let this = self.clone();
         let job = PlanJob { scope, policy: Some(policy), offline: true, only_pruning: true };
-        let compute = move || async move { job.compute(&this, Duration::MAX, &drop).await };
+        let mut computation = Computation::new(self, &job);
+        let compute = move || async move { computation.run(Duration::MAX, &drop).await };
         let plan = self.scope.drive("compare a plan", compute).await;
         let plan = plan.map_err(|error| MetaError::Engine(error.to_string()))?;
         Ok(plan.map_err(|error| MetaError::Engine(error.to_string()))?.fingerprint)

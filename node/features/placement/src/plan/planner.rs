@@ -14,6 +14,7 @@ use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::PlanJob;
+use super::computation::{Control, Report};
 use super::tally::{Batch, BitSet, Demand, ImageForm, SiteTally, Tally};
 use crate::ledger::{MAX_DIGESTS_ASKED, MAX_SITES_ASKED};
 use crate::walk::ImageWalk;
@@ -37,16 +38,18 @@ struct Planner<'a> {
     /// The id of the one policy that the plan is about.
     only: Option<u32>,
     now: Timestamp,
-    /// The end of the walk on the monotonic clock, and the time spent waiting for sites.
-    deadline: Duration,
+    /// The start of the walk on the monotonic clock, and the time spent waiting for sites.
+    began: Duration,
     waited: Duration,
-    progress: &'a (dyn Fn(u64) + Sync),
+    control: Control,
     batch: Batch,
     tally: Tally,
     /// The images of which all platforms were counted.
     estimated: usize,
     warnings: PlanWarnings,
     plan: PolicyPlan,
+    /// The current repository's share of the sample, by the positions of its images.
+    sample: BTreeMap<usize, Option<PlannedImage>>,
     only_pruning: bool,
     asks_nobody: bool,
     /// The policy, and each image so far with the sites that would prune it.
@@ -54,13 +57,8 @@ struct Planner<'a> {
 }
 
 impl PlanJob {
-    /// The plan, which is truncated after `limit`. `progress` gets the number of images so far.
-    pub(super) async fn compute(
-        &self,
-        placement: &Placement,
-        limit: Duration,
-        progress: &(dyn Fn(u64) + Sync),
-    ) -> Result<PolicyPlan, ArtifactError> {
+    /// The whole plan. The walk pauses whenever it exceeds the limit of `control`.
+    pub(super) async fn compute(&self, placement: &Placement, control: Control) -> Result<PolicyPlan, ArtifactError> {
         let (mut rules, mut warnings) = (placement.model.placement_rules(), PlanWarnings::default());
         if let Some(policy) = &self.policy {
             rules.set(self.scope, &PlacementPolicy { disabled: false, ..policy.clone() });
@@ -79,20 +77,21 @@ impl PlanJob {
             positions: view.sites().iter().map(|site| site.key).zip(0..).collect(),
             only: self.policy.as_ref().map(|policy| policy.id),
             now: placement.clock.now(),
-            deadline: placement.clock.monotonic().saturating_add(limit),
+            began: placement.clock.monotonic(),
             waited: Duration::ZERO,
-            progress,
+            control,
             batch: Batch::default(),
             tally,
             estimated: 0,
             warnings,
             plan: PolicyPlan::default(),
+            sample: BTreeMap::new(),
             only_pruning: self.only_pruning,
             asks_nobody: self.offline,
             fingerprint: Fingerprint::of(&(self.scope, &self.policy)),
         };
         planner.walk().await?;
-        Ok(planner.finish(self.offline).await)
+        Ok(planner.figures(false).await)
     }
 }
 
@@ -101,11 +100,26 @@ impl Planner<'_> {
         self.only.is_none_or(|id| id == rule.policy().id)
     }
 
-    /// Whether the time is over. If so, marks the plan as truncated. The wait for one silent site does not count.
-    fn is_late(&mut self) -> bool {
-        self.plan.truncated |=
-            self.placement.clock.monotonic() > self.deadline.saturating_add(self.waited.min(site_state::PARTS_TIMEOUT));
-        self.plan.truncated
+    /// If the time is over, reports the figures so far and waits for a new limit. The wait for one silent site does not count.
+    async fn pause_if_late(&mut self) -> Result<(), ArtifactError> {
+        let limit = *self.control.limit.borrow_and_update();
+        let allowed = limit.saturating_add(self.waited.min(site_state::PARTS_TIMEOUT));
+        if self.placement.clock.monotonic().saturating_sub(self.began) > allowed {
+            Box::pin(self.pause()).await?;
+        }
+        Ok(())
+    }
+
+    async fn pause(&mut self) -> Result<(), ArtifactError> {
+        // The open batch is put back, so that the whole plan does not depend on the moment of a pause.
+        let before = (self.batch.clone(), self.tally.clone(), self.estimated);
+        self.end_batch().await?;
+        let plan = Box::new(self.figures(true).await);
+        (self.batch, self.tally, self.estimated) = before;
+        // The other ends of the channels are dropped only with this walk.
+        let _ = self.control.reports.send(Report::Paused(plan)).await;
+        let _ = self.control.limit.changed().await;
+        Ok(())
     }
 
     async fn walk(&mut self) -> Result<(), ArtifactError> {
@@ -120,9 +134,10 @@ impl Planner<'_> {
                 names.push(name);
             }
             after = page.next;
-            if after.is_none() || self.is_late() {
+            if after.is_none() {
                 return if let Some(last) = current { self.add_project(&last, names).await } else { Ok(()) };
             }
+            self.pause_if_late().await?;
         }
     }
 
@@ -134,12 +149,14 @@ impl Planner<'_> {
         let placement = self.view.for_project(project);
         names.retain(|name| placement.rules_of(name.path()).any(|rule| self.is_about(rule)));
         for name in &names {
-            if !self.only_pruning && !self.is_late() {
+            if !self.only_pruning {
+                self.pause_if_late().await?;
                 self.add_wanted(project, &placement, name).await?;
             }
         }
         for name in &names {
-            if placement.rules_of(name.path()).any(|rule| rule.policy().prune) && !self.is_late() {
+            if placement.rules_of(name.path()).any(|rule| rule.policy().prune) {
+                self.pause_if_late().await?;
                 self.add_unwanted(project, &placement, name).await?;
             }
         }
@@ -184,7 +201,8 @@ impl Planner<'_> {
         // Other sites deny having bytes that may not enter this site's region.
         let may_ask = !self.asks_nobody && service.projects.check_region(name).is_ok();
         let mut walk = ImageWalk::open(service, project.scope, name).await?;
-        while let Some(batch) = walk.next(service).await?.filter(|_| !outside.is_empty() && !self.is_late()) {
+        while let Some(batch) = walk.next(service).await?.filter(|_| !outside.is_empty()) {
+            self.pause_if_late().await?;
             let sizes = BTreeMap::from_iter(batch.parts().filter(|it| !it.is_manifest).map(|it| (it.digest, it.size)));
             let query = Arc::new(BTreeMap::from([(project.scope, Vec::from_iter(sizes.keys().copied()))]));
             let is_asked = |site: &&&protocol::placement::PlacedSite| {
@@ -232,12 +250,10 @@ impl Planner<'_> {
             .fetch_for_page(name, &Vec::from_iter(by_platform.into_iter().map(|at| images[at].digest)))
             .await?;
         self.plan.repositories += u64::from(!planned.is_empty());
-        let mut sample =
+        self.sample =
             BTreeMap::from_iter(planned.into_iter().take(SAMPLE - self.plan.sample.len()).map(|at| (at, None)));
         for (at, wanted) in all {
-            if self.is_late() {
-                break;
-            }
+            self.pause_if_late().await?;
             let (image, mut forms) = (&images[at], Vec::new());
             for (rule, sites) in wanted {
                 let parts = self.batch.ledger.add(service, place, image.digest, &rule.policy().platforms).await?;
@@ -250,10 +266,11 @@ impl Planner<'_> {
                 }
                 forms.push(ImageForm { parts, sites, demand });
             }
-            sample.entry(at).and_modify(|shown| *shown = Some(self.planned_image(name, image, &forms)));
+            let shown = self.sample.contains_key(&at).then(|| self.planned_image(name, image, &forms));
+            self.sample.entry(at).and_modify(|place| *place = shown);
             self.add_image(forms).await?;
         }
-        self.plan.sample.extend(sample.into_values().flatten());
+        self.plan.sample.extend(std::mem::take(&mut self.sample).into_values().flatten());
         Ok(())
     }
 
@@ -292,7 +309,8 @@ impl Planner<'_> {
                 let keys = Digest::sha256(&Vec::from_iter(keys.flat_map(|key| key.0)));
                 self.fingerprint.add(&(name, images[at].digest, keys));
             }
-            if is_unwanted && !self.only_pruning && !self.is_late() {
+            if is_unwanted && !self.only_pruning {
+                self.pause_if_late().await?;
                 let parts =
                     self.batch.ledger.add(service, (project.scope, name), images[at].digest, &BTreeSet::new()).await?;
                 self.add_image(vec![ImageForm { parts, sites, demand: Demand::Unwanted }]).await?;
@@ -327,13 +345,16 @@ impl Planner<'_> {
                 base::workers::yield_now().await;
             }
         }
-        (self.progress)(self.tally.total.images);
+        let _ = self.control.reports.send(Report::Progress(self.tally.total.images)).await;
         Ok(())
     }
 
-    async fn finish(mut self, offline: bool) -> PolicyPlan {
+    /// The plan for the batches that have ended.
+    async fn figures(&self, is_truncated: bool) -> PolicyPlan {
         let (placement, view) = (self.placement, self.view);
-        let (mut plan, mut warnings) = (std::mem::take(&mut self.plan), std::mem::take(&mut self.warnings));
+        let mut plan = PolicyPlan { truncated: is_truncated, ..self.plan.clone() };
+        plan.sample.extend(self.sample.values().flatten().cloned());
+        let mut warnings = self.warnings.clone();
         let sites: Vec<_> =
             view.sites().iter().zip(&self.tally.sites).filter_map(|(site, it)| Some((site, it.planned()?))).collect();
         for (site, mut figures) in sites {
@@ -356,10 +377,10 @@ impl Planner<'_> {
                 }
             }
         }
-        plan.warnings = warnings.finish(&plan, self.estimated, offline);
+        plan.warnings = warnings.finish(&plan, self.estimated, self.asks_nobody);
         // The authority that saves the policy may know projects that another site does not.
         let is_comparable = self.only.is_some() && !plan.truncated && placement.model.may_govern();
-        plan.fingerprint = is_comparable.then_some(self.fingerprint);
+        plan.fingerprint = is_comparable.then(|| self.fingerprint.clone());
         plan
     }
 }

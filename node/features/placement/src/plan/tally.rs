@@ -37,7 +37,7 @@ pub(super) enum Demand {
 }
 
 /// An image with the platforms of one rule.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ImageForm {
     pub(super) parts: Vec<PartId>,
     /// Positions among the sites.
@@ -46,7 +46,7 @@ pub(super) struct ImageForm {
 }
 
 /// Images of one project, each with all its forms.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Batch {
     pub(super) ledger: PartLedger,
     pub(super) images: Vec<Vec<ImageForm>>,
@@ -105,7 +105,7 @@ impl SiteTally {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     pub(super) total: Amount,
     pub(super) sites: Vec<SiteTally>,
