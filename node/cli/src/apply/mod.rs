@@ -45,7 +45,7 @@ pub(super) use import_config::{Taken, Takeover};
 /// The most errors that are listed.
 const MAX_ERRORS: usize = 50;
 
-const UNCHECKED: &str = "the values were not checked in advance: that needs an authority";
+const UNCHECKED: &str = "the values and your rights were not checked in advance: that needs an authority";
 
 /// Create and change projects, accounts, rules and settings to match files.
 ///
@@ -219,7 +219,8 @@ fn execute(node: &Connection, steps: &[Step], concurrency: usize, shown: &mut Ve
         let outcome = lane.iter().try_for_each(|step| {
             node::carry_out(node, step, &mut secrets).map_err(|failure| {
                 let cause = format!("stopped at {}: {}", step.key, failure.cause);
-                Failure { cause, ..failure }.next("the same command again: the changes before this one are applied")
+                let next = "mend the cause, and run the command again: any changes before this one stay applied";
+                Failure { cause, ..failure }.next(next)
             })
         });
         (secrets, outcome)
