@@ -1,11 +1,13 @@
 //! The parts of a support bundle that a running node provides.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use api_types::diagnostics::NodeDiagnostics;
 use serde_json::{Value, json};
 
 use super::archive::Archive;
-use crate::Session;
 use crate::failure::{Code, Failure};
+use crate::{Session, concurrent};
 
 /// The files that are the answer of one route. Those that wait for other sites come last.
 const ANSWERS: [(&str, &str); 20] = [
@@ -35,16 +37,21 @@ const ANSWERS: [(&str, &str); 20] = [
 const MAX_JOB_LOGS: usize = 10;
 /// A node is not asked again after this many timeouts.
 const MAX_TIMEOUTS: usize = 2;
+/// The number of routes that are asked at once. A node asks all sites about as many for one account.
+const CONCURRENCY: usize = 4;
 
 /// Adds the folder `node`. Fails if the node can't be asked at all.
 pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<(), Failure> {
-    let (node, mut timeouts) = (session.connection()?, 0);
-    let mut get = |path: &str| {
-        if timeouts == MAX_TIMEOUTS {
+    let node = session.connection()?;
+    let timeouts = AtomicUsize::new(0);
+    let get = |path: &str| {
+        if timeouts.load(Ordering::SeqCst) >= MAX_TIMEOUTS {
             return Err(Failure::new(Code::Late, "the node has stopped answering"));
         }
         let answer = node.get::<Value>(&format!("/api/v2.0/{path}"));
-        answer.inspect_err(|failure| timeouts += usize::from(failure.code == Code::Late))
+        answer.inspect_err(|failure| {
+            timeouts.fetch_add(usize::from(failure.code == Code::Late), Ordering::SeqCst);
+        })
     };
     // Either is enough. Diagnostics work even with a broken store.
     let (diagnostics, status) = match (get("mesh/node/diagnostics"), get("mesh/node/status")) {
@@ -65,12 +72,15 @@ pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<()
     let jobs = get("mesh/jobs?page_size=100");
     let failed = jobs.iter().filter_map(Value::as_array).flatten().filter(|job| job["state"] == "failed");
     let is_file_name = |id: &&str| id.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    for id in failed.filter_map(|job| job["id"].as_str()).filter(is_file_name).take(MAX_JOB_LOGS) {
-        archive.add_json(&format!("node/failed-jobs/{id}.json"), get(&format!("mesh/jobs/{id}/log")));
+    let ids = Vec::from_iter(failed.filter_map(|job| job["id"].as_str()).filter(is_file_name).take(MAX_JOB_LOGS));
+    let logs = concurrent::map(&ids, CONCURRENCY, |id| get(&format!("mesh/jobs/{id}/log")));
+    for (id, log) in ids.iter().zip(logs) {
+        archive.add_json(&format!("node/failed-jobs/{id}.json"), log);
     }
     archive.add_json("node/jobs.json", jobs);
-    for (name, path) in ANSWERS {
-        archive.add_json(&format!("node/{name}.json"), get(path));
+    let answers = concurrent::map(&ANSWERS, CONCURRENCY, |(_, path)| get(path));
+    for ((name, _), answer) in ANSWERS.iter().zip(answers) {
+        archive.add_json(&format!("node/{name}.json"), answer);
     }
     Ok(())
 }
