@@ -120,6 +120,8 @@ pub(super) struct DelayWindow {
     crowded_rounds: u32,
     cubic: Option<Cubic>,
     lateness: Lateness,
+    /// The round trip at the last acknowledgement, if data was waiting then.
+    backlog_rtt: Option<Duration>,
     pub(super) bottleneck: Bottleneck,
 }
 
@@ -139,6 +141,7 @@ impl DelayWindow {
             crowded_rounds: 0,
             cubic: None,
             lateness: Lateness::default(),
+            backlog_rtt: None,
             bottleneck: Bottleneck::default(),
         }
     }
@@ -159,6 +162,14 @@ impl DelayWindow {
         self.rates.into_iter().fold(0.0, f64::max)
     }
 
+    /// Counts the time since the last packet, if data was waiting. A sender that wakes may first send or first read
+    /// acknowledgements, so both call this.
+    fn count_pause(&mut self, now: Instant) {
+        if let Some(round_trip) = self.backlog_rtt {
+            self.lateness.has_data(now, self.flight_limit(), round_trip, self.mtu);
+        }
+    }
+
     fn acked(&mut self, now: Instant, sent: Instant, bytes: u64, is_app_limited: bool) {
         self.shared.delivered.fetch_add(bytes, Ordering::Relaxed);
         let rtt = now.saturating_duration_since(sent);
@@ -167,10 +178,8 @@ impl DelayWindow {
         self.round.acked += bytes;
         self.round.is_app_limited |= is_app_limited;
         self.lateness.runs(now);
-        if !is_app_limited {
-            let round_trip = self.round.least_rtt;
-            self.lateness.has_data(now, self.flight_limit(), round_trip, self.mtu);
-        }
+        self.backlog_rtt = (!is_app_limited).then_some(self.round.least_rtt);
+        self.count_pause(now);
         // A window that the sender does not use is not tested by the path, so it must not grow.
         let is_used = !is_app_limited && self.window < 2 * self.lateness.last_flight();
         if matches!(self.phase, Phase::Startup(_)) && is_used {
@@ -259,6 +268,7 @@ impl DelayWindow {
 
 impl Controller for DelayWindow {
     fn on_sent(&mut self, now: Instant, bytes: u64, _last_packet_number: u64) {
+        self.count_pause(now);
         self.lateness.sent(now, bytes);
     }
 

@@ -44,10 +44,24 @@ struct Packet {
     is_lost: bool,
 }
 
+/// A part of the work of a sender that has woken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Read,
+    Send,
+}
+
+/// The orders of that work. The pacer's timer and the socket wake different tasks, and either may run first.
+const ORDERS: [&[Step]; 2] = [&[Step::Read, Step::Send], &[Step::Send, Step::Read, Step::Send]];
+
 /// Sends until the end of `measured_ms`. In each millisecond, `budget` tells how many packets the sender's machine lets it
 /// send; with 0 it does not run at all.
-#[expect(clippy::disallowed_methods, reason = "quinn counts time from an instant; only differences matter")]
 fn send(path: Path, measured_ms: Range<u64>, budget: impl Fn(u64) -> u64) -> Outcome {
+    send_in_order(ORDERS[0], path, measured_ms, budget)
+}
+
+#[expect(clippy::disallowed_methods, reason = "quinn counts time from an instant; only differences matter")]
+fn send_in_order(steps: &[Step], path: Path, measured_ms: Range<u64>, budget: impl Fn(u64) -> u64) -> Outcome {
     let start = Instant::now();
     let mut random = SeededRandom::new([1; 32]);
     let mut control = DelayWindow::new(start, MTU);
@@ -64,37 +78,47 @@ fn send(path: Path, measured_ms: Range<u64>, budget: impl Fn(u64) -> u64) -> Out
     for ms in (0..measured_ms.end).filter(|ms| budget(*ms) > 0) {
         let now = start + Duration::from_millis(ms);
         let weight = f64::from(measured_ms.contains(&ms));
-        while let Some(packet) = in_flight.pop_front_if(|packet| packet.due <= now) {
-            if packet.is_lost {
-                control.on_congestion_event(now, packet.sent, false, PACKET);
-            } else {
-                control.acked(now, packet.sent, PACKET, false);
-                control.on_end_acks(now, in_flight.len() as u64 * PACKET, false, None);
-                smoothed_rtt += ((now - packet.sent).as_secs_f64() - smoothed_rtt) / 8.0;
+        let mut allowed = budget(ms);
+        for step in steps {
+            if *step == Step::Read {
+                while let Some(packet) = in_flight.pop_front_if(|packet| packet.due <= now) {
+                    if packet.is_lost {
+                        control.on_congestion_event(now, packet.sent, false, PACKET);
+                    } else {
+                        control.acked(now, packet.sent, PACKET, false);
+                        control.on_end_acks(now, in_flight.len() as u64 * PACKET, false, None);
+                        smoothed_rtt += ((now - packet.sent).as_secs_f64() - smoothed_rtt) / 8.0;
+                    }
+                }
+                continue;
             }
-        }
-        let rate = control.window() as f64 / smoothed_rtt;
-        let capacity = (rate * 0.002).clamp(10.0 * PACKET as f64, 256.0 * PACKET as f64);
-        tokens = (tokens + 1.25 * rate * (now - last_run).as_secs_f64()).min(capacity);
-        last_run = now;
-        for _ in 0..budget(ms) {
-            if (in_flight.len() as u64 + 1) * PACKET > control.window() || tokens < PACKET as f64 {
-                break;
+            let rate = control.window() as f64 / smoothed_rtt;
+            let capacity = (rate * 0.002).clamp(10.0 * PACKET as f64, 256.0 * PACKET as f64);
+            tokens = (tokens + 1.25 * rate * (now - last_run).as_secs_f64()).min(capacity);
+            last_run = now;
+            while allowed > 0 {
+                if (in_flight.len() as u64 + 1) * PACKET > control.window() || tokens < PACKET as f64 {
+                    break;
+                }
+                allowed -= 1;
+                tokens -= PACKET as f64;
+                control.on_sent(now, PACKET, 0);
+                let wait = free_at.saturating_duration_since(now);
+                let overflows = wait > Duration::from_millis(path.queue_ms);
+                if overflows {
+                    dropped += weight;
+                } else {
+                    free_at = now + wait + per_packet;
+                    carried += weight;
+                    queued_ms += weight * wait.as_secs_f64() * 1e3;
+                }
+                let is_lost = overflows || random.below(100) < path.loss_percent;
+                in_flight.push_back(Packet { sent: now, due: free_at + rtt, is_lost });
+                assert!(
+                    in_flight.len() as u64 * PACKET <= control.flight_limit(),
+                    "the pacer's window admits too much"
+                );
             }
-            tokens -= PACKET as f64;
-            control.on_sent(now, PACKET, 0);
-            let wait = free_at.saturating_duration_since(now);
-            let overflows = wait > Duration::from_millis(path.queue_ms);
-            if overflows {
-                dropped += weight;
-            } else {
-                free_at = now + wait + per_packet;
-                carried += weight;
-                queued_ms += weight * wait.as_secs_f64() * 1e3;
-            }
-            let is_lost = overflows || random.below(100) < path.loss_percent;
-            in_flight.push_back(Packet { sent: now, due: free_at + rtt, is_lost });
-            assert!(in_flight.len() as u64 * PACKET <= control.flight_limit(), "the pacer's window admits too much");
         }
     }
     let seconds = (measured_ms.end - measured_ms.start) as f64 / 1e3;
@@ -135,13 +159,15 @@ fn a_sender_that_wakes_late_gets_what_its_machine_or_its_path_allows() {
         for (on, off) in [(1, 4), (1, 9), (3, 14), (10, 50), (10, 60)] {
             let machine_mbit = (packets_per_ms * PACKET * on) as f64 / (on + off) as f64 / 125.0;
             let possible = (machine_mbit / path.mbit).min(1.0);
-            let outcome = send(path, 3_000..8_000, busy(on, off, packets_per_ms));
-            let is_short = outcome.wait_ms < punctual.wait_ms + (2 * off) as f64;
-            assert!(
-                outcome.share > 0.8 * possible && outcome.overflow < 0.1 && is_short,
-                "{on} ms in {}, {path:?}: {outcome:?} of {possible}",
-                on + off
-            );
+            for steps in ORDERS {
+                let outcome = send_in_order(steps, path, 3_000..8_000, busy(on, off, packets_per_ms));
+                let is_short = outcome.wait_ms < punctual.wait_ms + (2 * off) as f64;
+                assert!(
+                    outcome.share > 0.8 * possible && outcome.overflow < 0.1 && is_short,
+                    "{on} ms in {}, {steps:?}, {path:?}: {outcome:?} of {possible}",
+                    on + off
+                );
+            }
         }
     }
 }
@@ -178,9 +204,11 @@ fn a_busy_sender_does_not_take_a_thin_path_for_a_wide_one() {
         for (on, off) in [(1, 0), (1, 4), (1, 9), (3, 14), (10, 50)] {
             // Receivers ask for a delta as early as in the slow start.
             for end in [140, 200, 400, 3_000] {
-                let held = send(path, 0..end, busy(on, off, 100)).held_back;
-                let is_right = held.is_none_or(|held| held.path_rate.is_some_and(|rate| rate < 5_000_000));
-                assert!(is_right, "{on} ms in {}, {path:?}, after {end} ms: {held:?}", on + off);
+                for steps in ORDERS {
+                    let held = send_in_order(steps, path, 0..end, busy(on, off, 100)).held_back;
+                    let is_right = held.is_none_or(|held| held.path_rate.is_some_and(|rate| rate < 5_000_000));
+                    assert!(is_right, "{on} ms in {}, {steps:?}, {path:?}, after {end} ms: {held:?}", on + off);
+                }
             }
         }
     }
