@@ -219,8 +219,10 @@ impl DelayWindow {
         self.use_cubic(base < LAN || competes, now);
         let path = self.best_rate() * (unqueued + allowance.mul_f64(self.headroom)).as_secs_f64();
         let steady = path as u64 + SPARE_PACKETS * u64::from(self.mtu);
+        // A few messages fill no queue, so their delay says nothing about the rate of the path.
+        let is_trickle = round.is_app_limited && round.acked < INITIAL_WINDOW / 2 && !overflows;
         (self.phase, self.window) = match self.phase {
-            Phase::Startup(_) if is_sender_limited && is_path_idle => return,
+            Phase::Startup(_) if is_sender_limited && is_path_idle || is_trickle => return,
             Phase::Startup(flat) if flat < 3 && is_path_idle => {
                 (Phase::Startup(if rate > 1.2 * before { 0 } else { flat + 1 }), self.window)
             }

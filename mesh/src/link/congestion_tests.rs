@@ -182,6 +182,20 @@ fn a_sender_whose_machine_is_free_again_fills_the_path_like_a_new_one() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "quinn counts time from an instant; only differences matter")]
+fn a_late_answer_on_an_idle_link_keeps_the_slow_start_for_the_first_blob() {
+    let start = Instant::now();
+    let mut control = DelayWindow::new(start, MTU);
+    for (second, rtt_ms) in [(1, 100), (2, 150), (3, 100)] {
+        let sent = start + Duration::from_secs(second);
+        control.on_sent(sent, 100, 0);
+        control.acked(sent + Duration::from_millis(rtt_ms), sent, 100, true);
+    }
+    assert_eq!(control.phase, Phase::Startup(0));
+    assert_eq!(control.flight_limit(), INITIAL_WINDOW);
+}
+
+#[test]
 fn the_bursts_of_a_late_sender_yield_to_a_short_queue() {
     let outcome = send(Path::new(50.0, 50, 4, 0), 5_000..15_000, busy(1, 19, 100));
     assert!(outcome.overflow < 0.15, "{outcome:?}");
