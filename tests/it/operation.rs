@@ -60,21 +60,16 @@ fn the_index_is_built_again_from_a_snapshot_and_the_blobs() {
     node.stop();
     fs::write(node.data().join("meta.redb"), b"this is no database").unwrap();
     let rebuilt = node.cli(&["rebuild-index", "--yes"]).expect_success();
-    assert!(rebuilt.everything().contains("lost-found/recovered"), "{}", rebuilt.everything());
+    assert!(rebuilt.everything().contains("are back, with their tags"), "{}", rebuilt.everything());
     assert!(rebuilt.everything().contains("differs in 0 places"), "{}", rebuilt.everything());
     node.restart();
     let web = node.admin();
     assert_eq!(web.get("/v2/shop/app/manifests/old").expect(200).body, old.manifest);
-    web.get("/v2/shop/app/manifests/new").expect(404);
-    for (digest, body) in [(&new.digest, &new.manifest), (&digest_of(&index), &index)] {
-        let got = web.get(&format!("/v2/lost-found/recovered/manifests/{digest}")).expect(200);
-        assert_eq!(got.body, *body);
+    for (tag, body) in [("new", &new.manifest), ("multi", &index)] {
+        assert_eq!(web.get(&format!("/v2/shop/app/manifests/{tag}")).expect(200).body, *body);
     }
     let layer = digest_of(&new.layers[0]);
-    assert_eq!(web.get(&format!("/v2/lost-found/recovered/blobs/{layer}")).expect(200).body, new.layers[0]);
-    // A recovered blob can be mounted back without sending a byte.
-    let mount = format!("/v2/shop/app/blobs/uploads/?mount={layer}&from=lost-found/recovered");
-    web.send("POST", &mount, &[], &[]).expect(201);
+    assert_eq!(web.get(&format!("/v2/shop/app/blobs/{layer}")).expect(200).body, new.layers[0]);
 }
 
 #[test]
@@ -85,12 +80,17 @@ fn the_index_is_built_again_from_the_blobs_alone() {
     node.kill9();
     fs::remove_file(node.data().join("meta.redb")).unwrap();
     let _ = fs::remove_dir_all(node.data().join("snapshots"));
+    fs::remove_dir_all(node.data().join("audit")).unwrap();
     assert!(!node.try_launch(), "an empty node beside the content would take all of it for orphans");
     assert!(node.log().contains("portolan rebuild-index"), "{}", node.log());
     node.cli(&["rebuild-index", "--yes"]).expect_success();
     node.restart();
     let got = node.admin().get(&format!("/v2/lost-found/recovered/manifests/{}", image.digest)).expect(200);
     assert_eq!(got.body, image.manifest);
+    // A recovered blob can be mounted back without sending a byte.
+    let layer = digest_of(&image.layers[0]);
+    let mount = format!("/v2/shop/app/blobs/uploads/?mount={layer}&from=lost-found/recovered");
+    node.admin().send("POST", &mount, &[], &[]).expect(201);
 }
 
 #[test]

@@ -54,6 +54,8 @@ fn a_rebuild_recovers_into_no_project_that_others_can_read() {
         let mut node = TestNode::plain();
         account(&node, "eve");
         run(&node, "project create lost-found");
+        // A push to a sparse project is not put back under its name.
+        run(&node, "project create payroll --sparse");
         run(&node, "snapshot");
         run(&node, opening);
         let image = push::image(&node.admin(), "payroll/app", "1", "payroll");

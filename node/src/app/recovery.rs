@@ -120,9 +120,11 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     })?;
     let is_replaced = fs.file_len(&mark).map_err(unusable)?.is_some();
     let (store, meta) = (&opened.store, opened.store.meta());
+    let mut is_journal_complete = false;
     if !is_replaced {
         meta.resume_journal(store.due()).await?;
     } else if meta.replay_journal(env.clock.now(), store.due()).await? {
+        is_journal_complete = true;
         origin += "\nall changes of projects, accounts, rules and blocks are back from the journal";
     } else {
         origin += "\nthe journal is incomplete, so access that was ended may work again: repeat the last changes that \
@@ -131,32 +133,34 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     if is_unattended && has_left(meta)? {
         return Err(MetaError::Damaged("this site has left its mesh, so only its snapshot is left".into()).into());
     }
+    let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
+    // A lone node has no site to catch up with, so its pushes are put back at once.
+    let puts_back = is_replaced && (!is_in_mesh || has_left(meta)?);
     if is_unattended {
         store.set_instance(&data_directory::instance(data));
-        registry::healing::begin(store).await?;
+    }
+    if is_unattended || puts_back {
+        registry::healing::begin(store, puts_back).await?;
     } else {
         registry::healing::skip_catch_up(meta).await?;
     }
-    let is_in_mesh = is_unattended || !meta.membership().is_founder() || meta.trust().nodes().count() > 1;
     if is_unattended || store.recovery()?.is_some_and(|it| it.is_pending) {
         site::membership::set_catching_up(meta, is_unattended).await?;
     }
     if is_in_mesh && is_replaced {
         store.set_recovery(Recovery { at: env.clock.now(), is_pending: true, is_restore: false }).await?;
     }
-    if is_replaced {
-        let log = Audit::new(AuditParts {
-            log: opened.audit,
-            fs: Arc::clone(&env.fs),
-            dir: data.join("audit"),
-            sync: config.storage.sync == config::Sync::On,
-            store: Arc::clone(store),
-            clock: Arc::clone(&env.clock),
-            scope: scope.clone(),
-        });
-        if let Err(error) = registry::undone_deletes::find(meta, &log).await {
-            origin += &format!("\ndeleted images may be back, and the audit log can't name them: {error}");
-        }
+    let log = Audit::new(AuditParts {
+        log: opened.audit,
+        fs: Arc::clone(&env.fs),
+        dir: data.join("audit"),
+        sync: config.storage.sync == config::Sync::On,
+        store: Arc::clone(store),
+        clock: Arc::clone(&env.clock),
+        scope: scope.clone(),
+    });
+    if is_replaced && let Err(error) = registry::undone_deletes::find(meta, &log).await {
+        origin += &format!("\ndeleted images may be back, and the audit log can't name them: {error}");
     }
     let model = Model::open(Arc::clone(store), scope.clone())?;
     if meta.membership().is_founder() && !is_unattended {
@@ -164,9 +168,25 @@ async fn rebuild(config: &Config, env: &Environment, is_unattended: bool) -> Res
     }
     let project = model.read(model::ModelSnapshot::project_for_recovery).ok_or(ModelError::Absent("project"))?;
     let rebuild = Rebuild::new(Arc::clone(store), scope.clone(), &project);
-    let rebuild = rebuild.map_err(|error| MetaError::Engine(error.to_string()))?;
-    // Other sites may know the newer manifests, and the project lost-found.
-    let report = if is_unattended { rebuild.rows_only().await? } else { rebuild.run().await? };
+    let mut rebuild = rebuild.map_err(|error| MetaError::Engine(error.to_string()))?;
+    let report = if is_unattended {
+        // Other sites may know the newer manifests, and the project lost-found.
+        rebuild.rows_only().await?
+    } else if puts_back {
+        rebuild.prepare().await?;
+        let put_back = registry::healing::put_back_alone(store, &model, &log, &scope, is_journal_complete);
+        origin += &match Box::pin(put_back).await? {
+            0 => "\nthe later pushes that the audit log has are back, with their tags".to_owned(),
+            lost => format!("\n{lost} later pushes could not be put back: `portolan problem list` names them"),
+        };
+        rebuild.sweep().await?
+    } else {
+        if is_replaced {
+            origin += "\nlater tags and deletes of images return only from other sites";
+        }
+        rebuild.run().await?
+    };
+    drop(log);
     scope.stop(WORKERS_END).await;
     opened.engines.stop(WORKERS_END).await;
     if is_replaced {
@@ -204,9 +224,9 @@ async fn start_from_newest(
     fs.open(&data.join(HEALING), Access::Create).and_then(|_| fs.sync_dir(data)).map_err(unusable)?;
 
     let mut done = String::from(if snapshot.is_some() {
-        "the metadata comes from the newest snapshot: later tags and deletes of images return only from other sites"
+        "the metadata comes from the newest snapshot"
     } else {
-        "there is no snapshot, so tags, and all that is older than the journal, return only from other sites"
+        "there is no snapshot, so all that is older than the journal and the audit log returns only from other sites"
     });
     if let Some(aside) = set_aside(config, env).map_err(unusable)? {
         done += &format!("; the former file is now {}", aside.display());

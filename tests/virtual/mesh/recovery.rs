@@ -4,6 +4,7 @@ use std::fs;
 
 use tests::mesh::prune::{in_step, pull, push_layers, run, stores};
 use tests::mesh::recovery::DAMAGES;
+use tests::mesh::undelete::serves;
 use tests::mesh::{APP, sync};
 
 use super::*;
@@ -170,4 +171,33 @@ fn set_of_images_in_use_gets_a_snapshot_at_once() {
     node.cli(&["rebuild-index", "--yes"]).expect_success();
     node.restart();
     node.admin().get("/api/v2.0/mesh/node/image-sets/tills").expect(200);
+}
+
+#[virtual_fleet::test]
+fn a_lone_nodes_rebuild_puts_pushes_back_unless_the_journal_is_lost_too() {
+    let mut node = TestNode::plain();
+    let old = push_layers(&node, "library/app:prod", &["old"], 100);
+    run(&node, "snapshot");
+    run(&node, "project create later");
+    // A tag counts as changed since a push of the same millisecond.
+    std::thread::sleep(Duration::from_secs(1));
+    let [fix, other] = ["library/app:prod", "later/app:1"].map(|name| push_layers(&node, name, &[name], 100));
+    let rebuild_without = |node: &mut TestNode, files: &[&str]| {
+        node.stop();
+        files.iter().for_each(|file| fs::remove_file(node.data().join(file)).unwrap());
+        node.cli(&["rebuild-index", "--yes"]).expect_success();
+        node.restart();
+        node.cli(&["problem", "list", "--output", "json"]).everything()
+    };
+    let problems = rebuild_without(&mut node, &["meta.redb"]);
+    assert!(!problems.contains("lost its metadata"), "{problems}");
+    assert!(serves(&node, "library/app:prod", &fix) && serves(&node, "later/app:1", &other));
+    pull(&node, APP, &old);
+    node.admin().get(&format!("/v2/lost-found/recovered/manifests/{}", fix.digest)).expect(404);
+
+    run(&node, "snapshot");
+    let last = push_layers(&node, "library/app:last", &["last"], 100);
+    let problems = rebuild_without(&mut node, &["meta.redb", "meta.journal"]);
+    assert!(problems.contains("put back the push of library/app:last@"), "{problems}");
+    assert!(serves(&node, &format!("lost-found/recovered@{}", last.digest), &last));
 }

@@ -265,7 +265,8 @@ impl Content {
         Ok(Some(home))
     }
 
-    fn check_published(outcome: PublishOutcome) -> Result<(), ManifestError> {
+    /// Turns the store's refusal of a manifest into an error.
+    pub fn check_published(outcome: PublishOutcome) -> Result<(), ManifestError> {
         match outcome {
             PublishOutcome::Done { .. } => Ok(()),
             PublishOutcome::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),

@@ -1,20 +1,24 @@
 //! Puts back the pushes that a site lost with its metadata, and that no other site had. The audit log has their names,
-//! and their files are still there.
+//! and their files are still there. A site of a mesh does that as it catches up, and a lone node in `rebuild-index`.
 //!
 //! Only what the records lack is written, so a run can be repeated. State: the lost part of the log, and the failures.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use model::{ModelError, ModelTransaction, ProjectChange, ProjectSet};
+use base::workers::TaskScope;
+use content::{Content, ManifestError};
+use model::{Model, ModelError, ModelTransaction, ProjectChange, ProjectSet};
 use protocol::cut::Cut;
 use protocol::record::ScopeId;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 use storage::Store;
-use storage::audit::{AuditEvent, AuditResource};
-use storage::meta::{AuditContext, MetaError, Operation, PublishManifest};
+use storage::audit::{Audit, AuditEvent, AuditResource};
+use storage::meta::{AuditContext, MetaError, MetaStore, Operation, PublishManifest};
 use storage::store::StoreError;
 
 use crate::Registry;
@@ -28,6 +32,8 @@ const MAX_LOST: usize = 1000;
 const PAGE: usize = 1000;
 /// The request of the audit entries that this module causes.
 const REQUEST: &str = "recovery";
+/// The time for which a lone node lists the failures.
+const LISTED_FOR: Duration = Duration::from_secs(30 * 86_400);
 
 /// The state of the last healing.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -37,6 +43,9 @@ pub struct Healing {
     /// Whether the site serves from its snapshot without having caught up.
     #[serde(default)]
     is_stale: bool,
+    /// The time of the rebuild, at a lone node. It awaits no records, so its store has no recovery.
+    #[serde(default)]
+    pub rebuilt_alone: Option<Timestamp>,
     /// The pushes that could not be put back, by their full names.
     pub lost: BTreeMap<String, LostPush>,
     /// The number of other manifests that are stored and in no repository.
@@ -56,15 +65,57 @@ pub struct LostPush {
 }
 
 /// Records that the metadata has gone back to a snapshot. Call it before the audit log is written again.
-pub async fn begin(store: &Store) -> Result<(), MetaError> {
-    let (meta, is_recent) = (store.meta(), store.recovery()?.is_some());
-    let mut state = HEALING.get(meta, "")?.filter(|_| is_recent).unwrap_or_default();
+pub async fn begin(store: &Store, is_alone: bool) -> Result<(), MetaError> {
+    let meta = store.meta();
+    let mut state = recent_state(store)?;
     state.after.get_or_insert(storage::audit::handle::anchor(meta).ok().flatten().map_or(0, |head| head.seq));
-    HEALING.put(meta, "", &Healing { is_stale: false, ..state }).await
+    let rebuilt_alone = is_alone.then(|| store.now());
+    HEALING.put(meta, "", &Healing { is_stale: false, rebuilt_alone, ..state }).await
+}
+
+fn recent_state(store: &Store) -> Result<Healing, MetaError> {
+    let has_recovery = store.recovery()?.is_some();
+    let is_recent =
+        |state: &Healing| has_recovery || state.rebuilt_alone.is_some_and(|at| store.now().since(at) < LISTED_FOR);
+    Ok(HEALING.get(store.meta(), "")?.filter(is_recent).unwrap_or_default())
+}
+
+fn has_changed(meta: &MetaStore, topic: &Topic, since: Timestamp) -> Result<bool, MetaError> {
+    Ok(meta.heads(topic)?.iter().any(|head| head.record.time().moment() >= since))
+}
+
+/// Puts back the pushes of a lone node that is stopped, after [`begin`]. Returns the number of those that it lists as
+/// lost. Without a complete journal that is all of them, since an access that was ended may work again.
+pub async fn put_back_alone(
+    store: &Store,
+    model: &Arc<Model>,
+    log: &Arc<Audit>,
+    scope: &TaskScope,
+    is_journal_complete: bool,
+) -> Result<usize, StoreError> {
+    let obstacle = (!is_journal_complete).then_some("the journal is incomplete, so it may have the wrong readers");
+    let healer = Healer { store, model, log, scope, running: None, obstacle };
+    let mut state = recent_state(store)?;
+    healer.put_back_logged(&ProjectSet::all(), true, &mut state).await?;
+    (state.after, state.unnamed) = (None, healer.count_unnamed(&state).await?);
+    HEALING.put(store.meta(), "", &state).await?;
+    Ok(state.lost.len())
+}
+
+/// The parts of a node that putting back needs.
+struct Healer<'a> {
+    store: &'a Store,
+    model: &'a Arc<Model>,
+    log: &'a Arc<Audit>,
+    scope: &'a TaskScope,
+    /// The services that know of other sites. A stopped node has none.
+    running: Option<&'a Registry>,
+    /// The reason why pushes are only listed.
+    obstacle: Option<&'static str>,
 }
 
 /// Has the pushes listed as lost instead. Put back by old records, they could be public, or undo later tags and deletes.
-pub async fn skip_catch_up(meta: &storage::meta::MetaStore) -> Result<(), MetaError> {
+pub async fn skip_catch_up(meta: &MetaStore) -> Result<(), MetaError> {
     let Some(state) = HEALING.get(meta, "")? else { return Ok(()) };
     HEALING.put(meta, "", &Healing { is_stale: true, ..state }).await
 }
@@ -134,20 +185,15 @@ impl Pushes {
 impl Registry {
     /// The failures of a recent healing, without the images that were pushed again.
     pub fn healing(&self) -> Result<Healing, MetaError> {
-        let (meta, is_recent) = (self.store.meta(), self.store.recovery()?.is_some());
-        let mut state = HEALING.get(meta, "")?.filter(|_| is_recent).unwrap_or_default();
+        let meta = self.store.meta();
+        let mut state = recent_state(&self.store)?;
         state.lost.retain(|_, LostPush { repository, digest, tag, at, .. }| {
             let Ok(Some(scope)) = meta.scope_of_repository(repository) else { return true };
             let of_tag = tag.as_ref().map(|tag| Topic::tag(scope, repository, tag));
-            !self
-                .has_changed(&of_tag.unwrap_or_else(|| Topic::manifest(scope, repository, digest)), *at)
+            !has_changed(meta, &of_tag.unwrap_or_else(|| Topic::manifest(scope, repository, digest)), *at)
                 .unwrap_or(false)
         });
         Ok(state)
-    }
-
-    fn has_changed(&self, topic: &Topic, since: Timestamp) -> Result<bool, MetaError> {
-        Ok(self.store.meta().heads(topic)?.iter().any(|head| head.record.time().moment() >= since))
     }
 
     /// Restores the files, pushes and caches of projects whose records have returned. `is_last`: no others will.
@@ -157,10 +203,40 @@ impl Registry {
             self.store.adopt_files(&self.scope).await?;
         }
         let mut state = self.healing()?;
+        if state.after.is_none() {
+            return Ok(());
+        }
+        let healer = Healer {
+            store: &self.store,
+            model: &self.model,
+            log: self.audit.log(),
+            scope: &self.scope,
+            running: Some(self),
+            obstacle: state.is_stale.then_some("the index was rebuilt before the site had caught up"),
+        };
+        healer.put_back_logged(&projects, is_last, &mut state).await?;
+        if !state.is_stale {
+            self.cache.adopt_files(&projects).await?;
+        }
+        if is_last {
+            (state.after, state.unnamed) = (None, healer.count_unnamed(&state).await?);
+        }
+        Ok(HEALING.put(self.store.meta(), "", &state).await?)
+    }
+}
+
+impl Healer<'_> {
+    /// Puts back the pushes to `projects` that the log has after the snapshot, or all of them if `is_last`.
+    async fn put_back_logged(
+        &self,
+        projects: &ProjectSet,
+        is_last: bool,
+        state: &mut Healing,
+    ) -> Result<(), MetaError> {
         let Some(after) = state.after else { return Ok(()) };
         let Logged { mut lacking, sparse, made_private } = self.read_log(after).await?;
         for (scope, act) in made_private {
-            let closed = self.make_private_again(scope, act, &projects).await;
+            let closed = self.make_private_again(scope, act, projects).await;
             if base::workers::report("a project can't be made private again", closed).is_none() {
                 lacking.retain(|(of, _), _| *of != scope);
             }
@@ -168,16 +244,10 @@ impl Registry {
         for ((scope, name), pushes) in lacking {
             let is_known = self.model.read(|snapshot| snapshot.project_of(&scope).is_some());
             if is_last || !is_known || projects.covers(&scope, &name.project()) {
-                self.put_back_all((&name, scope), pushes, sparse.contains(&scope), &mut state).await?;
+                self.put_back_all((&name, scope), pushes, sparse.contains(&scope), state).await?;
             }
         }
-        if !state.is_stale {
-            self.cache.adopt_files(&projects).await?;
-        }
-        if is_last {
-            (state.after, state.unnamed) = (None, self.count_unnamed(&state).await?);
-        }
-        Ok(HEALING.put(self.store.meta(), "", &state).await?)
+        Ok(())
     }
 
     /// Repeats that change if the project is one of `projects`, and its settings are older. They are older only if the
@@ -193,14 +263,14 @@ impl Registry {
             return Ok(());
         }
         let change = ProjectChange { public: Some(false), ..ProjectChange::default() };
-        let act = AuditContext { at: self.clock.now(), request: REQUEST.into(), ..act };
+        let act = AuditContext { at: self.store.now(), request: REQUEST.into(), ..act };
         self.model.change(&act, |draft: &mut ModelTransaction<'_>| draft.change_project(&project.name, &change)).await
     }
 
     /// Reads the log after a position.
     async fn read_log(&self, mut after: u64) -> Result<Logged, MetaError> {
         let (mut found, mut sparse, mut cuts) = (BTreeMap::<_, Pushes>::new(), BTreeSet::new(), BTreeMap::new());
-        let (log, mut count, mut made_private) = (self.audit.log(), 0, BTreeMap::new());
+        let (log, mut count, mut made_private) = (self.log, 0, BTreeMap::new());
         log.flush().await;
         let last = log.last();
         // The pushes in a part that can't be read count as unnamed.
@@ -252,7 +322,7 @@ impl Registry {
     ) -> Result<bool, MetaError> {
         let meta = self.store.meta();
         if tags.is_empty() || meta.scope_of_repository(name)? != Some(scope) {
-            return Ok(!self.has_changed(&Topic::manifest(scope, name, digest), at)?);
+            return Ok(!has_changed(meta, &Topic::manifest(scope, name, digest), at)?);
         }
         for tag in tags {
             let mut later = meta.tag_history(name, tag, PAGE)?;
@@ -285,10 +355,10 @@ impl Registry {
         pushes.tags.into_iter().for_each(|(tag, (digest, at))| tags_of.entry(digest).or_default().push((tag, at)));
         let mut failed = BTreeSet::new();
         for (digest, (_, act)) in manifests {
-            let (mut pushed, mut at) = (act.at, self.clock.now());
+            let (mut pushed, mut at) = (act.at, self.store.now());
             let (mut tags, mut failures) = (Vec::new(), Vec::new());
             for (tag, at) in tags_of.remove(&digest).unwrap_or_default() {
-                if self.has_changed(&Topic::tag(scope, name, &tag), at)? {
+                if has_changed(self.store.meta(), &Topic::tag(scope, name, &tag), at)? {
                     failures.push((Some(tag), "the tag has changed since, so the image is back without it".into()));
                 } else {
                     tags.push(tag);
@@ -296,9 +366,9 @@ impl Registry {
                 }
             }
             if !tags.is_empty() || self.lacks((name, scope), &digest, &[], act.at)? {
-                let act = AuditContext { at: self.clock.now(), request: REQUEST.into(), ..act };
-                let outcome = if state.is_stale {
-                    Err("the index was rebuilt before the site had caught up".into())
+                let act = AuditContext { at: self.store.now(), request: REQUEST.into(), ..act };
+                let outcome = if let Some(obstacle) = self.obstacle {
+                    Err(obstacle.into())
                 } else {
                     self.put_back((name, scope), (digest, &tags), act, was_sparse, &failed).await
                 };
@@ -326,17 +396,19 @@ impl Registry {
         was_sparse: bool,
         failed: &BTreeSet<Digest>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        self.site.check_carried(name)?;
+        if let Some(registry) = self.running {
+            registry.site.check_carried(name)?;
+        }
         let project = self.model.read(|it| it.project_of(&scope).cloned()).ok_or("its project is gone")?;
         let (manifest, bytes) =
-            self.store.manifest_file(&digest, &self.scope).await?.ok_or("its manifest is missing or damaged")?;
+            self.store.manifest_file(&digest, self.scope).await?.ok_or("its manifest is missing or damaged")?;
         // A push to a sparse project can name the layers of other projects without having them.
         let is_sparse =
             was_sparse || project.settings.sparse || project.settings.metadata.contains_key(model::WAS_SPARSE);
         for blob in Vec::from_iter(manifest.required_blobs().map(|it| it.digest)) {
             if is_sparse && !self.store.meta().is_in_project(&blob, &scope)? {
                 return Err(format!("its project is or was sparse, so {blob} may not have been pushed").into());
-            } else if !self.store.adopt_file((name, scope), blob, act.clone(), &self.scope).await? {
+            } else if !self.store.adopt_file((name, scope), blob, act.clone(), self.scope).await? {
                 return Err(format!("its blob {blob} is missing or damaged").into());
             }
         }
@@ -345,12 +417,37 @@ impl Registry {
         if let Some(child) = publish.children.iter().find(|it| failed.contains(it)) {
             return Err(format!("its image {child} is lost").into());
         }
-        self.content.omit_absent_children(&mut publish, !is_sparse)?;
-        let tagged = self.content.publish_here(PublishManifest { tags: tags.to_vec(), ..publish.clone() }).await;
+        if let Some(registry) = self.running {
+            registry.content.omit_absent_children(&mut publish, !is_sparse)?;
+        } else if !is_sparse {
+            self.omit_unlisted_children(&mut publish)?;
+        }
+        let tagged = self.publish(PublishManifest { tags: tags.to_vec(), ..publish.clone() }).await;
         if tagged.is_err() {
-            self.content.publish_here(publish).await?;
+            self.publish(publish).await?;
         }
         Ok(tagged?)
+    }
+
+    /// An index may have been pushed with some of its platforms only.
+    fn omit_unlisted_children(&self, publish: &mut PublishManifest) -> Result<(), MetaError> {
+        let mut listed = Vec::new();
+        for child in &publish.children {
+            if self.store.meta().artifact(&publish.repository, &Reference::Digest(*child))?.is_some() {
+                listed.push(*child);
+            }
+        }
+        if !listed.is_empty() {
+            publish.children = listed;
+        }
+        Ok(())
+    }
+
+    async fn publish(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+        match self.running {
+            Some(registry) => registry.content.publish_here(publish).await,
+            None => Content::check_published(self.store.publish(publish).await?),
+        }
     }
 
     /// The log lacks the pushes of its last second, and all if their event type is turned off.
@@ -361,8 +458,7 @@ impl Registry {
             for file in page {
                 after = Some(file.digest);
                 if !named.contains(&file.digest) && self.store.meta().held(&file.digest)?.is_none() {
-                    count +=
-                        u64::from(matches!(self.store.manifest_file(&file.digest, &self.scope).await, Ok(Some(_))));
+                    count += u64::from(matches!(self.store.manifest_file(&file.digest, self.scope).await, Ok(Some(_))));
                 }
             }
             if !has_more {

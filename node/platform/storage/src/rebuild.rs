@@ -115,11 +115,22 @@ impl Rebuild {
     /// # Errors
     /// [`StoreError`]; progress so far is kept.
     pub async fn run(mut self) -> Result<RebuildReport, StoreError> {
+        self.prepare().await?;
+        self.sweep().await
+    }
+
+    /// The first half of [`Rebuild::run`]: finds all files, and checks the rows against them. Pushes whose names are
+    /// known can be put back after it.
+    pub async fn prepare(&mut self) -> Result<(), StoreError> {
         let project =
             StoredProject { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
         self.store.meta().create_project(project, self.act()).await?;
         self.store.find_objects(true).await?;
-        self.check_rows().await?;
+        self.check_rows().await
+    }
+
+    /// The second half: recovers the manifests that still have no row.
+    pub async fn sweep(mut self) -> Result<RebuildReport, StoreError> {
         let (images, indexes) = self.find().await?;
         if self.store.meta().scope(&self.repository.project())?.is_some() {
             for digest in images.iter().chain(&indexes) {

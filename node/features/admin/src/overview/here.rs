@@ -139,6 +139,7 @@ pub(super) fn behind(site: &str, project: &str) -> Problem {
 }
 
 pub(super) fn lost_pushes(site: &str, healing: registry::healing::Healing) -> Vec<Problem> {
+    let is_swept = healing.rebuilt_alone.is_some();
     let named = healing.lost.into_iter().map(|(image, lost)| {
         let summary = format!("{site} lost its metadata, and could not put back the push of {image}.");
         Problem::new(Kind::Damage, Error, summary, "Push it again, or acknowledge this problem.")
@@ -147,8 +148,14 @@ pub(super) fn lost_pushes(site: &str, healing: registry::healing::Healing) -> Ve
     });
     let unnamed = (healing.unnamed > 0).then(|| {
         let summary = format!("{site} lost its metadata, and the names of {} of its manifests.", healing.unnamed);
-        let advice = "They are deleted or cached images, or pushes that the audit log lacks. Repeat the last pushes, \
-                      or stop the node and run `portolan rebuild-index`.";
+        let place = if is_swept {
+            "or copy them from the repository that `portolan rebuild-index` has named"
+        } else {
+            "or stop the node and run `portolan rebuild-index`"
+        };
+        let advice = format!(
+            "They are deleted or cached images, or pushes that the audit log lacks. Repeat the last pushes, {place}."
+        );
         Problem::new(Kind::Damage, Warning, summary, advice).keyed("unnamed")
     });
     named.chain(unnamed).collect()
