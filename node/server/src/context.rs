@@ -466,12 +466,21 @@ impl RequestContext {
         Ok(permit)
     }
 
-    /// Refuses a push at a site that knows of its removal, since the push would reach no other site.
+    /// Refuses a push at a site that knows of its removal or is being removed, since the push would reach no other site.
     pub async fn check_membership(&self) -> Result<(), Error> {
         if self.site().knows_of_removal().await {
             let message = "this site was removed from its mesh, so a push would reach no other site: push to a member. \
                            An authority can invite this machine again";
             return Err(Error::new(http::StatusCode::FORBIDDEN, "DENIED", message));
+        }
+        self.check_not_frozen()
+    }
+
+    /// Refuses a push while an authority removes this site. Call it after the commit too: the authority's last check
+    /// may have come before that.
+    pub fn check_not_frozen(&self) -> Result<(), Error> {
+        if self.site().is_frozen() {
+            return Err(Error::unavailable(10, "this site is being removed from its mesh: push to another site"));
         }
         Ok(())
     }

@@ -1,8 +1,14 @@
 //! No planned step removes the last copy of an image, and images with too few copies are counted.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
 use tests::mesh::last_copy::{LAYER, join, push_own};
 use tests::mesh::prune::{in_step, pull, run, stores};
+use tests::node::{ADMIN, PASSWORD};
 
 use super::*;
 
@@ -158,4 +164,41 @@ fn a_last_copy_goes_only_to_a_site_that_may_hold_it() {
     assert!(refusal.contains("may have pushes that no other site has received"), "{refusal}");
     let forced = lyon.cli(&["mesh", "leave", "--yes", "--force"]).expect_success().everything();
     assert!(forced.contains("lyon has the last copy of 1 image: library/till:1"), "{forced}");
+}
+
+#[virtual_fleet::test]
+fn a_push_that_is_under_way_when_its_site_is_removed_is_not_acknowledged() {
+    let mut lean = setup(None);
+    lean.set("PORTOLAN__STORAGE__SECOND_COPY", "false");
+    let hub = TestNode::with(lean);
+    let shop = join(&hub, "shop", &["--label", "tier=shop"]);
+    let remove = || hub.admin().post_json("/api/v2.0/mesh/endings", &json!({ "site": "shop", "how": "retired" }));
+    let first = push_own(&shop, "library/app:1");
+    until_listed(&hub, "library/app");
+    remove().expect(409);
+    // A refused removal ends the freeze at once.
+    let second = push_own(&shop, "library/app:2");
+    in_step(&hub, &shop);
+    [&first, &second].iter().for_each(|image| pull(&hub, "library/app", image));
+
+    let layer = vec![7; LAYER];
+    push::blob(&shop.admin(), "library/app", &layer);
+    let late = push::image_manifest(&first.config, &[&layer]);
+    let body = late.to_string();
+    let host = shop.registry().host;
+    let head = format!(
+        "PUT /v2/library/app/manifests/late HTTP/1.1\r\nHost: {host}\r\nAuthorization: Basic {}\r\n\
+         Content-Type: {}\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
+        BASE64_STANDARD.encode(format!("{ADMIN}:{PASSWORD}")),
+        late["mediaType"].as_str().unwrap(),
+        body.len()
+    );
+    let mut socket = &TcpStream::connect(host.as_str()).unwrap();
+    let mut statuses = BufReader::new(socket).lines().map(Result::unwrap).filter(|line| line.starts_with("HTTP/"));
+    socket.write_all(head.as_bytes()).unwrap();
+    // The site asks for the body once it has admitted the push.
+    assert_eq!(statuses.next().unwrap(), "HTTP/1.1 100 Continue");
+    remove().expect(200);
+    socket.write_all(body.as_bytes()).unwrap();
+    assert_eq!(statuses.next().unwrap(), "HTTP/1.1 503 Service Unavailable");
 }

@@ -222,7 +222,10 @@ impl Home for Content {
             if let Err(refusal) = self.projects.check_region(&tagging.repository) {
                 return HomeReply::Refused(format!("{refusal} as the project's tag_home"));
             }
-            if self.site.is_leaving() || self.home_tags.is_over_rate(peer, self.clock.monotonic()) {
+            if self.site.is_leaving()
+                || self.site.is_frozen()
+                || self.home_tags.is_over_rate(peer, self.clock.monotonic())
+            {
                 return HomeReply::NotYet;
             }
             let Some(_slot) = self.home_tags.take(peer, Tenant::Project(project)).await else {

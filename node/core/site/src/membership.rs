@@ -17,6 +17,7 @@ mod delete_right;
 pub mod editing;
 pub mod enrolment;
 pub mod founders;
+mod freeze;
 pub mod history;
 mod ids;
 mod inviting;
@@ -208,6 +209,8 @@ pub struct Site {
     tries: Mutex<Tries>,
     /// Whether it is about to leave.
     leaves: AtomicBool,
+    /// The monotonic time until which it refuses pushes, because an authority is removing it.
+    frozen_until: Mutex<Option<std::time::Duration>>,
     catching_up: AtomicBool,
     /// Other sites' reports about their links.
     link_reports: links::LinkReports,
@@ -256,6 +259,7 @@ impl Site {
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),
+            frozen_until: Mutex::default(),
             catching_up: AtomicBool::default(),
             link_reports: links::LinkReports::default(),
             conflict_count: tokio::sync::Mutex::default(),
@@ -274,6 +278,7 @@ impl Site {
         protocols.add(&links::LINKS, self, async |site, _, ()| Ok(site.report_links().await));
         protocols.add(&certify::CERTIFY, self, async |site, peer, key| Ok(site.certify_peer(peer, &key)));
         protocols.add(&time::TIME, self, async |site, _, ()| Ok(site.own_time()));
+        protocols.add(&freeze::FREEZE, self, async |site, _, is_frozen| site.set_frozen(is_frozen));
         protocols.add(&leaving::LEAVE, self, Self::take_leave);
         protocols.add(&projects::HANDED_OVER, self, Self::end_hand_over);
         protocols

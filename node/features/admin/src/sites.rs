@@ -14,6 +14,7 @@ use auth::full_name;
 use auth::policy::{AdminPermit, FleetPermit};
 use model::ModelSnapshot;
 use protocol::Timestamp;
+use protocol::identity::NodeKey;
 use protocol::record::governed::Entity;
 use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
@@ -25,6 +26,9 @@ use crate::forwarded_changes::UndoProgress;
 
 /// The most names in a list of secrets.
 const MAX_NAMED: usize = 1000;
+
+/// The most checks of a site that is to be removed and keeps writing records.
+const MAX_CHECKS: usize = 5;
 
 impl Admin {
     /// The mesh as this site sees it.
@@ -287,12 +291,49 @@ impl Admin {
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
         let _turn = self.placement.lock_departures().await;
-        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force, confirmed).await?;
+        let node = self.placement.departing_node(Some(site))?;
+        let is_removed = self.store.meta().trust().lasting(&node).is_none();
+        if force || is_removed {
+            self.placement.allow_departure(node, force, confirmed).await?;
+        } else {
+            self.freeze_and_check(node, confirmed).await?;
+        }
         let removed = self.end_site(permit, site, SiteEndReason::Retired, None, request).await?;
         if force {
             self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
         }
         Ok(removed)
+    }
+
+    /// Refuses the removal of a site that has a last copy. After a success the site takes no pushes, and has written
+    /// nothing since the check began.
+    #[base::boxed]
+    async fn freeze_and_check(&self, node: NodeKey, confirmed: Option<&Fingerprint>) -> Result<(), MeshError> {
+        let key = node.to_string();
+        // A site that is offline fails the check, and a request to it would only delay that.
+        let may_answer = self.site.shown().await.sites.iter().any(|it| it.node == key && it.may_answer());
+        let mut before = if may_answer { self.site.freeze(node).await } else { None };
+        let mut refusal = MeshError::Unreached(
+            "the site kept changing, or stopped answering, while it was checked: stop its pushes, imports and \
+             replication rules, and try again"
+                .into(),
+        );
+        for _ in 0..MAX_CHECKS {
+            if let Err(error) = self.placement.allow_departure(node, false, confirmed).await {
+                refusal = error;
+                break;
+            }
+            // The check may have outlasted the freeze, and a site of 0.6.0 has none.
+            let after = self.site.freeze(node).await;
+            if after.is_some() && after == before {
+                return Ok(());
+            }
+            before = after;
+        }
+        if before.is_some() {
+            self.site.thaw(node).await;
+        }
+        Err(refusal)
     }
 }
 

@@ -28,6 +28,7 @@ pub(crate) async fn copy_from_query(req: &ApiRequest<'_>, as_tag: Option<&Tag>) 
     let to = repository(req)?;
     let source = CopySource { permit: &permit, repository: &from, reference: &wanted, as_tag };
     let copied = services.artifacts.copy_artifact(req.project()?, &to, source, &req.call.id).await?;
+    req.call.check_membership().await?;
     let digests = Vec::from_iter(copied.manifests.iter().map(|manifest| manifest.digest));
     Box::pin(services.scanning.follow_copy((&permit, &from), (req.project()?, &to), &digests)).await;
     let end = services.clock.monotonic() + COPIES_WAIT;

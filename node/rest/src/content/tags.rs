@@ -21,7 +21,9 @@ pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> 
     let (name, reference) = (repository(req)?, reference(req)?);
     let tag = asked.name.unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("name: {error}")))?;
+    req.call.check_not_frozen()?;
     req.call.services().artifacts.create_tag(req.project()?, &name, &reference, tag, &req.call.id).await?;
+    req.call.check_not_frozen()?;
     Ok(ApiRequest::status(StatusCode::CREATED))
 }
 
@@ -31,7 +33,9 @@ pub(crate) async fn set(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let tag = req.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
     let tag = (tag, artifacts::TagWrite::Move);
+    req.call.check_not_frozen()?;
     req.call.services().artifacts.set_tag(req.project()?, &repository(req)?, digest, tag, &req.call.id).await?;
+    req.call.check_not_frozen()?;
     Ok(ApiRequest::done())
 }
 

@@ -200,6 +200,7 @@ pub(super) async fn put(
         refuses_blocked: true,
     };
     let pushed = publish_in_turn(call, name, push).await?;
+    call.check_not_frozen()?;
     let copied = call.registry().await_copies(name, &pushed, registry::PUSH_WAITS).await;
     copied.map_err(|error| too_few_copies(call, &error))?;
     Ok(created(name, &pushed))

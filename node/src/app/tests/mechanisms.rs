@@ -109,7 +109,7 @@ async fn every_protocol_refuses_oversized_stalled_and_unauthorised_requests() {
         assert_eq!(callers == Callers::AlsoLapsed, head == "renew/1");
         assert_eq!(
             callers == Callers::Authorities,
-            ["positions/1", "pushed-parts/1", "spare-line/1", "upload/1", "written/1"].contains(&head)
+            ["freeze/1", "positions/1", "pushed-parts/1", "spare-line/1", "upload/1", "written/1"].contains(&head)
         );
         if callers != Callers::AlsoLapsed {
             assert_eq!(refusal(head, authority, PeerTerms::RenewOnly, 0).await.kind(), ErrorKind::PermissionDenied);

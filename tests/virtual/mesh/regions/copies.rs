@@ -56,7 +56,7 @@ fn a_site_that_knows_of_its_removal_takes_no_push() {
     in_step(&eu, &shop);
     run(&eu, "mesh remove shop");
     let begin = || shop.admin().send("POST", &format!("/v2/{APP}/blobs/uploads/"), &[], &[]);
-    until("the refusal", || begin().status != 202);
+    until("the refusal", || begin().status == 403);
     let refusal = begin().expect(403).text();
     assert!(refusal.contains("was removed from its mesh"), "{refusal}");
 }
