@@ -225,12 +225,18 @@ impl Registry {
         self.content.if_permitted(permit, found)?.ok_or(BlobError::Unknown)
     }
 
-    /// Counts a pull that served the manifest's content, not just its name. A push is none: Helm and ORAS read their
-    /// manifest back by its digest, to tag it.
+    /// Counts a pull that served the manifest's content, not just its name.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
-        let is_read_back = permit.is_for_push() && matches!(reference, Reference::Digest(_));
-        if !permit.ignores_pulls() && !is_read_back {
+        if is_use(permit, reference) {
             self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
+        }
+    }
+
+    /// Renews the time of an image's last pull, and counts none. A runtime that has the image only checks its name
+    /// before it starts it, and fails if retention has deleted it.
+    pub fn note_check(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
+        if is_use(permit, reference) {
+            self.pulls.note(permit.repository(), *digest, reference, 0, self.clock.now());
         }
     }
 
@@ -246,6 +252,13 @@ impl Registry {
         let told = AuditEvent { after, ..self.audit.pull_event(permit, reference).refused("DENIED") };
         self.audit.sink().log_repeated(AuditDraft { act: self.audit.act(&self.audit.puller(permit), request), told });
     }
+}
+
+/// Whether a read shows that the image is in use. A push does not: Helm and ORAS read their manifest back by its digest,
+/// to tag it.
+fn is_use(permit: &Permit<PullRight>, reference: &Reference) -> bool {
+    let is_read_back = permit.is_for_push() && matches!(reference, Reference::Digest(_));
+    !permit.ignores_pulls() && !is_read_back
 }
 
 impl Registry {

@@ -34,11 +34,16 @@ pub(super) struct PullLog {
 impl PullLog {
     /// Counts a pull of `digest` by a reference.
     pub(super) fn count(&self, repository: &RepositoryName, digest: Digest, by: &Reference, at: Timestamp) {
+        self.note(repository, digest, by, 1, at);
+    }
+
+    /// Adds pulls, and renews the time of the last one even if `count` is zero.
+    pub(super) fn note(&self, repository: &RepositoryName, digest: Digest, by: &Reference, count: u64, at: Timestamp) {
         let tag = match by {
             Reference::Tag(tag) => Some(tag.clone()),
             Reference::Digest(_) => None,
         };
-        self.add((repository.clone(), digest, tag), 1, at);
+        self.add((repository.clone(), digest, tag), count, at);
     }
 
     /// Removes and returns all counts.

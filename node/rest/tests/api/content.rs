@@ -214,6 +214,30 @@ async fn a_pull_counts_when_the_manifest_was_given() {
 }
 
 #[tokio::test]
+async fn a_runtimes_check_renews_the_time_of_the_last_pull_and_counts_none() {
+    let edge = Edge::start().await;
+    let kind = "application/vnd.oci.image.index.v1+json";
+    let body = format!(r#"{{"schemaVersion":2,"mediaType":"{kind}","manifests":[]}}"#);
+    let header = format!("Content-Type: {kind}\r\n");
+    for (name, agent, accept, is_use) in [
+        ("a/containerd", "containerd/v2.1.4", "a, b, c, d, */*", true),
+        ("a/docker", "docker/27.5.1 go/go1.22", "a, b, c, d", true),
+        ("a/pusher", "containerd/v2.1.4", "a, */*", false),
+        ("a/watcher", "crane/0.20 go-containerregistry/0.20", "a, b, c, d", false),
+    ] {
+        let target = format!("/v2/{name}/manifests/t");
+        assert_eq!(edge.admin("PUT", &target, &header, body.as_bytes()).await.status, 201);
+        let client = format!("User-Agent: {agent}\r\nAccept: {accept}\r\n");
+        assert_eq!(edge.admin("HEAD", &target, &client, b"").await.status, 200, "{name}");
+        edge.services.placement.record_pulls().await.unwrap();
+        let (meta, repository) = (edge.model.store().meta(), name.parse().unwrap());
+        let image = meta.artifact(&repository, &"t".parse().unwrap()).unwrap().unwrap();
+        let pulls = meta.repository(&repository).unwrap().unwrap().pulls;
+        assert_eq!((image.pulled.is_some(), pulls), (is_use, 0), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_flush_of_pull_counts_waits_for_the_one_in_flight() {
     let edge = Edge::start().await;
     let kind = "application/vnd.oci.image.index.v1+json";

@@ -46,7 +46,7 @@ const HOT: [HotRequest; 10] = [
         200,
         [84, 10100, 15, 0, 0],
     ),
-    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [8, 2440, 5, 0, 0]),
+    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [8, 2440, 6, 0, 0]),
     ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [6, 1130, 7, 0, 0]),
     ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [6, 1130, 7, 0, 0]),
     ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [6, 970, 5, 0, 0]),
@@ -118,6 +118,9 @@ async fn the_hot_requests_cost_no_more_than_is_noted() {
             names.iter().fold(target.to_owned(), |text, (name, digest)| text.replace(name, &digest.to_string()));
         let request = || {
             let request = http::Request::builder().method(method).uri(&target).header("host", "registry.example");
+            // A runtime's check renews the time of the last pull, which takes one of the locks that a pull takes.
+            let is_check = method == "HEAD" && target.contains("/manifests/");
+            let request = if is_check { request.header("user-agent", "docker/29.1.0") } else { request };
             let request = match by {
                 By::Nobody => request,
                 By::Token => request.header("authorization", format!("Bearer {token}")),

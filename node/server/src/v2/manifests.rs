@@ -101,7 +101,7 @@ pub(super) fn tag_is_pending() -> Error {
     Error::absent("MANIFEST_UNKNOWN", message)
 }
 
-/// Counts a served manifest, and audits it unless only its name was requested.
+/// Counts a manifest that a pull got, and audits it unless only its name was requested.
 pub(super) fn count(
     call: &RequestContext,
     permit: &Permit<PullRight>,
@@ -111,8 +111,16 @@ pub(super) fn count(
     if !call.is_head() {
         call.registry().count_pull(permit, reference, digest);
         call.audit().log_pull(permit, (reference, digest), objection, &call.id);
+    } else if is_runtime(call) {
+        call.registry().note_check(permit, reference, digest);
     }
     call.app.metrics().manifests_served.inc();
+}
+
+/// Whether a client checks a name in order to use the image. Tools that only watch tags would keep every image for ever.
+/// Podman and CRI-O fetch the manifest each time.
+fn is_runtime(call: &RequestContext) -> bool {
+    super::blobs::is_docker(call) || push_check::is_resolving(call.headers(), false)
 }
 
 /// Answers a `HEAD` that may precede a push; `None` if the answer to a pull is right for both.
@@ -135,7 +143,7 @@ async fn head_before_push(
     if matches_if_none_match(call, &manifest.digest) {
         return Ok(Some(not_modified(&manifest.digest, CACHE)));
     }
-    count(call, permit, (reference, &manifest.digest), None);
+    call.app.metrics().manifests_served.inc();
     Ok(Some(described(&manifest.digest, &manifest.media_type, manifest.bytes.len() as u64)))
 }
 
