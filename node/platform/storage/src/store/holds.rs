@@ -4,11 +4,13 @@
 //! State: [`HoldWatch`], which a restart resets to the safe side, and a setting that records the holds that a full disk
 //! ended.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::deleted::{HoldTotals, HoldsEndedEarly};
 use protocol::delete_hold::HoldClock;
 use protocol::io::Clock;
+use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, Timestamp};
 
 use super::pending::ProjectBytes;
@@ -19,6 +21,9 @@ use crate::meta::{Candidate, GcDecision, LinkOf, MetaError};
 
 /// Digests whose sizes are added up for a report.
 const COUNTED: usize = 16_384;
+
+/// Digests that are remembered so that a bin counts each once: about 20 MB. Further ones count with each of their holds.
+const REMEMBERED: usize = 131_072;
 
 /// The time the disk must be nearly full before holds are ended. Caches free their space in this time.
 const FULL_FOR: Duration = Duration::from_secs(60);
@@ -34,6 +39,19 @@ enum EarlyEnd<'a> {
     Order(&'static str),
     /// The disk is nearly full. All holds together would free `reclaimable` bytes.
     FullDisk { reclaimable: u64, pending: &'a ProjectBytes },
+}
+
+/// The holds of one project.
+#[derive(Default)]
+struct Bin {
+    /// The bytes that only holds keep.
+    bytes: u64,
+    /// Whether any was deleted through another site.
+    has_foreign: bool,
+}
+
+fn largest_below(bins: &BTreeMap<ScopeId, Bin>, limit: u64) -> Option<u64> {
+    bins.values().map(|bin| bin.bytes).filter(|bytes| *bytes < limit).max()
 }
 
 /// The clock and disk state observed by earlier garbage collection runs.
@@ -153,7 +171,28 @@ impl Store {
         Ok(self.meta().release_hold(hold, Some((cause, self.now()))).await?)
     }
 
-    /// Ends the oldest holds until the disk has space again: those of this site's deletes, and then, if `takes_all`, any.
+    /// The holds of each project, as the space that they take.
+    async fn bins(&self) -> Result<BTreeMap<ScopeId, Bin>, StoreError> {
+        let mut bins = BTreeMap::<ScopeId, Bin>::new();
+        let mut counted = BTreeSet::new();
+        let mut holds = self.meta().walk_holds();
+        while let Some((hold, _)) = holds.next().await? {
+            let bin = bins.entry(hold.project).or_default();
+            bin.has_foreign |= !hold.is_own;
+            for (digest, size) in self.meta().space_on_hold(&hold)? {
+                let key = (hold.project, digest);
+                let is_new = if counted.len() < REMEMBERED { counted.insert(key) } else { !counted.contains(&key) };
+                if is_new {
+                    bin.bytes += size;
+                }
+            }
+        }
+        Ok(bins)
+    }
+
+    /// Ends holds until the disk has space again. The largest bins shrink first, each time to half of the largest, so one
+    /// project's deletes do not empty the bins of the others. Within them the oldest holds end: those of this site's
+    /// deletes, and then, if `takes_all`, any.
     async fn relieve_disk(
         &self,
         takes_all: bool,
@@ -163,29 +202,44 @@ impl Store {
     ) -> Result<(), StoreError> {
         let (totals, pending) = (self.meta().hold_totals(COUNTED)?, &self.pending_bytes().await?);
         let reach = if totals.more { u64::MAX } else { report.freed_bytes + totals.bytes };
-        let (mut before, leased) = (report.released, report.leased);
-        // The second round takes the parts of the indexes that the first has ended.
-        for own_only in [true, true].into_iter().chain(takes_all.then_some(false)) {
-            let mut holds = self.meta().walk_holds();
-            while let Some((hold, is_part)) = holds.next().await? {
-                if own_only && (is_part || !hold.is_own) {
-                    continue;
+        let leased = report.leased;
+        let mut bins = self.bins().await?;
+        let mut floor = u64::MAX;
+        let mut ended_foreign = 0;
+        // A bin that is still above the last floor has nothing left whose end would help.
+        'relief: while let Some(largest) = largest_below(&bins, floor) {
+            floor = largest / 2;
+            // The second round takes the parts of the indexes that the first has ended.
+            for own_only in [true, true].into_iter().chain(takes_all.then_some(false)) {
+                let mut holds = self.meta().walk_holds();
+                while let Some((hold, is_part)) = holds.next().await? {
+                    let Some(bin) = bins.get_mut(&hold.project).filter(|bin| bin.bytes >= floor) else { continue };
+                    if own_only && (is_part || !hold.is_own) {
+                        continue;
+                    }
+                    // Bytes under a lease come back later. Going on would end more holds than the space needs.
+                    let waits =
+                        report.leased > leased || self.is_spared_by_restart(&hold, doubt.unwrap_or_default())?;
+                    if waits || stop() || !self.is_tight() {
+                        break 'relief;
+                    }
+                    let (released, freed) = (report.released, report.freed_bytes);
+                    let why = EarlyEnd::FullDisk { reclaimable: reach.saturating_sub(freed), pending };
+                    self.collect_released(self.end_hold_early(hold, why).await?, doubt, report).await?;
+                    bin.bytes = bin.bytes.saturating_sub(report.freed_bytes - freed);
+                    if !own_only {
+                        ended_foreign += report.released - released;
+                    }
                 }
-                // Bytes under a lease come back later. Going on would end more holds than the space needs.
-                let waits = report.leased > leased || self.is_spared_by_restart(&hold, doubt.unwrap_or_default())?;
-                if waits || stop() || !self.is_tight() {
-                    break;
-                }
-                let why = EarlyEnd::FullDisk { reclaimable: reach.saturating_sub(report.freed_bytes), pending };
-                self.collect_released(self.end_hold_early(hold, why).await?, doubt, report).await?;
             }
-            if own_only {
-                before = report.released;
+            // Smaller bins are spared while a larger one waits for its turn.
+            if !takes_all && bins.values().any(|bin| bin.has_foreign && bin.bytes >= floor) {
+                break;
             }
         }
-        if report.released > before {
+        if ended_foreign > 0 {
             let earlier = self.ended_early()?.map_or(0, |noted| noted.manifests);
-            let noted = HoldsEndedEarly { manifests: earlier + report.released - before, at: self.now() };
+            let noted = HoldsEndedEarly { manifests: earlier + ended_foreign, at: self.now() };
             let bytes =
                 postcard::to_extend(&noted, Vec::new()).map_err(|error| MetaError::Engine(error.to_string()))?;
             self.meta().put_setting(ENDED_EARLY, bytes).await?;

@@ -24,6 +24,7 @@ checks! {
     held_content_is_out_of_service_and_returns_whole_with_one_undelete
     a_hold_ends_by_who_deleted_and_why
     a_full_disk_ends_the_oldest_holds_last_and_says_so
+    a_full_disk_takes_from_the_largest_bin_first
     hold_outlasts_a_full_disk_while_a_restart_spares_its_layers
     a_full_disk_ends_a_hold_only_where_that_helps
     an_operator_releases_the_holds_of_one_project
@@ -226,6 +227,38 @@ async fn a_full_disk_ends_the_oldest_holds_last_and_says_so(site: Site) {
     assert_eq!((report.held.ended_early.unwrap().manifests, report.coming.trash.blobs), (1, 0));
     assert!(world.gc_after(29 * DAY, GcMode::None).await.held.ended_early.is_some());
     assert!(world.gc_after(DAY, GcMode::None).await.held.ended_early.is_none());
+}
+
+async fn a_full_disk_takes_from_the_largest_bin_first(site: Site) {
+    let mut world = World::new(site).await;
+    let release = world.push(image("release"), "release", true).await;
+    world.delete_here(release, Credential::Socket).await;
+    world.gc_after(DAY, GcMode::None).await;
+
+    world.site.project("junk").await;
+    let name = repository("junk/app");
+    let scope = world.site.meta.scope_of_repository(&name).unwrap().unwrap();
+    let junk = "junk".repeat(1000);
+    for content in ["shared", junk.as_str()] {
+        let bytes = Bytes::copy_from_slice(content.as_bytes());
+        assert!(world.store.cache((&name, scope), &blob(content), bytes, act(10)).await.unwrap());
+    }
+    let body = Bytes::from(image(&junk).to_string());
+    let (digest, parsed) = (Digest::sha256(&body), Manifest::parse(&body, None).unwrap());
+    world.store.publish(PublishManifest::of(&name, digest, &parsed, body, world.store.due(), act(10))).await.unwrap();
+    world.site.meta.delete_manifest(&name, &digest, world.store.due(), by(Credential::Socket)).await.unwrap();
+    assert_eq!(world.gc_after(DAY, GcMode::None).await.held.manifests, 2);
+
+    let leave = |available| world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available }));
+    leave(TIGHT_BELOW - 1);
+    let one_is_enough = || {
+        if !world.stores("release") || !world.stores(&junk) {
+            leave(1 << 39);
+        }
+        false
+    };
+    world.store.collect_garbage(GcMode::None, one_is_enough).await.unwrap();
+    assert_eq!((world.stores("release"), world.stores(&junk)), (true, false));
 }
 
 async fn hold_outlasts_a_full_disk_while_a_restart_spares_its_layers(site: Site) {

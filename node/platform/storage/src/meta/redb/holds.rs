@@ -262,6 +262,23 @@ impl MetaStore {
         })
     }
 
+    /// The digests that a hold keeps and no live manifest needs, with their sizes.
+    pub(crate) fn space_on_hold(&self, hold: &ManifestHold) -> Result<Vec<(Digest, u64)>, MetaError> {
+        self.read(|view| {
+            let tables = view.all()?;
+            let parts = tables.delete_hold_parts.get::<HoldParts>(&hold.key())?;
+            let mut sizes = Vec::new();
+            for digest in parts.map(|parts| hold.kept(&parts)).unwrap_or_default() {
+                if !tables.is_needed(&digest)?
+                    && let Some(row) = tables.held.get::<HeldRow>(&digest.to_key())?
+                {
+                    sizes.push((digest, row.blob.size));
+                }
+            }
+            Ok(sizes)
+        })
+    }
+
     /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
     pub fn hold_totals(&self, limit: usize) -> Result<HoldTotals, MetaError> {
         self.read(|view| view.count_holds(limit))
