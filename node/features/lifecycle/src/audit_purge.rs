@@ -44,14 +44,21 @@ impl JobKind for AuditPurgeJob {
     };
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<PurgeReport, AuditError> {
-        job.log(self.describe());
+        let is_for_size = job.info().trigger == JobTrigger::Condition;
+        if is_for_size {
+            job.log(
+                "the log is full: the oldest pulls, log-ins and refusals go, and changes only if that is not enough",
+            );
+        } else {
+            job.log(self.describe());
+        }
         let (mut rules, handle) = (self.0.rules(job.created()), job.clone());
         if let Some(age) = lifecycle.jobs.spared_age(job) {
             rules.before = rules.before.min(Timestamp(job.created().0.saturating_sub(age.as_millis() as u64)));
             job.log(format!("ordered through another site: entries of the last {} (gc.history) stay", Period(age)));
         }
         // The size of this site's log is no reason to remove the copies, which have quotas of their own.
-        rules.includes_copies = job.info().trigger != JobTrigger::Condition;
+        rules.includes_copies = !is_for_size;
         let audit = lifecycle.audit.log();
         let read_up_to = lifecycle.webhooks.audit_read_up_to()?;
         let unread = read_up_to.map_or(0, |position| audit.last().saturating_sub(position));
@@ -70,7 +77,12 @@ impl JobKind for AuditPurgeJob {
         if !rules.undelivered.is_empty() {
             job.log(format!("{} changes stay until all authorities have them", rules.undelivered.len()));
         }
-        let report = audit.purge(rules, job.act(), move || handle.should_stop()).await?;
+        let stop = move || handle.should_stop();
+        let report = if is_for_size {
+            Box::pin(audit.shrink(MAX_LOG_BYTES, rules, job.act(), stop)).await?
+        } else {
+            audit.purge(rules, job.act(), stop).await?
+        };
         job.progress(report.examined, None, "entries");
         job.log(describe_report(&report));
         Ok(report)
@@ -99,11 +111,9 @@ impl JobKind for AuditPurgeJob {
         }
         let purge = lifecycle.audit.log().purge_to_fit(MAX_LOG_BYTES).await;
         let purge = purge.inspect_err(|error| tracing::error!(%error, "the audit log can't be measured")).ok()??;
-        tracing::warn!(
-            hours = purge.audit_retention_hour,
-            "the audit log is full and has no purge schedule: older entries are removed"
-        );
-        Some(Self(purge))
+        tracing::warn!("the audit log is full and has no purge schedule: older entries are removed");
+        // An operator's retry goes by these parameters, and must not take changes either.
+        Some(Self(PurgeParameters { include_operations: "pull,login,logout".into(), ..purge }))
     }
 }
 

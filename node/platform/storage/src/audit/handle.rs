@@ -21,7 +21,7 @@ use super::parameters::PurgeParameters;
 use super::purge::{PurgeReport, PurgeRules};
 use super::sink::AuditSink;
 use super::verify::{AuditChainReport, verify};
-use super::{AuditEntry, AuditError, size_limit};
+use super::{AuditEntry, AuditError, EventType, size_limit};
 use crate::Store;
 use crate::meta::{AuditContext, MetaStore};
 
@@ -332,6 +332,37 @@ impl Audit {
     pub async fn purge_to_fit(&self, most: u64) -> Result<Option<PurgeParameters>, AuditError> {
         let (fs, dir, now) = (Arc::clone(&self.fs), self.dir.clone(), self.clock.now());
         self.scope.run_blocking("audit size", move || size_limit::purge(&*fs, &dir, most, now)).await?
+    }
+
+    /// Shrinks the log to `most` bytes. Anybody can cause pulls, log-ins and refusals, so the oldest of those go first,
+    /// and changes only if that is not enough. The last hour stays, and so do the positions that `kept` protects.
+    pub async fn shrink(
+        self: &Arc<Self>,
+        most: u64,
+        kept: PurgeRules,
+        act: AuditContext,
+        stop: impl Fn() -> bool + Clone + Send + Sync + 'static,
+    ) -> Result<PurgeReport, AuditError> {
+        let now = self.clock.now();
+        let before = Timestamp(now.0.saturating_sub(size_limit::HOUR));
+        let routine = PurgeRules { before, types: EventType::all().collect(), spares_changes: true, ..kept };
+        let mut report = PurgeReport::default();
+        // One purge handles a limited number of files.
+        loop {
+            let (fs, dir, rules) = (Arc::clone(&self.fs), self.dir.clone(), routine.clone());
+            let measure = move || size_limit::cutoff(&*fs, &dir, most, &rules);
+            let Some(before) = self.scope.run_blocking("audit size", measure).await?? else { return Ok(report) };
+            let round = self.purge(PurgeRules { before, ..routine.clone() }, act.clone(), stop.clone()).await?;
+            report += round;
+            if round.purged == 0 || routine.dry_run {
+                break;
+            }
+        }
+        if let Some(oldest) = self.purge_to_fit(most).await? {
+            let all = PurgeRules { before: oldest.rules(now).before, spares_changes: false, ..routine };
+            report += self.purge(all, act, stop).await?;
+        }
+        Ok(report)
     }
 }
 

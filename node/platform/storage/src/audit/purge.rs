@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AuditError;
-use super::entry::{AuditDraft, AuditEntry, AuditEvent, Chain, Follows, Line, Stone, read, split};
+use super::entry::{AuditDraft, AuditEntry, AuditEvent, AuditOutcome, Chain, Follows, Line, Stone, read, split};
 use super::event_types::{AuditResource, EventType};
 use super::lines::{Lines, Next};
 use super::log::{AuditLog, Segment, segments};
@@ -46,13 +46,17 @@ pub struct PurgeRules {
     pub undelivered: BTreeSet<u64>,
     /// Whether the copies of other sites' changes are purged too.
     pub includes_copies: bool,
+    /// Whether only pulls, log-ins and refusals are purged.
+    pub spares_changes: bool,
 }
 
 impl PurgeRules {
-    fn take(&self, entry: &AuditEntry) -> bool {
+    pub(super) fn take(&self, entry: &AuditEntry) -> bool {
         let of = entry.told.event_type();
         let is_read = self.read_up_to.is_none_or(|last| entry.seq <= last) && !self.undelivered.contains(&entry.seq);
-        is_read && entry.act.at < self.before && !of.is_own() && self.types.contains(&of)
+        let is_access = matches!(of.operation, Operation::Pull | Operation::Login | Operation::Logout);
+        let is_spared = self.spares_changes && !is_access && entry.told.outcome == AuditOutcome::Done;
+        is_read && !is_spared && entry.act.at < self.before && !of.is_own() && self.types.contains(&of)
     }
 }
 
@@ -67,6 +71,15 @@ pub struct PurgeReport {
     pub files_removed: u64,
     /// Files rewritten.
     pub files_rewritten: u64,
+}
+
+impl std::ops::AddAssign for PurgeReport {
+    fn add_assign(&mut self, other: Self) {
+        self.examined += other.examined;
+        self.purged += other.purged;
+        self.files_removed += other.files_removed;
+        self.files_rewritten += other.files_rewritten;
+    }
 }
 
 /// A purge entry's description of one file.
@@ -185,6 +198,7 @@ impl AuditLog {
             before: Some(json!({
                 "older_than": rules.before,
                 "types": rules.types.iter().map(|of| of.name()).collect::<Vec<_>>(),
+                "spares_changes": rules.spares_changes,
                 "purged": report.purged,
             })),
             after: Some(json!({ "files": plan })),

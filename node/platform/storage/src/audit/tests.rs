@@ -481,6 +481,40 @@ async fn a_purge_to_fit_removes_the_oldest_files_and_no_copies() {
 }
 
 #[tokio::test]
+async fn a_flood_leaves_a_full_log_before_any_change_does() {
+    let test_disk = TestDisk::new();
+    let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
+    let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+    let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(test_disk.disk.clone()), test_disk.dir.path("audit"));
+    let mut log = AuditLog::open(Arc::clone(&fs), dir.clone(), Health::new()).unwrap();
+    let refusal: fn(u64) -> AuditDraft = |n| AuditDraft { told: change(n).told.refused("DENIED"), ..change(n) };
+    let drafts: [fn(u64) -> AuditDraft; 5] = [change, refusal, login, pull, pull];
+    for (hour, draft) in (0_u64..).zip(drafts) {
+        let start = clock.now().0 + hour * 3_600_000;
+        log.append((0..200).map(|n| AuditEntry::new(0, None, draft(start + n))).collect()).unwrap();
+        log.rotate();
+    }
+    test_disk.clock.step(Duration::from_secs(6 * 3600));
+    let now = clock.now().0;
+    let scope = test_disk.scope.clone();
+    let audit = Audit::new(AuditParts { log, fs: Arc::clone(&fs), dir: dir.clone(), sync: false, store, clock, scope });
+    let size = || segments(&*fs, &dir).unwrap().iter().map(|file| file.len).sum::<u64>();
+    let count = |operation: Operation| {
+        everything(&*fs, &dir).iter().flatten().filter(|entry| entry.told.operation == operation).count()
+    };
+
+    let most = size() / 2;
+    audit.shrink(most, PurgeRules::default(), act("portolan", now), || false).await.unwrap();
+    assert!(size() <= most);
+    assert_eq!([Operation::Delete, Operation::Login].map(count), [200, 0], "the changes stay, and the refusals go");
+    assert!((1..400).contains(&count(Operation::Pull)), "the newest pulls stay");
+
+    audit.shrink(most / 10, PurgeRules::default(), act("portolan", now), || false).await.unwrap();
+    assert_eq!(count(Operation::Pull), 0);
+    assert!(count(Operation::Delete) < 200, "changes go once nothing else is left");
+}
+
+#[tokio::test]
 async fn a_purge_keeps_the_changes_that_an_authority_lacks() {
     let (test_disk, [hub, depot]) = (TestDisk::new(), [NodeKey([1; 32]), NodeKey([2; 32])]);
     let audit = hourly(&test_disk, [change, change, pull]);
