@@ -137,3 +137,20 @@ fn an_outage_is_one_event_however_many_sites_send() {
         ann.send("DELETE", path, &[], &[]).expect(403);
     }
 }
+
+#[virtual_fleet::test]
+fn the_removal_of_an_authority_names_the_webhooks_that_it_sends() {
+    let hub = TestNode::with(setup(None));
+    let depot = join(&hub, "depot", &["--authority"]);
+    let receiver = Receiver::for_node(&hub);
+    let create = |node: &TestNode, words: &str| {
+        run(node, &format!("webhook create {words} --project library --event problem-opened --url {}", receiver.url));
+        tests::mesh::prune::in_step(&hub, &depot);
+    };
+    create(&hub, "stays");
+    create(&depot, "silenced");
+    create(&depot, "pager --sent-by *");
+    let report = hub.admin().post_json("/api/v2.0/mesh/last-copies", &json!({ "site": "depot" })).expect(200).text();
+    let named = ["silenced", "pager", "stays"].map(|name| report.contains(&format!("the webhook {name} of library")));
+    assert_eq!(named, [true, true, false], "{report}");
+}

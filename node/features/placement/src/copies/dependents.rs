@@ -1,5 +1,6 @@
 //! The settings and the work that depend on a departing site, apart from its images.
 
+use api_types::webhooks::RegistryEventType;
 use model::{ModelSnapshot, StoredItem};
 use protocol::identity::NodeKey;
 use protocol::placement::named_sites;
@@ -17,6 +18,21 @@ fn assigned<T: StoredItem>(items: Vec<T>, (kind, of): (&str, &str), is_there: im
     items.iter().filter(|item| is_there(item)).map(sentence).collect()
 }
 
+/// The effect on a webhook that names no single sender, and so relies on the node that created it.
+fn without_creator(hook: &Webhook, of: &str) -> Option<String> {
+    let name = &hook.name;
+    let has_problems = RegistryEventType::any_of_problems(&hook.event_types);
+    match hook.site.as_str() {
+        "" => Some(format!(
+            "the webhook {name}{of} is sent by the site, which created it: give it another with --sent-by"
+        )),
+        "*" if has_problems => Some(format!(
+            "the webhook {name}{of} gets the mesh's problems from the site, which created it: create it again at another"
+        )),
+        _ => None,
+    }
+}
+
 impl Placement {
     /// One sentence for each, with its effect.
     pub(super) fn dependents_of(&self, node: NodeKey) -> Vec<String> {
@@ -24,6 +40,7 @@ impl Placement {
         let unmetered = Vec::from_iter(
             roster.keys().iter().filter(|key| **key != node && roster.place(key).is_some_and(|it| !it.is_metered)),
         );
+        let key = node.to_string();
         let list = |snapshot: &ModelSnapshot| {
             let mut found =
                 assigned(ReplicationRule::all(snapshot, None), ("replication rule", ""), |it| it.site == site);
@@ -35,6 +52,8 @@ impl Placement {
                     it.scanned_at.contains(&site)
                 }));
                 found.extend(assigned(Webhook::all(snapshot, scope), ("webhook", &of), |it| it.site == site));
+                let created = Webhook::all(snapshot, scope).into_iter().filter(|it| it.origin == key);
+                found.extend(created.filter_map(|it| without_creator(&it, &of)));
                 let Some(project) = project else { continue };
                 if matches!(&project.settings.mode, TagMode::Home(home) if *home == site) {
                     found.push(format!("{site} is the tag_home{of}: without it, pushes of tags fail"));
