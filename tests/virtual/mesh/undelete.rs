@@ -73,6 +73,11 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
     signature["subject"] = push::descriptor("application/vnd.oci.image.index.v1+json", index.as_bytes());
     let signature = signature.to_string().into_bytes();
     push::manifest(&plant.admin(), "remade/app", &digest_of(&signature), &signature).expect(201);
+    // Cosign attaches by tags: here to the index, and to its platform.
+    let attached = [(digest_of(index.as_bytes()), "sig"), (unseen.digest.clone(), "att")].map(|(subject, suffix)| {
+        let tag = format!("{}.{suffix}", subject.replace(':', "-"));
+        (format!("remade/app:{tag}"), push::image(&plant.admin(), "remade/app", &tag, suffix))
+    });
     first.restart();
 
     for node in [&first, &plant] {
@@ -99,10 +104,11 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
     said(&first, &["--site", "plant", "recycle-bin", "restore", "remade/app:important", "--from", &id]);
     assert_eq!(plant.admin().get("/v2/remade/app/manifests/important").text(), index);
     plant.admin().get(&format!("/v2/remade/app/manifests/{}", digest_of(&signature))).expect(200);
+    attached.iter().for_each(|(name, image)| assert!(serves(&plant, name, image), "{name}"));
     plant.admin().get("/v2/remade/app/manifests/1").expect(404);
 
     said(&plant, &["project", "discard", "remade", "--id", &id, "--yes"]);
-    assert_eq!(said(&plant, &["recycle-bin", "empty", "--project", "remade", "--yes"])["released"], 4);
+    assert_eq!(said(&plant, &["recycle-bin", "empty", "--project", "remade", "--yes"])["released"], 6);
     until("the audit event", || said(&plant, &["audit", "list"]).to_string().contains("deleted images of remade"));
     said(&plant, &["gc", "--now"]);
     until("the discard", || !first.cli(&["status"]).stdout().contains("unseen"));

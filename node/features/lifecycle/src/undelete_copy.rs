@@ -1,5 +1,6 @@
 //! Copies an image out of a deleted project, into the project that has its name now.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use artifacts::RecordsError;
@@ -8,6 +9,7 @@ use content::{CopyError, CopyPlan, ManifestError};
 use model::publishing::{Arrival, Audience, WayIn};
 use protocol::record::value::{ManifestValue, ProjectLife, ProjectValue, Value};
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::selection::ATTACHMENT_SUFFIXES;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::closed::ClosedProject;
@@ -31,6 +33,8 @@ struct SameNameProjects<'a> {
 struct Rescue {
     image: Digest,
     tag: Option<Tag>,
+    /// The tags by which cosign attaches something to the manifests of the plan.
+    attachments: BTreeMap<Tag, Digest>,
     plan: CopyPlan,
     /// The manifests of the plan, children first.
     order: Vec<Digest>,
@@ -38,7 +42,7 @@ struct Rescue {
 
 impl Lifecycle {
     /// Copies an image of the deleted project with this ID into the project that has its name now, with its platforms
-    /// and the referrers that this site stores. An existing tag is not overwritten.
+    /// and the referrers and cosign's tags that this site stores. An existing tag is not overwritten.
     ///
     /// # Errors
     /// [`RecordsError`]. See [`CopyError`] for the state after a failure.
@@ -52,7 +56,7 @@ impl Lifecycle {
     ) -> Result<Digest, CopyError<RecordsError>> {
         let act = self.audit.act(permit.actor(), request);
         let place = self.same_name(repository, id, act).map_err(CopyError::Refused)?;
-        let Rescue { image, tag, plan, order } =
+        let Rescue { image, tag, attachments, plan, order } =
             self.plan_rescue(&place, reference).await.map_err(CopyError::Refused)?;
         let copy = async {
             for digest in order {
@@ -62,7 +66,8 @@ impl Lifecycle {
                 let pushed = self.last_push(&place, digest)?;
                 let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
                 let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
-                let tags = tag.iter().filter(|_| digest == image).cloned().collect();
+                let attached = attachments.iter().filter(|(_, target)| **target == digest).map(|(name, _)| name);
+                let tags = tag.iter().filter(|_| digest == image).chain(attached).cloned().collect();
                 let (project, quota) = (Some(place.into), self.projects.quota_of(&repository.project()));
                 self.content
                     .publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
@@ -70,7 +75,8 @@ impl Lifecycle {
             }
             Ok(())
         };
-        self.content.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
+        let sets_tags = tag.is_some() || !attachments.is_empty();
+        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await?;
         let owed = self.registry.owe_copies(repository, image, tag.as_slice()).await;
         base::workers::report("the copies that a restored image needs can't be recorded", owed);
         Ok(image)
@@ -120,16 +126,15 @@ impl Lifecycle {
         let (image, tag) = match &reference {
             Reference::Digest(digest) => (*digest, None),
             Reference::Tag(tag) => {
-                let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag))?;
-                let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
-                let digest = digest.ok_or(RecordsError::Unknown)?;
+                let digest = self.last_target(place, tag)?.ok_or(RecordsError::Unknown)?;
                 if self.content.lists(place.repository, &reference)? {
                     return Err(ManifestError::TagExists(tag.clone()).into());
                 }
                 (digest, Some(tag.clone()))
             }
         };
-        let mut rescue = Rescue { image, tag, plan: CopyPlan::new(place.repository, false), order: Vec::new() };
+        let plan = CopyPlan::new(place.repository, false);
+        let mut rescue = Rescue { image, tag, attachments: BTreeMap::new(), plan, order: Vec::new() };
         self.plan_tree(place, &mut rescue, image, LEVELS).await?;
         let mut records = self.store.meta().walk_scope(place.from);
         while let Some(page) = records.next_page().await? {
@@ -142,7 +147,38 @@ impl Lifecycle {
                 }
             }
         }
+        self.plan_attachments(place, &mut rescue).await?;
         Ok(rescue)
+    }
+
+    /// Adds the manifests that cosign's tags attach to those of the plan, and to these in turn. A gate may need them.
+    async fn plan_attachments(&self, place: &SameNameProjects<'_>, rescue: &mut Rescue) -> Result<(), RecordsError> {
+        let mut next = 0;
+        while let Some(subject) = rescue.order.get(next).copied() {
+            next += 1;
+            let stem = subject.to_string().replace(':', "-");
+            for suffix in ATTACHMENT_SUFFIXES {
+                let Ok(tag) = format!("{stem}{suffix}").parse::<Tag>() else { continue };
+                let Some(digest) = self.last_target(place, &tag)? else { continue };
+                if self.content.lists(place.repository, &Reference::Tag(tag.clone()))? {
+                    continue;
+                }
+                match self.plan_tree(place, rescue, digest, LEVELS).await {
+                    Ok(()) => {
+                        rescue.attachments.insert(tag, digest);
+                    }
+                    Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The manifest that a tag named when its project was deleted.
+    fn last_target(&self, place: &SameNameProjects<'_>, tag: &Tag) -> Result<Option<Digest>, MetaError> {
+        let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag))?;
+        Ok(heads.first().and_then(|live| TagVersion::read(live).ok()?.digest))
     }
 
     /// Adds a manifest to the plan, after its children.
