@@ -197,7 +197,7 @@ impl Scanning {
         }
         let work = setup.folder.work().await.map_err(failure)?;
         let layout = ImageLayout::new(work, image.digest, &stored.media_type, stored.bytes.to_vec()).await;
-        let layout = layout.map_err(failure)?;
+        let mut layout = layout.map_err(failure)?;
         for (digest, blob) in blobs {
             let open = self.blob_for_scan(&image.repository, blob).await?;
             if open.size > self.free_disk() {

@@ -49,7 +49,8 @@ impl LoggedFacts {
 pub(crate) struct Omissions {
     /// The number of Java archives that were skipped for lack of an index.
     pub(crate) archives: usize,
-    /// The image has an `os-release` file, and Trivy found no distribution, as with Arch Linux and `OpenWrt`.
+    /// Trivy found no distribution, though the image has an `os-release` file, as Arch Linux and `OpenWrt` do, or a layer
+    /// that could not be searched for one.
     pub(crate) has_unknown_distribution: bool,
 }
 

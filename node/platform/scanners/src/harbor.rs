@@ -1,6 +1,6 @@
 //! Harbor's vulnerability report, which its API shows and its scanner adapters send.
 
-use protocol::record::governed::Severity;
+use protocol::record::governed::{ScanGap, Severity};
 use protocol::{Digest, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +10,9 @@ use crate::trivy_report::{VendorRatings, preferred_rating};
 
 /// The media type of the report.
 pub const HARBOR_REPORT_MEDIA_TYPE: &str = "application/vnd.security.vulnerability.report; version=1.1";
+
+/// The gap of a report without findings. The format can't tell a clean image from one that the scanner does not understand.
+const UNKNOWN_COVERAGE: &str = "the adapter found nothing, but does not say which packages it checked";
 
 // Adapters written in Go send `null` for what is empty.
 #[derive(Deserialize)]
@@ -77,12 +80,15 @@ impl ScanReport {
     /// Reads Harbor's report, version 1.0 or 1.1. It does not say how old the database is.
     pub fn from_harbor(bytes: &[u8]) -> Result<Self, ReportError> {
         let Report { generated_at, scanner, vulnerabilities } = serde_json::from_slice(bytes)?;
+        let findings: Vec<_> = vulnerabilities.into_iter().flatten().map(Item::into_finding).collect();
+        // A total gap would make gates refuse every clean image.
+        let gap = findings.is_empty().then(|| ScanGap { reason: UNKNOWN_COVERAGE.to_owned(), is_total: false });
         Ok(Self {
             scanner,
             database: Timestamp(0),
             generated: read_time(&generated_at.unwrap_or_default()),
-            findings: vulnerabilities.into_iter().flatten().map(Item::into_finding).collect(),
-            gaps: Vec::new(),
+            findings,
+            gaps: Vec::from_iter(gap),
         })
     }
 
@@ -143,6 +149,17 @@ mod tests {
         let written = report.to_harbor(&format!("sha256:{}", "0".repeat(64)).parse().unwrap());
         assert_eq!(written["severity"], "High");
         assert_eq!(ScanReport::from_harbor(written.to_string().as_bytes()).unwrap(), report);
+    }
+
+    #[test]
+    fn an_adapters_empty_report_is_not_clean() {
+        for nothing in [json!(null), json!([])] {
+            let scanner = json!({ "name": "Trivy", "vendor": "Aqua Security", "version": "v0.70.0" });
+            let sent = json!({ "scanner": scanner, "vulnerabilities": nothing });
+            let report = ScanReport::from_harbor(sent.to_string().as_bytes()).unwrap();
+            assert_eq!(report.severity(), Some(Severity::Unknown));
+            assert_eq!(report.gaps, [ScanGap { reason: UNKNOWN_COVERAGE.to_owned(), is_total: false }]);
+        }
     }
 
     #[test]

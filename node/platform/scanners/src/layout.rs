@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::folder::create_private;
+use crate::zstd::{self, ZstdDecoder};
 use crate::{TrivyError, WorkFolder};
 
 /// The layout's name in its working folder.
@@ -44,21 +45,35 @@ fn names_each_layer(config: impl Read, layers: &[(Digest, u64)]) -> bool {
     ids.len() == layers.len() && ids.iter().zip(layers).all(is_read)
 }
 
-/// Searches the first `most` bytes of a plain or gzipped layer for the file that names a distribution.
-fn has_os_release(layer: fs::File, most: u64) -> io::Result<bool> {
+/// Whether a layer certainly has no file that names a distribution. One that is unreadable, or that unpacks to `most`
+/// bytes or more, may have it.
+fn lacks_os_release(layer: impl Read, most: u64) -> bool {
+    matches!(find_os_release(layer, most), Ok(false))
+}
+
+/// Searches a layer that is plain, or compressed with gzip or zstd.
+fn find_os_release(layer: impl Read, most: u64) -> io::Result<bool> {
     let mut layer = io::BufReader::new(layer);
-    let is_gzip = layer.fill_buf()?.starts_with(b"\x1f\x8b");
-    let unpacked: Box<dyn Read> =
-        if is_gzip { Box::new(flate2::bufread::MultiGzDecoder::new(layer)) } else { Box::new(layer) };
+    let start = layer.fill_buf()?;
+    let is_gzip = start.starts_with(b"\x1f\x8b");
+    let is_zstd = start.starts_with(zstd::MAGIC);
+    let unpacked: Box<dyn Read + '_> = if is_gzip {
+        Box::new(flate2::bufread::MultiGzDecoder::new(layer))
+    } else if is_zstd {
+        Box::new(ZstdDecoder::new(layer))
+    } else {
+        Box::new(layer)
+    };
+    let mut archive = tar::Archive::new(unpacked.take(most));
     // Raw entries, so that a long name is not read into memory.
-    for entry in tar::Archive::new(unpacked.take(most)).entries()?.raw(true) {
+    for entry in archive.entries()?.raw(true) {
         let name = entry?.header().path()?.into_owned();
         let name = name.strip_prefix("/").or_else(|_| name.strip_prefix(".")).unwrap_or(&name);
         if ["etc/os-release", "usr/lib/os-release"].map(Path::new).contains(&name) {
             return Ok(true);
         }
     }
-    Ok(false)
+    if archive.into_inner().limit() == 0 { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(false) }
 }
 
 /// Reads a stored blob from an offset on.
@@ -72,9 +87,9 @@ impl Read for BlobReader {
     }
 }
 
-/// The layout of one image.
+/// The layout of one image, and its layers once they are checked.
 #[derive(Debug)]
-pub struct ImageLayout(pub(crate) WorkFolder);
+pub struct ImageLayout(pub(crate) WorkFolder, Vec<Digest>);
 
 impl ImageLayout {
     /// A layout with this manifest and no blobs yet.
@@ -87,7 +102,7 @@ impl ImageLayout {
         kind: &MediaType,
         manifest: Vec<u8>,
     ) -> Result<Self, TrivyError> {
-        let this = Self(work);
+        let this = Self(work, Vec::new());
         let (root, path) = (this.0.path.join(LAYOUT), this.blob_path(&digest));
         let entry = json!({ "mediaType": kind.as_str(), "digest": digest, "size": manifest.len() });
         let write = move || {
@@ -106,19 +121,19 @@ impl ImageLayout {
         self.0.path.join(LAYOUT).join("blobs").join(digest.algorithm().as_str()).join(digest.hex())
     }
 
-    /// Returns true if a layer has an `os-release` file within its first `most` bytes. This blocks.
-    pub(crate) fn has_os_release(&self, most: u64) -> bool {
-        let folders = fs::read_dir(self.0.path.join(LAYOUT).join("blobs")).into_iter().flatten().flatten();
-        let mut blobs = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
-        // The manifest and the configuration are no archives.
-        blobs.any(|blob| fs::File::open(blob.path()).and_then(|file| has_os_release(file, most)).unwrap_or(false))
+    /// Whether a layer has an `os-release` file, or could not be searched within `most` bytes. This blocks.
+    pub(crate) fn may_have_os_release(&self, most: u64) -> bool {
+        let lacks_it =
+            |digest: &Digest| fs::File::open(self.blob_path(digest)).is_ok_and(|file| lacks_os_release(file, most));
+        !self.1.iter().all(lacks_it)
     }
 
     /// Checks that Trivy will read all layers. The configuration has been added.
     ///
     /// # Errors
     /// [`TrivyError::LayersUnlisted`].
-    pub async fn check(&self, config: Digest, layers: &[Descriptor]) -> Result<(), TrivyError> {
+    pub async fn check(&mut self, config: Digest, layers: &[Descriptor]) -> Result<(), TrivyError> {
+        self.1 = layers.iter().map(|layer| layer.digest).collect();
         let (path, layers) = (self.blob_path(&config), Vec::from_iter(layers.iter().map(|it| (it.digest, it.size))));
         let check = move || {
             let config = io::BufReader::new(fs::File::open(path)?.take(MAX_CONFIG));
@@ -150,6 +165,44 @@ impl ImageLayout {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn archive_with(name: &str) -> Vec<u8> {
+        let mut archive = tar::Builder::new(Vec::new());
+        for name in ["bin/app", name] {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(4);
+            archive.append_data(&mut header, name, &b"text"[..]).unwrap();
+        }
+        archive.into_inner().unwrap()
+    }
+
+    /// Compresses into many frames, as `zstd:chunked` does.
+    fn in_zstd_frames(bytes: &[u8]) -> Vec<u8> {
+        let frame = |part: &[u8]| {
+            let mut packed = Vec::<u8>::with_capacity(zstd_safe::compress_bound(part.len()));
+            zstd_safe::compress(&mut packed, part, 1).unwrap();
+            packed
+        };
+        bytes.chunks(700).flat_map(frame).collect()
+    }
+
+    #[test]
+    fn only_a_layer_that_was_read_to_its_end_lacks_a_distribution() {
+        let with = archive_with("etc/os-release");
+        let without = archive_with("etc/hosts");
+        let packed = in_zstd_frames(&without);
+        for (case, layer, most, expected) in [
+            ("plain, with the file", with.clone(), u64::MAX, false),
+            ("plain, without it", without.clone(), u64::MAX, true),
+            ("zstd, with the file", in_zstd_frames(&with), u64::MAX, false),
+            ("zstd, without it", packed.clone(), u64::MAX, true),
+            ("zstd, cut short", packed[..20].to_vec(), u64::MAX, false),
+            ("no archive", vec![b'x'; 2048], u64::MAX, false),
+            ("above the limit", without, 1024, false),
+        ] {
+            assert_eq!(lacks_os_release(layer.as_slice(), most), expected, "{case}");
+        }
+    }
 
     #[test]
     fn no_layer_hides_behind_a_missing_or_repeated_diff_id() {

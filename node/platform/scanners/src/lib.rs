@@ -13,6 +13,7 @@ mod report;
 mod sbom;
 mod trivy;
 mod trivy_report;
+mod zstd;
 
 pub use database::{DatabaseKind, TrivyDatabase};
 pub use folder::{ScannerFolder, WorkFolder};

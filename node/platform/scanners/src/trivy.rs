@@ -177,7 +177,7 @@ impl Trivy {
         let version = self.version.clone();
         let most = run.bounds.disk;
         let complete = move || {
-            let has_os_release = || layout.has_os_release(most);
+            let has_os_release = || layout.may_have_os_release(most);
             let Some(((report, logged), made)) = matched else {
                 return Ok((sbom::complete(&sbom, &image, &ImageExtras::default(), archives, has_os_release)?.0, None));
             };
