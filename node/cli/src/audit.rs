@@ -211,7 +211,7 @@ impl List {
         let lacking = match outcome {
             // A site with only some projects may not forward the route.
             Err(failure) if failure.code == Code::Denied && site.is_some() && self.at.is_none() && !self.changes => {
-                entries = self.ask(&node)?;
+                entries = self.ask(&node.clone().reporting_reads())?;
                 Vec::new()
             }
             outcome => outcome?,

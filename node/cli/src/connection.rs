@@ -51,6 +51,8 @@ pub(super) struct Connection {
     /// The node's dry run in which [`Connection::ask`] runs its requests.
     pub(super) dry_run: Option<u32>,
     warnings: NodeWarnings,
+    /// Whether the warnings about reads are collected too.
+    reports_reads: bool,
     /// The responses that were read ahead.
     known: Arc<Responses>,
     runtime: Arc<tokio::runtime::Runtime>,
@@ -112,6 +114,11 @@ impl Connection {
     /// Collects the node's warnings about changes in `warnings`.
     pub(super) fn reporting_to(self, warnings: &NodeWarnings) -> Self {
         Self { warnings: warnings.clone(), ..self }
+    }
+
+    /// Also collects the node's warnings about reads, such as that of a search which stopped early.
+    pub(super) fn reporting_reads(self) -> Self {
+        Self { reports_reads: true, ..self }
     }
 
     /// Connects to the node at `url`.
@@ -183,6 +190,7 @@ impl Connection {
             site: None,
             dry_run: None,
             warnings: NodeWarnings::default(),
+            reports_reads: false,
             known: Arc::default(),
             runtime: Arc::new(runtime),
         })
@@ -292,7 +300,7 @@ impl Connection {
         }
         let is_change = request.method_ref().is_some_and(|method| !method.is_safe());
         let answer = self.run(self.exchange(request, body, within))?;
-        if is_change {
+        if is_change || self.reports_reads {
             self.warnings.add(answer.headers());
         }
         Ok(Answer { status: answer.status(), body: answer.into_body() })

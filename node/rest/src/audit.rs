@@ -32,6 +32,10 @@ type Show<T> = fn(&ApiRequest<'_>, &AuditEntry) -> T;
 /// The right to the whole log.
 const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
 
+/// The warning of a search that did not reach the end of the log.
+const STOPPED_EARLY: &str = "the search stopped before the end of the audit log, so entries may be missing from the list \
+                             and its count: narrow the time, or name an account or an operation";
+
 pub(super) async fn get_logs(req: &ApiRequest<'_>) -> Result<Response, Error> {
     in_project(req, old).await
 }
@@ -80,7 +84,8 @@ fn respond<T: serde::Serialize>(
     show: Show<T>,
 ) -> Result<Response, Error> {
     let items = found.entries.iter().map(|entry| show(req, entry)).collect();
-    Paged { items, total: found.total, page: list.page }.respond(&req.call.head.uri)
+    let response = Paged { items, total: found.total, page: list.page }.respond(&req.call.head.uri)?;
+    Ok(ApiRequest::warning(response, (!found.complete).then_some(STOPPED_EARLY)))
 }
 
 /// Converts an entry to Harbor's older format, which has no outcome.

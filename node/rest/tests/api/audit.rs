@@ -49,6 +49,34 @@ async fn pulls_log_ins_and_refused_changes_are_told() {
 }
 
 #[tokio::test]
+async fn a_search_that_stops_early_says_so() {
+    use storage::audit::{AuditEvent, AuditResource};
+    use storage::meta::{ActorOrigin, Credential, Operation};
+
+    let edge = Edge::start().await;
+    let via = ActorOrigin { credential: Credential::Password, ..ActorOrigin::default() };
+    let actor = auth::Actor { name: "ann".into(), via };
+    let record = |operation: Operation, resource: &str| {
+        let event = AuditEvent::done(operation, AuditResource::Artifact, resource);
+        edge.services.audit.record(&actor, &"r".into(), event);
+    };
+    record(Operation::Delete, "open/needle:1");
+    // A search by resource reads 10,000 entries and the rest of their block. The queue takes fewer at once.
+    for _ in 0..3 {
+        (0..4100).for_each(|_| record(Operation::Create, "open/hay:1"));
+        edge.drain().await;
+    }
+    for route in [EXTS, "/api/v2.0/audit-logs"] {
+        let cut = edge.admin("GET", &format!("{route}?q=resource=~needle"), "", b"").await;
+        assert_eq!(cut.json(), json!([]));
+        assert!(cut.header("warning").is_some_and(|text| text.contains("the search stopped")), "{cut:?}");
+        let whole = edge.admin("GET", &format!("{route}?q=resource=~needle,operation=delete"), "", b"").await;
+        assert_eq!(whole.json()[0]["resource"], "open/needle:1");
+        assert!(whole.header("warning").is_none(), "{whole:?}");
+    }
+}
+
+#[tokio::test]
 async fn entries_are_listed_newest_first_in_pages_and_by_what_is_asked() {
     let edge = Edge::start().await;
     for n in 0..7 {

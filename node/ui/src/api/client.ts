@@ -53,9 +53,14 @@ export async function send(request: Request): Promise<Response> {
   if (response.status === 401) observers.unauthorized();
   if (!response.ok) throw await refusal(response);
   if (changes) observers.changed();
-  const warning = /^299 - "(.+)"$/.exec(response.headers.get('Warning') ?? '');
-  if (changes && warning) observers.warned(warning[1]);
+  const warning = warningOf(response);
+  if (changes && warning) observers.warned(warning);
   return response;
+}
+
+/** The text by which the node says what a successful request left undone. */
+export function warningOf(response: Response): string | undefined {
+  return /^299 - "(.+)"$/.exec(response.headers.get('Warning') ?? '')?.[1];
 }
 
 async function refusal(response: Response): Promise<ApiError> {

@@ -1,7 +1,7 @@
 <!-- The entries of one site's own audit log that match the filters in the address. -->
 <script lang="ts">
-  import { api, at, paged } from '@/api/client';
-  import { Empty, PagedTable, type PageQuery } from '@/parts';
+  import { api, at, paged, warningOf } from '@/api/client';
+  import { Empty, Notice, PagedTable, type PageQuery } from '@/parts';
   import t from '@text/audit';
   import common from '@text/frame';
   import menu from '@text/menu';
@@ -10,19 +10,26 @@
 
   let { project, site }: { project?: string; site: string } = $props();
 
-  function load(page: PageQuery) {
+  let hasStoppedEarly = $state(false);
+  let latestRequest = 0;
+
+  async function load(page: PageQuery) {
+    const request = ++latestRequest;
     const query = { ...page, q: filterTerms() };
-    return paged(
-      project
-        ? api.GET('/projects/{project_name}/auditlog-exts', {
-            params: { path: { project_name: project }, query },
-            ...at(site),
-          })
-        : api.GET('/auditlog-exts', { params: { query }, ...at(site) }),
-    );
+    const answer = project
+      ? api.GET('/projects/{project_name}/auditlog-exts', {
+          params: { path: { project_name: project }, query },
+          ...at(site),
+        })
+      : api.GET('/auditlog-exts', { params: { query }, ...at(site) });
+    const { response } = await answer;
+    // A slow answer to an earlier search says nothing about the present one.
+    if (request === latestRequest) hasStoppedEarly = !!warningOf(response);
+    return paged(answer);
   }
 </script>
 
+{#if hasStoppedEarly}<Notice tone="warning">{t.stoppedEarly}</Notice>{/if}
 <PagedTable
   label={menu.audit}
   search={t.search}
@@ -34,5 +41,7 @@
 >
   {#snippet tools()}{#if isFiltered()}<button class="small" onclick={clearFilters}>{t.clear}</button>{/if}{/snippet}
   {#snippet row(entry)}<AuditCells {entry} />{/snippet}
-  {#snippet empty()}<Empty text={isFiltered() ? common.noMatch : t.none} />{/snippet}
+  {#snippet empty()}
+    <Empty text={hasStoppedEarly ? t.noneSearched : isFiltered() ? common.noMatch : t.none} />
+  {/snippet}
 </PagedTable>

@@ -25,6 +25,9 @@ export default {
   unchecked: 'The sites could not be asked, so entries may be missing.',
   lacking: (sites: string, reason: string) => `Entries of ${sites} may be missing (${reason}).`,
   noneSoFar: 'Nothing matches in this part of the log. Older entries may.',
+  stoppedEarly:
+    'The search stopped before the end of the log, so entries may be missing. Narrow the time, or choose an account or an operation.',
+  noneSearched: 'Nothing matches in the part of the log that was searched.',
   newer: 'Newer',
   older: 'Older',
   export: 'Export',
