@@ -191,3 +191,24 @@ fn two_repositories_never_share_a_name_at_the_destination() {
     push::image(&admin, "c/web", "v2", "c/web");
     assert_eq!(wait::until("the holder's image", SOON, || named(&far, "live/web", "v2")), of_c);
 }
+
+#[test]
+fn a_pull_rule_gives_each_name_to_one_repository() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let (admin, far) = (node.admin(), there.admin());
+    add_portolan(&node, "there", &there.registry().address());
+    let [of_a, of_b] = ["a/web", "b/web"].map(|name| push::image(&far, name, "v1", name).digest);
+
+    replication(&node, "create both --from there --repository {a,b}/web --namespace both");
+    let (_, log) = run(&node, "both", "Failed");
+    assert!(log.contains("the rule sends a/web to both/web already"), "{log}");
+    assert_eq!(named(&admin, "both/web", "v1"), Some(of_a));
+
+    // A repository keeps its name when the rule is widened.
+    replication(&node, "create grows --from there --repository b/web --namespace grows");
+    run(&node, "grows", "Succeed");
+    replication(&node, "edit grows --repository {a,b}/web");
+    let (_, log) = run(&node, "grows", "Failed");
+    assert!(log.contains("the rule sends b/web to grows/web already"), "{log}");
+    assert_eq!(named(&admin, "grows/web", "v1"), Some(of_b));
+}

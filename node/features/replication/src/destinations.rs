@@ -1,8 +1,9 @@
-//! Gives each name at the destination of a push rule to one repository.
+//! Gives each name at the destination of a rule to one repository.
 //!
 //! A namespace replaces the leading parts of a name, so `a/web` and `b/web` can both become `n/web`, where their tags
-//! would replace each other. The oldest repository gets the name. That choice is stored, so it holds in later executions
-//! and after the rule is widened, for as long as the repository exists and the rule sends it there.
+//! would replace each other. The oldest repository gets the name. Another registry does not tell ages, so in a pull rule
+//! the first by name gets it. That choice is stored, so it holds in later executions and after the rule is widened, for
+//! as long as the repository exists and the rule sends it there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ type Holders = BTreeMap<String, String>;
 impl Run<'_> {
     /// Makes each task fail whose destination belongs to another repository.
     pub(super) async fn refuse_shared_destinations(&self, tasks: &mut Vec<StoredTask>) -> Result<(), TransferError> {
-        if self.rule.pulls || self.rule.namespace.is_empty() || self.rule.replaced == 0 {
+        if self.rule.namespace.is_empty() || self.rule.replaced == 0 {
             return Ok(());
         }
         let holders = self.holders_for(tasks).await?;
@@ -34,7 +35,7 @@ impl Run<'_> {
         for mut task in tasks.drain(..) {
             if let Some(holder) = holders.get(&task.destination).filter(|holder| **holder != task.source) {
                 // The repository never had the name, so its deletion means nothing there.
-                if self.creation_time(&task.source)?.is_none() {
+                if !self.rule.pulls && self.creation_time(&task.source)?.is_none() {
                     continue;
                 }
                 task.refusal = Some(format!(
@@ -60,8 +61,10 @@ impl Run<'_> {
             base::workers::yield_now().await;
             let stored = HOLDERS.get(meta, &self.key_of(destination))?;
             match stored.filter(|holder| self.sends_to(holder, destination)) {
-                // A deleted repository keeps its name while its deletes are sent.
-                Some(holder) if sources.contains(&holder) || self.creation_time(&holder)?.is_some() => {
+                // A deleted repository keeps its name while its deletes are sent. A pull has a task for each source.
+                Some(holder)
+                    if sources.contains(&holder) || (!self.rule.pulls && self.creation_time(&holder)?.is_some()) =>
+                {
                     holders.insert(destination.clone(), holder);
                 }
                 Some(_) | None => {
@@ -72,7 +75,8 @@ impl Run<'_> {
         if free.is_empty() {
             return Ok(holders);
         }
-        let repositories = self.repositories_here().await?;
+        let repositories: BTreeSet<String> =
+            if self.rule.pulls { sources.into_iter().cloned().collect() } else { self.repositories_here().await? };
         let given = self.oldest_for(&free, &repositories)?;
         if !self.order.dry_run {
             let mut rows = self.obsolete_rows(&repositories, &holders)?;
@@ -89,7 +93,8 @@ impl Run<'_> {
         for name in repositories {
             let destination = self.selection.destination(name);
             if free.contains(&destination) && self.sends_to(name, &destination) {
-                candidates.extend(self.creation_time(name)?.map(|created| (created, name, destination)));
+                let created = if self.rule.pulls { Some(Timestamp(0)) } else { self.creation_time(name)? };
+                candidates.extend(created.map(|created| (created, name, destination)));
             }
         }
         candidates.sort();
@@ -131,7 +136,7 @@ impl Run<'_> {
         let may_leave = |name: RepositoryName| self.replication.projects.residency_of(&name).is_none();
         self.selection.takes_repository(name)
             && self.selection.destination(name) == destination
-            && name.parse().is_ok_and(may_leave)
+            && (self.rule.pulls || name.parse().is_ok_and(may_leave))
     }
 
     /// The time of a repository's first push; `None` if it does not exist.
