@@ -113,3 +113,23 @@ fn images_go_to_another_portolan_and_come_back_whole_and_broken_transfers_go_on(
     assert_eq!(there.admin().get("/v2/shop/app/tags/list").json()["tags"].as_array().unwrap().len(), 2);
     eprintln!("a layer of {LARGE} bytes, cut at two thirds: {sent} bytes to push, {received} to pull");
 }
+
+#[test]
+fn a_manual_run_repairs_a_destination_that_has_lost_layers() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let shared = layer("base", 300_000);
+    add_portolan(&node, "there", &there.registry().address());
+    let release = Release::push(&node.admin(), "shop/app", "v1", &shared);
+    replication(&node, "create out --to there --repository shop/app");
+    replication(&node, "create in --from there --repository shop/app");
+    run(&node, "out", "Succeed");
+    for (rule, destination) in [("out", &there), ("in", &node)] {
+        std::fs::remove_file(tests::mesh::sync::blob_file(destination, &shared)).unwrap();
+        destination.cli(&["scrub"]).expect_failure();
+        let (_, log) = run(&node, rule, "Succeed");
+        assert!(log.contains("that the destination lacked"), "{rule}: {log}");
+        release.assert_at(&destination.admin(), "shop/app", "v1");
+        let (_, log) = run(&node, rule, "Succeed");
+        assert!(!log.contains("that the destination lacked"), "{rule}: {log}");
+    }
+}

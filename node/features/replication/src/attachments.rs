@@ -82,7 +82,7 @@ impl Attempt<'_> {
         let _alone = self.lock(Locked::ReferrersTag, subject).await;
         let (present, mut arrived) = (self.destination_referrers(&subject).await?, Vec::new());
         for (digest, kind) in referrers {
-            if present.contains(&digest) {
+            if present.contains(&digest) && !self.needs_repair(digest, depth).await? {
                 arrived.push(digest);
                 continue;
             }

@@ -75,11 +75,7 @@ impl Attempt<'_> {
         let _alone = self.lock(Locked::Content, *digest).await;
         let _turn = of.run.blob_turns.acquire().await.map_err(TransferError::lasting)?;
         if of.run.order.dry_run {
-            let is_there = if of.run.rule.pulls {
-                of.run.replication.store.meta().blob(&of.here, digest)?.is_some()
-            } else {
-                self.client.has_blob(&of.there, digest).await?
-            };
+            let is_there = self.destination_has_blob(*digest).await?;
             if !is_there && of.counted.lock().insert(*digest) {
                 let mut task = of.task.lock();
                 task.bytes = task.bytes.saturating_add(blob.size);

@@ -17,6 +17,7 @@ mod job;
 mod ledger;
 mod newest;
 mod plan;
+mod repair;
 mod rule_kind;
 mod rule_request;
 mod run;

@@ -44,6 +44,8 @@ pub(super) struct Transfer<'a> {
     pub(super) labels: OnceLock<BTreeMap<Digest, Vec<String>>>,
     /// The digests that a dry run has counted.
     pub(super) counted: Mutex<BTreeSet<Digest>>,
+    /// The blobs that the other registry was found to have.
+    pub(super) blobs_there: Mutex<BTreeSet<Digest>>,
     /// The project of `here`, once it is known.
     pub(super) project: OnceLock<protocol::record::ScopeId>,
     /// The tags of the newest images, if the rule counts them.
@@ -103,6 +105,7 @@ impl<'a> Transfer<'a> {
             labels: OnceLock::new(),
             newest: OnceLock::new(),
             counted: Mutex::default(),
+            blobs_there: Mutex::default(),
             failures: Mutex::default(),
             run,
             task,
@@ -337,6 +340,8 @@ impl Attempt<'_> {
                 let time = if subject_of(tag).is_some() { None } else { self.source_time(&digest).await? };
                 self.copy_manifest(digest, &reference, Provenance { origin: &origin, time }, depth).await?;
                 of.record(&format!("{tag}: {} {digest}", self.verb()));
+            } else if self.repair(digest, depth).await? {
+                of.record(&format!("{tag}: {} the parts of {digest} that the destination lacked", self.verb()));
             }
             self.copy_attachments(digest, depth).await
         })
@@ -416,7 +421,7 @@ impl Attempt<'_> {
     ) -> Work<'s, Result<(), TransferError>> {
         Box::pin(async move {
             let (_alone, reference) = (self.lock(Locked::Content, digest).await, Reference::Digest(digest));
-            if self.at_destination(&reference).await?.is_none() {
+            if self.at_destination(&reference).await?.is_none() || self.needs_repair(digest, depth).await? {
                 self.copy_manifest(digest, &reference, from, depth).await?;
             }
             Ok(())
