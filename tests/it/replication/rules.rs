@@ -212,3 +212,47 @@ fn a_pull_rule_gives_each_name_to_one_repository() {
     assert!(log.contains("the rule sends b/web to grows/web already"), "{log}");
     assert_eq!(named(&admin, "grows/web", "v1"), Some(of_b));
 }
+
+#[test]
+fn a_rule_drops_no_signature_silently() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let (admin, far) = (node.admin(), there.admin());
+    add_portolan(&node, "there", &there.registry().address());
+    let image = push::image(&admin, "shop/app", "v1", "app");
+    let tag = attaching(&image.digest, "sig");
+    // Cosign writes all signatures of an image as the layers of one manifest.
+    let sign = |web: &Web, repository: &str, signers: &[&str]| {
+        let layers: Vec<&[u8]> = signers.iter().map(|signer| signer.as_bytes()).collect();
+        push::blob(web, repository, b"{}");
+        for layer in &layers {
+            push::blob(web, repository, layer);
+        }
+        let mut manifest = push::image_manifest(b"{}", &layers);
+        for layer in manifest["layers"].as_array_mut().unwrap() {
+            layer["mediaType"] = json!("application/vnd.dev.cosign.simplesigning.v1+json");
+        }
+        let manifest = manifest.to_string().into_bytes();
+        push::manifest(web, repository, &tag, &manifest).expect(201);
+        digest_of(&manifest)
+    };
+    sign(&admin, "shop/app", &["build"]);
+    replication(&node, "create out --to there --repository shop/app");
+    run(&node, "out", "Succeed");
+    let with_production = sign(&far, "shop/app", &["build", "production"]);
+    run(&node, "out", "Succeed");
+
+    let signed_again = sign(&admin, "shop/app", &["build", "test"]);
+    let (_, log) = run(&node, "out", "Failed");
+    assert!(log.contains("of its own under this tag"), "{log}");
+    assert_eq!(named(&far, "shop/app", &tag), Some(with_production));
+    far.send("DELETE", &format!("/v2/shop/app/manifests/{tag}"), &[], b"").expect(202);
+    run(&node, "out", "Succeed");
+    assert_eq!(named(&far, "shop/app", &tag), Some(signed_again));
+
+    sign(&admin, "shop/signatures", &["build"]);
+    for (pattern, status) in [("shop/signatures", "Failed"), ("shop/sig*", "Succeed")] {
+        replication(&node, &format!("edit out --repository {pattern}"));
+        let (_, log) = run(&node, "out", status);
+        assert!(log.contains("has only signatures"), "{log}");
+    }
+}

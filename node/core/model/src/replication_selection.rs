@@ -134,7 +134,7 @@ pub fn as_policy(rule: &ReplicationRule) -> PlacementPolicy {
 
 /// Whether a tag only attaches something to a digest: cosign's tags, and the fallback tag of the referrers API. Their
 /// manifests are copied with the subject.
-fn is_attachment(tag: &Tag) -> bool {
+pub fn is_attachment(tag: &Tag) -> bool {
     let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let hash = tag.as_str().strip_prefix("sha256-").or_else(|| tag.as_str().strip_prefix("sha512-"));
     hash.is_some_and(is_hash) || protocol::selection::subject_of(tag).is_some()

@@ -11,6 +11,7 @@ use auth::policy::{Authorizer, Permit, RepositoryRight};
 use cache::CachedManifest;
 use client::{ContentSample, ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
 use model::publishing::{Arrival, Audience, WayIn};
+use model::replication_selection::is_attachment;
 use model::{MADE_BY_ROBOT, ModelError};
 use projects::NewProject;
 use protocol::media_type::OCI_INDEX;
@@ -132,8 +133,24 @@ impl Attempt<'_> {
                 of.listed.get_or_init(|| listed).clone()
             }
         };
+        self.check_for_lone_signatures(&tags)?;
         tags.retain(|tag| selection.takes_tag(tag));
         Ok(tags)
+    }
+
+    /// Reports a repository whose tags are all signatures, which are copied only with their images. A wildcard passes
+    /// over it with a line in the log; a rule that names it fails.
+    fn check_for_lone_signatures(&self, tags: &BTreeSet<Tag>) -> Result<(), TransferError> {
+        if tags.is_empty() || !tags.iter().all(is_attachment) {
+            return Ok(());
+        }
+        let why = "nothing is copied, because the repository has only signatures, and a rule copies those only with \
+                   a tagged image: use another tool for it, such as `skopeo sync`";
+        if self.of.run.selection.exact_repositories().is_some() {
+            return Err(TransferError::lasting(why));
+        }
+        self.of.record(why);
+        Ok(())
     }
 
     /// The order in which tags are copied. Other registries take the last one that arrives for the newest.

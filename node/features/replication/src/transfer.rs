@@ -283,7 +283,7 @@ impl Attempt<'_> {
 
     /// Whether the destination has added signatures. Cosign keeps all signatures of an image as layers of one manifest,
     /// so moving its tag back to the source's would remove them. A manifest that came from the source is replaced,
-    /// since the source may withdraw a signature.
+    /// since the source may withdraw a signature. It fails if each side has a signature that the other lacks.
     async fn was_added_to(
         &self,
         present: Digest,
@@ -307,7 +307,16 @@ impl Attempt<'_> {
         let Some(stored) = stored else { return Ok(false) };
         let source = self.source_manifest(digest).await?;
         let (has, brings) = (parsed(&stored)?, parsed(&source)?);
-        Ok(!brings.layers().is_empty() && brings.layers().iter().all(|layer| has.layers().contains(layer)))
+        if !brings.layers().is_empty() && brings.layers().iter().all(|layer| has.layers().contains(layer)) {
+            return Ok(true);
+        }
+        if has.layers().iter().all(|layer| brings.layers().contains(layer)) {
+            return Ok(false);
+        }
+        Err(TransferError::lasting(
+            "the destination has signatures or attestations of its own under this tag, which the source's would \
+             replace: delete the tag at the destination, run the rule, and sign there again",
+        ))
     }
 
     pub(super) fn copy_tag<'s>(
