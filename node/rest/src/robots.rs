@@ -18,6 +18,7 @@ use auth::{ClientSecret, PrincipalKind, may_be_robot_secret};
 use http::StatusCode;
 use model::RobotEntry;
 use server::Response;
+use webhooks::EndedAccess;
 
 use crate::error::Error;
 use crate::q::{Field, ListQuery, Pattern};
@@ -38,8 +39,10 @@ pub(super) async fn delete_robot(req: &ApiRequest<'_>) -> Result<Response, Error
         PrincipalKind::Robot(robot.is.is.id),
         forwarding::tells(req.call),
     );
+    let ended = EndedAccess::Account(PrincipalKind::Robot(robot.is.is.id));
+    let warning = req.call.services().webhooks.left_behind(ended, permit.holder(), forwarding::tells(req.call));
     req.call.services().accounts.delete_robot(&permit, robot.is.is.id, &req.call.id).await?;
-    ApiRequest::json(&RobotsLeft { robots })
+    Ok(ApiRequest::warning(ApiRequest::json(&RobotsLeft { robots })?, warning.as_deref()))
 }
 
 /// A permit over the robots of a project, or of the system.

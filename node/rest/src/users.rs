@@ -14,6 +14,7 @@ use auth::{ClientSecret, PrincipalKind};
 use model::{Profile, UserEntry};
 use protocol::record::governed::Entity;
 use server::Response;
+use webhooks::EndedAccess;
 
 use crate::error::Error;
 use crate::q::{Field, ListQuery, flag, has_piece};
@@ -30,13 +31,15 @@ pub(super) fn get_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 pub(super) async fn delete_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = user(req, Some(DELETE))?;
+    let ended = EndedAccess::Account(PrincipalKind::User(permit.user()));
+    let warning = req.call.services().webhooks.left_behind(ended, permit.holder(), forwarding::tells(req.call));
     req.call.services().accounts.delete_user(&permit, &req.call.id).await?;
     let robots = req.call.services().accounts.robots_made_by(
         &req.visibility(),
         PrincipalKind::User(permit.user()),
         forwarding::tells(req.call),
     );
-    ApiRequest::json(&RobotsLeft { robots })
+    Ok(ApiRequest::warning(ApiRequest::json(&RobotsLeft { robots })?, warning.as_deref()))
 }
 
 /// The id in the path. One that is out of range matches nothing.

@@ -9,6 +9,7 @@ mod collect;
 mod deliveries;
 mod from_audit;
 mod from_records;
+mod left_behind;
 mod metrics;
 mod payload;
 mod problems;
@@ -39,6 +40,7 @@ use storage::meta::MetaError;
 use wiring::{Handles, Registrations};
 
 pub use deliveries::{WebhookDelivery, WebhookTestError};
+pub use left_behind::EndedAccess;
 pub use metrics::WebhookBacklog;
 pub use reader::EventQuery;
 pub use syslog::SyslogEndpoint;

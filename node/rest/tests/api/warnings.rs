@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Edge;
+use super::programs::{made, robot, within};
 use super::requests::number;
 
 /// Sends requests that must succeed. Each comes with a part of its warning, or with an empty text if it must have none.
@@ -30,6 +31,34 @@ async fn a_webhook_warns_of_the_setting_that_stops_its_events() {
         ("POST", HOOKS, hook("allowed", "127.0.0.1", true), ""),
         ("PUT", "/configurations", json!({ "notification_enable": false }), ""),
         ("POST", HOOKS, hook("switched-off", "127.0.0.1", true), "notification_enable"),
+    ];
+    expect_warnings(&edge, &rows).await;
+}
+
+#[tokio::test]
+async fn the_end_of_a_right_to_set_webhooks_names_those_that_go_on() {
+    const NAMED: &str = "theirs in beta (http://127.0.0.1:9).";
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    let hook = json!({ "name": "theirs", "url": "http://127.0.0.1:9/secret", "event_types": ["push"] });
+    number(&edge.order("POST", "/projects/beta/webhook/policies", hook).await);
+    let member = async |name: &str, role: u32| {
+        edge.user(name).await;
+        format!("/projects/beta/members/{}", edge.member("beta", name, role).await)
+    };
+    let removed = member("removed", 1).await;
+    let demoted = member("demoted", 1).await;
+    let developer = member("developer", 2).await;
+    member("deleted", 1).await;
+    let user = edge.model.read(|snapshot| format!("/users/{}", snapshot.user("deleted").unwrap().is.id));
+    let (ci, _, _) = made(&edge, robot("project", "ci", 1, &[within("beta", &["notification-policy:create"])])).await;
+    let rows = [
+        ("DELETE", &*developer, Value::Null, ""),
+        ("DELETE", &*removed, Value::Null, NAMED),
+        ("PUT", &*demoted, json!({ "role_id": 1 }), ""),
+        ("PUT", &*demoted, json!({ "role_id": 2 }), NAMED),
+        ("DELETE", &*user, Value::Null, NAMED),
+        ("DELETE", &*ci, Value::Null, NAMED),
     ];
     expect_warnings(&edge, &rows).await;
 }
