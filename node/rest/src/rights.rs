@@ -37,6 +37,10 @@ pub(crate) fn markdown() -> String {
 
     out.push_str("\n## Routes\n");
     let _ = writeln!(out, "Paths are relative to `{PREFIX}`. A mark means that the project role is enough.\n");
+    let _ = writeln!(
+        out,
+        "A change of retention rules also needs `artifact:delete`, which a developer lacks in spite of the marks.\n"
+    );
     let [pull, push, delete] = [Pull, Push, Delete].map(permission_of);
     let _ =
         writeln!(out, "Under `/v2`, reads need `{pull}`, pushes `{push}`, and deletes, also of a tag, `{delete}`.\n");

@@ -1,7 +1,8 @@
 //! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
 //! everyone in a public project. They match Harbor's pair by pair, apart from `release:create` and `fleet:read`.
 //!
-//! As in Harbor, a developer may not delete a tag or an artifact, but may move a tag by a push, and write retention rules.
+//! As in Harbor, a developer may not delete a tag or an artifact, but may move a tag by a push. Its permissions for
+//! retention are Harbor's too, but a change or a real run also needs `artifact:delete`.
 
 use protocol::record::governed::Member;
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, recheck_permit, rights};
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, check_may_delete, recheck_permit, rights};
 use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProxySettings};
 use protocol::record::governed::Metadata;
 use protocol::record::value::{ProjectSettings, TagMode};
@@ -177,7 +177,7 @@ pub fn all(settings: &ProjectSettings) -> Metadata {
     all
 }
 
-/// Two settings decide when retention deletes images, so changing them takes the right to change retention.
+/// Two settings decide when retention deletes images, so changing them takes the rights to change retention and to delete.
 fn check_retention_right(
     snapshot: &ModelSnapshot,
     permit: &ProjectPermit,
@@ -193,7 +193,8 @@ fn check_retention_right(
         Some((name, _)) if !rights::allows(snapshot, permit.holder(), NEEDED, AccessTarget::Project(permit.name())) => {
             Err(ModelError::Refused(format!("changing {name} also needs the permission {NEEDED}")))
         }
-        Some(_) | None => Ok(()),
+        Some(_) => check_may_delete(snapshot, permit),
+        None => Ok(()),
     }
 }
 

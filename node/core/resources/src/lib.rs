@@ -83,6 +83,8 @@ pub trait GovernedResource: Sized + 'static {
     const ANSWERS_DELETE: bool = false;
     /// The reason that only system administrators may change a project's items, if that is so.
     const ADMINISTRATORS_ONLY: Option<&'static str> = None;
+    /// Whether a project's items decide which of its images are deleted. Changing one then needs the right to delete.
+    const DELETES_IMAGES: bool = false;
 
     /// The service that owns the kind, which its hooks get.
     type Service: Sync;

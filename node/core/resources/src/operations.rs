@@ -5,7 +5,8 @@ use std::sync::Arc;
 use api_types::fingerprint::PreviewChanged;
 use auth::Actor;
 use auth::policy::{
-    AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, recheck_admin_permit, recheck_permit, rights,
+    AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, check_may_delete, recheck_admin_permit,
+    recheck_permit, rights,
 };
 use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectEntry, StoredItem, is_dry_run};
 use protocol::record::ScopeId;
@@ -91,8 +92,11 @@ impl GovernedPermit {
         }
     }
 
-    /// Refuses a change in a project that the kind keeps for system administrators.
+    /// Refuses a change in a project that the kind keeps for system administrators, or for those who may delete.
     fn check_changes<K: GovernedResource>(&self, snapshot: &ModelSnapshot) -> Result<(), ModelError> {
+        if let (true, Self::Project(permit)) = (K::DELETES_IMAGES, self) {
+            check_may_delete(snapshot, permit)?;
+        }
         match K::ADMINISTRATORS_ONLY {
             Some(why) if self.project().is_some() && !self.is_administrator(snapshot) => Err(ModelError::Refused(
                 format!("only a system administrator may change a {}, because {why}", K::SPEC.noun),

@@ -199,6 +199,7 @@ impl GovernedResource for RetentionRuleKind {
         example: r#"{"name": "example-retention", "repositories": ["example-builds"], "newest": 10}"#,
     };
     const REACHES_ALL_PROJECTS: bool = false;
+    const DELETES_IMAGES: bool = true;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Service = Lifecycle;

@@ -48,7 +48,7 @@ async fn rights_over_settings_do_not_start_or_stop_retention() {
     edge.open_project("beta").await;
     let settings = ["project:update", "metadata:create", "metadata:update", "metadata:delete"];
     let (_, _, weak) = made(&edge, robot("project", "weak", 1, &[within("beta", &settings)])).await;
-    let both = within("beta", &["metadata:create", "tag-retention:update"]);
+    let both = within("beta", &["metadata:create", "tag-retention:update", "artifact:delete"]);
     let (_, _, strong) = made(&edge, robot("project", "strong", 1, &[both])).await;
     for (name, one, other) in
         [("retention_schedule", "0 0 1 * * *", "0 0 2 * * *"), ("retention_without_sites", "a", "b")]
@@ -65,6 +65,41 @@ async fn rights_over_settings_do_not_start_or_stop_retention() {
             assert_eq!(edge.ask(&weak, method, path, body).await.status, status, "{method} {path}: {name}");
         }
     }
+}
+
+#[tokio::test]
+async fn nobody_deletes_through_retention_who_may_not_delete() {
+    const RULES: &str = "/projects/beta/retention-rules";
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    for (name, role) in [("developer", 2), ("maintainer", 4)] {
+        edge.user(name).await;
+        edge.member("beta", name, role).await;
+    }
+    let rule = format!("{RULES}/{}", number(&edge.order("POST", RULES, json!({ "name": "all" })).await));
+    let id = edge.order("GET", "/projects/beta", Value::Null).await.json()["project_id"].clone();
+    let policy = format!("/retentions/{id}");
+    let runs = format!("{policy}/executions");
+    let saved = edge.by("developer", "GET", &policy, &Value::Null).await.json();
+    for (method, path, body) in [
+        ("POST", RULES, json!({ "name": "few", "newest": 1 })),
+        ("PUT", &*rule, json!({ "newest": 1 })),
+        ("DELETE", &*rule, Value::Null),
+        ("PUT", &*policy, saved),
+        ("POST", &*runs, json!({ "dry_run": false })),
+        ("DELETE", &*policy, Value::Null),
+    ] {
+        let refused = edge.by("developer", method, path, &body).await;
+        let names_right = String::from_utf8_lossy(&refused.body).contains("artifact:delete");
+        assert!(refused.status == 403 && names_right, "{method} {path}: {refused:?}");
+    }
+    assert_eq!(edge.by("maintainer", "PUT", &rule, &json!({ "newest": 1 })).await.status, 200);
+    assert_eq!(edge.by("developer", "POST", &runs, &json!({ "dry_run": true })).await.status, 201);
+
+    let rights = within("beta", &["metadata:create", "tag-retention:update"]);
+    let (_, _, planner) = made(&edge, robot("project", "planner", 1, &[rights])).await;
+    let schedule = json!({ "retention_schedule": "0 0 1 * * *" });
+    assert_eq!(edge.ask(&planner, "POST", "/projects/beta/metadatas/", schedule).await.status, 403);
 }
 
 #[tokio::test]

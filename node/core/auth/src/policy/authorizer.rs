@@ -400,6 +400,18 @@ pub fn recheck_permit(snapshot: &ModelSnapshot, permit: &ProjectPermit) -> Resul
     }
 }
 
+/// Refuses a holder who may not delete the project's images. Whoever changes or runs its retention decides what is
+/// deleted, so the permissions for retention alone are not enough.
+pub fn check_may_delete(snapshot: &ModelSnapshot, permit: &ProjectPermit) -> Result<(), ModelError> {
+    let needed = permission_of(RepositoryAction::Delete);
+    if rights::allows(snapshot, permit.holder(), needed, AccessTarget::Project(permit.name())) {
+        return Ok(());
+    }
+    Err(ModelError::Refused(format!(
+        "retention deletes images, so changing or running it also needs the permission {needed}"
+    )))
+}
+
 /// Like [`recheck_permit`], for a system administrator.
 pub fn recheck_admin_permit(snapshot: &ModelSnapshot, permit: &AdminPermit) -> Result<(), ModelError> {
     if permit.holds_in(snapshot) { Ok(()) } else { Err(not_any_more()) }

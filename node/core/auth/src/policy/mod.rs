@@ -20,7 +20,9 @@ use protocol::{ProjectName, RepositoryName};
 
 use crate::{Actor, Principal, PrincipalKind, RepositoryAction};
 
-pub use authorizer::{AccessDenial, Authorizer, MAX_SCOPES, permission_of, recheck_admin_permit, recheck_permit};
+pub use authorizer::{
+    AccessDenial, Authorizer, MAX_SCOPES, check_may_delete, permission_of, recheck_admin_permit, recheck_permit,
+};
 pub use keys::KeyPermit;
 pub use model::permission::{LIST_ARTIFACTS, PULL, Permission, Resource, VIEW_FLEET, Verb};
 pub use model::roles;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api_types::fingerprint::Fingerprint;
 use api_types::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
 use api_types::retention::{RetentionExecution, RetentionTask, RetentionVerdict};
-use auth::policy::{ProjectPermit, Resource, Verb};
+use auth::policy::{ProjectPermit, Resource, Verb, check_may_delete};
 use jobs::{JobError, JobKind as _, parameters_of};
 use model::{ModelError, ProjectEntry};
 use protocol::{RepositoryName, Timestamp};
@@ -168,6 +168,9 @@ impl Lifecycle {
         request: &Arc<str>,
     ) -> Result<u64, RetentionError> {
         let project = permitted(permit, Resource::TagRetention, Verb::Update)?;
+        if !dry_run {
+            self.model.read(|snapshot| check_may_delete(snapshot, permit))?;
+        }
         let busy = || "retention is running in this project: wait for its end, or stop it".to_owned();
         let obstacle = self.retention_obstacle(project).filter(|_| !dry_run);
         if let Some(why) = obstacle.or_else(|| self.is_retention_busy(project).then(busy)) {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_types::retention::{HarborTagRule, RetentionPolicy, RetentionScope, RetentionTrigger};
-use auth::policy::{ProjectPermit, Resource, Verb, recheck_permit};
+use auth::policy::{ProjectPermit, Resource, Verb, check_may_delete, recheck_permit};
 use jobs::JobTiming;
 use model::{ModelError, ModelTransaction, ProjectChange, ProjectEntry, StoredItem as _};
 use projects::metadata::add_change;
@@ -140,6 +140,7 @@ impl Lifecycle {
         add_change(&mut change, RETENTION_SCHEDULE, cron.as_deref())?;
         let decide = |draft: &mut ModelTransaction<'_>| {
             recheck_permit(draft.snapshot, permit)?;
+            check_may_delete(draft.snapshot, permit)?;
             let project = Arc::clone(draft.snapshot.project_of(&project.scope).ok_or(ModelError::Absent("project"))?);
             match (has_policy(draft.snapshot, &project), verb == Verb::Create) {
                 (true, true) => {

@@ -226,7 +226,12 @@ async fn who_may_do_what_in_every_way_on_everything() {
             let says = row.need.and_then(|need| expected(&actor, need, row.object, row.in_repository));
             // A project's own roles may read its tag overrides, but not end them.
             let ends_override = row.method == "DELETE" && row.title.contains("/tag-overrides/");
+            // A developer has the permissions for retention, but not the right to delete that a change needs too.
+            let ends_retention_rule = row.method == "DELETE" && row.title.contains("/retention-rules/");
             let says = match says {
+                Some(model::Says::Allowed) if ends_retention_rule && actor.who == "developer" => {
+                    Some(model::Says::Forbidden)
+                }
                 Some(model::Says::Allowed) if ends_override && actor.who != "administrator" => {
                     Some(model::Says::Forbidden)
                 }

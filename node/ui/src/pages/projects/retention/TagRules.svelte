@@ -23,6 +23,10 @@
   $effect(() => onload(JSON.stringify(rules.data)));
   let draft = $state<{ of?: Rule }>();
 
+  // Retention rules decide what is deleted, so the node also asks for the right to delete.
+  const mayChange = (action: 'create' | 'update' | 'delete') =>
+    may(RESOURCES[kind], action) && (kind !== 'retention' || may('artifact', 'delete'));
+
   const remove = ({ id, name }: Rule) =>
     confirm({
       title: t.remove(name),
@@ -39,7 +43,7 @@
 
 <Card title={words.title} lead={words.lead}>
   {#snippet actions()}
-    {#if may(RESOURCES[kind], 'create')}<button onclick={() => (draft = {})}>{words.create}</button>{/if}
+    {#if mayChange('create')}<button onclick={() => (draft = {})}>{words.create}</button>{/if}
   {/snippet}
   <Load from={rules}>
     {#snippet children(rows)}
@@ -71,12 +75,12 @@
           {#if kind === 'retention'}<td>{rule.keeps}</td>{/if}
           <td class="end">
             <div class="row">
-              {#if may(RESOURCES[kind], 'update')}
+              {#if mayChange('update')}
                 <button class="small" aria-label={t.edit(rule.name)} onclick={() => (draft = { of: rule })}>
                   {common.edit}
                 </button>
               {/if}
-              {#if may(RESOURCES[kind], 'delete')}
+              {#if mayChange('delete')}
                 <button class="small" aria-label={t.remove(rule.name)} onclick={() => remove(rule)}>
                   {common.delete}
                 </button>
