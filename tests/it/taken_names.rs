@@ -25,6 +25,36 @@ fn only_an_administrator_creates_the_projects_of_the_program() {
 }
 
 #[test]
+fn an_administrator_pushes_no_new_repository_into_a_strangers_project_unawares() {
+    let node = TestNode::plain();
+    let admin = node.admin();
+    let eve = account(&node, "eve");
+    let assert_refused = |repository: &str| {
+        let upload = admin.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], &[]).expect(403);
+        assert!(upload.text().contains("was created by eve"), "{}", upload.text());
+        push::manifest(&admin, repository, "1", push::index(&[]).to_string().as_bytes()).expect(403);
+    };
+    push::project(&eve, "payroll", false);
+    push::image(&eve, "payroll/hers", "1", "hers");
+    assert_refused("payroll/app");
+    push::image(&admin, "payroll/hers", "2", "a fix");
+
+    // Nothing that the owner can do counts as the administrator's consent.
+    let member = json!({ "role_id": 2, "member_user": { "username": "admin" } });
+    eve.post_json(&format!("{PROJECTS}/payroll/members"), &member).expect(201);
+    let settings = json!({ "metadata": { "auto_scan": "false" } }).to_string();
+    let headers = [("Content-Type", "application/json")];
+    eve.send("PUT", &format!("{PROJECTS}/payroll"), &headers, settings.as_bytes()).expect(200);
+    assert_refused("payroll/app");
+    push::project(&eve, "wages", true);
+    run(&node, "member remove eve --project wages");
+    assert_refused("wages/app");
+
+    run(&node, "project edit payroll --public false");
+    push::image(&admin, "payroll/app", "1", "payroll");
+}
+
+#[test]
 fn a_site_takes_no_program_from_the_project_of_an_ordinary_account() {
     let mut setup = Setup::default();
     setup.set("PORTOLAN__UPGRADE__KEYS", "/nonexistent/release.pub");

@@ -89,7 +89,7 @@ pub use login_at::SiteSelector;
 pub use placement::PlacementRules;
 pub use presets::{KINDS, PRESETS, PublicRegistry};
 pub use project_set::ProjectSet;
-pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange, WAS_SPARSE};
+pub use projects::{ACCEPTED, MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange, WAS_SPARSE};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use public_repositories::PublicPaths;
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};

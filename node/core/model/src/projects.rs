@@ -27,6 +27,9 @@ pub const MERGE: &str = "merge";
 
 /// Metadata key that no request can change: a robot created the project. As in Harbor, its owner is then `admin`.
 pub const MADE_BY_ROBOT: &str = "made_by_robot";
+/// The metadata key that is set once a system administrator has saved the settings of an ordinary account's project.
+/// No request can name it. A membership could not take its place, because the owner can make anybody a member.
+pub const ACCEPTED: &str = "accepted_by_administrator";
 
 /// The key that marks a project which may still have the indexes of a sparse one.
 pub const WAS_SPARSE: &str = "was_sparse";

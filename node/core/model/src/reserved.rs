@@ -3,7 +3,7 @@
 use protocol::ProjectName;
 use protocol::record::governed::Entity;
 
-use crate::{ModelSnapshot, ProjectEntry, UserEntry};
+use crate::{ACCEPTED, ModelSnapshot, ProjectEntry, UserEntry};
 
 /// The project of the program's own releases.
 const SYSTEM: &str = "system";
@@ -26,6 +26,16 @@ impl ModelSnapshot {
     #[must_use]
     pub fn foreign_owner(&self, project: &ProjectEntry) -> Option<&UserEntry> {
         self.owner_of(project).filter(|owner| !owner.is.administrator && self.has_ordinary_holders(project))
+    }
+
+    /// The ordinary account that created a project which others can read, unless a system administrator has accepted it.
+    #[must_use]
+    pub fn unaccepted_owner(&self, project: &ProjectEntry) -> Option<&UserEntry> {
+        if project.settings.metadata.contains_key(ACCEPTED) {
+            return None;
+        }
+        let owner = self.owner_of(project).filter(|owner| !owner.is.administrator)?;
+        (project.settings.public || self.has_ordinary_holders(project)).then_some(owner)
     }
 
     /// The project for recovered images: the first of its names that is free, or that only administrators can read.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, check_may_delete, recheck_permit, rights};
-use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProxySettings};
+use model::{ACCEPTED, ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProxySettings};
 use protocol::record::governed::Metadata;
 use protocol::record::value::{ProjectSettings, TagMode};
 
@@ -215,6 +215,16 @@ fn with_pace(snapshot: &ModelSnapshot, permit: &ProjectPermit, change: &ProjectC
     change
 }
 
+/// Adds [`ACCEPTED`] to a system administrator's change of an ordinary account's project. The change shows that the
+/// administrator knows of the project.
+fn with_acceptance(snapshot: &ModelSnapshot, permit: &ProjectPermit, mut change: ProjectChange) -> ProjectChange {
+    let project = snapshot.project(permit.name()).filter(|_| rights::is_administrator(snapshot, permit.holder()));
+    if project.is_some_and(|project| snapshot.unaccepted_owner(project).is_some()) {
+        change.metadata.push((ACCEPTED.into(), Some("true".into())));
+    }
+    change
+}
+
 impl Projects {
     /// Adds a setting that is not set yet.
     pub async fn add_metadata(
@@ -235,7 +245,8 @@ impl Projects {
                 return Err(ModelError::Exists(name.to_owned()));
             }
             check_retention_right(draft.snapshot, permit, &change)?;
-            draft.change_project(permit.name(), &with_pace(draft.snapshot, permit, &change))
+            let change = with_acceptance(draft.snapshot, permit, with_pace(draft.snapshot, permit, &change));
+            draft.change_project(permit.name(), &change)
         };
         self.model.change(&act, decide).await
     }
@@ -252,7 +263,8 @@ impl Projects {
         let decide = |draft: &mut ModelTransaction<'_>| {
             recheck_permit(draft.snapshot, permit)?;
             check_retention_right(draft.snapshot, permit, &change)?;
-            draft.change_project(permit.name(), &with_pace(draft.snapshot, permit, &change))
+            let change = with_acceptance(draft.snapshot, permit, with_pace(draft.snapshot, permit, &change));
+            draft.change_project(permit.name(), &change)
         };
         self.model.change(&act, decide).await
     }

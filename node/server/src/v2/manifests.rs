@@ -250,6 +250,7 @@ async fn publish(
     push: registry::ManifestPush,
 ) -> Result<PushedManifest, Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
+    push_guards::check_owner(call, &permit)?;
     push_guards::check_imported_tags(call, name, &push.reference, &push.tags)?;
     let permit = push_guards::mark_import(call, permit);
     Ok(call.registry().push_manifest(&permit, push, &call.id).await?)

@@ -37,6 +37,18 @@ pub(super) fn check_name_without_project(
     Err(Error::new(StatusCode::FORBIDDEN, "DENIED", message))
 }
 
+/// Refuses an administrator's new repository in a project whose name a stranger may have taken. An import has checked
+/// the owners of its projects itself.
+pub(super) fn check_owner(call: &RequestContext, permit: &Permit<PushRight>) -> Result<(), Error> {
+    if call.headers().contains_key(IMPORT) {
+        return Ok(());
+    }
+    match call.registry().objection_to_owner(permit)? {
+        Some(why) => Err(Error::new(StatusCode::FORBIDDEN, "DENIED", why)),
+        None => Ok(()),
+    }
+}
+
 /// Refuses an import's request for tags that somebody has pushed with another image.
 pub(super) fn check_imported_tags(
     call: &RequestContext,

@@ -105,6 +105,7 @@ impl<'a> Rehearsal<'a> {
         if is_short_name {
             push_guards::check_name_without_project(call, self.name, self.reference.and_then(push_guards::tag_of))?;
         }
+        push_guards::check_owner(call, &permit)?;
         call.check_membership().await?;
         registry.rehearse_push(&permit, self.reference, &call.id, &mut self.steps).await?;
         let copies = registry.rehearse_copies(&permit).await;

@@ -38,6 +38,7 @@ pub(super) async fn post(
         from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
     })?;
     super::push_guards::check_short_name(call, name, None)?;
+    super::push_guards::check_owner(call, &permit)?;
     call.check_membership().await?;
     if let Some(text) = query.one("mount")? {
         let digest: Digest = text.parse()?;

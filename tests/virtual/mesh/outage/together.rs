@@ -172,6 +172,8 @@ fn push_copies_obey_windows_unless_a_system_administrator_set_them() {
         web.post_json("/api/v2.0/projects", &json!({ "project_name": name, "metadata": { "push_copies": "2" } }))
             .expect(201);
     }
+    // The administrator accepts Ann's project, to push into it.
+    run(hub, "project edit own --public false");
     sites.sync();
     assert!(stores(shop, &image(hub, "ordered/app", "1", &["ordered"]).layers[0]));
     let layer = layer("own");
