@@ -98,6 +98,8 @@ pub struct JobInfo {
     pub progress: Option<JobProgress>,
     /// The result. Each kind has its own fields.
     pub result: Option<Value>,
+    /// The result in sentences. Jobs that ended under version 0.6 have none.
+    pub result_text: Option<String>,
     /// The reason why the last attempt failed.
     pub error: Option<String>,
 }
@@ -167,6 +169,76 @@ pub struct JobSchedule {
     /// Whether the queue of this kind is paused: its jobs wait.
     #[serde(default)]
     pub paused: bool,
+    /// The parameters that a person can give, in the order of a form. Null from sites of version 0.6.
+    #[serde(default)]
+    pub fields: Option<Vec<JobField>>,
+}
+
+/// The kind of value that a parameter takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JobInput {
+    /// A boolean.
+    Switch,
+    /// A boolean. If it is true, the job changes nothing, and no `warning` applies.
+    DryRun,
+    /// A whole number, 0 or more.
+    Number,
+    /// The id of a replication rule for an outside registry.
+    OutsideRule,
+    /// A length of time, such as `30d`.
+    Period,
+    /// The name of a project.
+    Project,
+    /// Some of the field's `choices`, as one text with commas.
+    Choices,
+    /// Any other text.
+    #[serde(other)]
+    Text,
+}
+
+/// A parameter of a kind of job, as a field of a form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobField {
+    /// Its key in `parameters`.
+    pub name: String,
+    pub input: JobInput,
+    pub label: String,
+    pub hint: String,
+    pub required: bool,
+    pub choices: Vec<String>,
+    /// The data that the job deletes if the parameter is given, as a sentence.
+    pub warning: Option<String>,
+}
+
+impl JobField {
+    /// An optional field.
+    pub fn new(name: &str, input: JobInput, label: &str, hint: &str) -> Self {
+        Self {
+            name: name.into(),
+            input,
+            label: label.into(),
+            hint: hint.into(),
+            required: false,
+            choices: Vec::new(),
+            warning: None,
+        }
+    }
+
+    /// The field of the parameter `dry_run`.
+    pub fn dry_run() -> Self {
+        Self::new("dry_run", JobInput::DryRun, "Dry run", "The job only counts, and changes nothing.")
+    }
+
+    #[must_use]
+    pub fn required(self) -> Self {
+        Self { required: true, ..self }
+    }
+
+    #[must_use]
+    pub fn with_warning(self, warning: &str) -> Self {
+        Self { warning: Some(warning.into()), ..self }
+    }
 }
 
 /// A request to set a schedule.

@@ -63,6 +63,9 @@ pub struct NodeStatus {
     /// The time of the last metadata snapshot, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub snapshot: Option<Timestamp>,
+    /// Null from sites of version 0.6.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
     /// The reason why the node is not taking part in its mesh, although it should.
     pub out_of_mesh: Option<String>,
     /// Notes on which sites are away, or that this site is cut off.
@@ -347,6 +350,19 @@ pub struct ContentShare {
     /// `spare` or `unreferenced`.
     pub reason: String,
     pub bytes: u64,
+}
+
+/// The last back-ups of a node, by its job or by the command. Times are milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupStatus {
+    /// Whether `backup.to` is set, which the job `backup` needs.
+    pub has_destination: bool,
+    /// The end of the last complete back-up.
+    pub succeeded: Option<u64>,
+    /// The end of the last back-up, if it failed.
+    pub failed: Option<u64>,
+    /// The reason why it failed.
+    pub error: Option<String>,
 }
 
 /// The last run of a periodic task.

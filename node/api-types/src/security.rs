@@ -115,6 +115,17 @@ pub struct GateDryRun {
 pub struct DeniedDigest {
     pub digest: String,
     pub reason: String,
+    /// With `with_images`: the first ten repositories in which this site stores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images: Option<Vec<DeniedImage>>,
+}
+
+/// The names of a denied digest in one repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeniedImage {
+    pub repository: String,
+    /// The first ten tags that name it, or an index that contains it. A layer has none.
+    pub tags: Vec<String>,
 }
 
 /// Denies a digest.

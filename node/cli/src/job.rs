@@ -23,7 +23,7 @@ pub(crate) const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";
 const POLL: Duration = Duration::from_millis(500);
 
 /// The parameters that take a number or a boolean. All others are text, also a project named 2024.
-const NOT_TEXT: [&str; 3] = ["audit_retention_hour", "dry_run", "now"];
+const NOT_TEXT: [&str; 6] = ["audit_retention_hour", "dry_run", "now", "offline", "paced", "rule"];
 
 /// List, run, stop and schedule the background jobs of a node.
 #[derive(Debug, Subcommand)]
@@ -257,7 +257,7 @@ fn job_text(job: &JobInfo) -> String {
         ("attempts", job.attempts.to_string()),
         ("next attempt", time(job.retry_at)),
         ("progress", job.progress.as_ref().map(ToString::to_string).unwrap_or_default()),
-        ("result", result.unwrap_or_default()),
+        ("result", job.result_text.clone().or(result).unwrap_or_default()),
         ("error", job.error.clone().unwrap_or_default()),
     ];
     let rows = fields.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| vec![name.into(), value]);

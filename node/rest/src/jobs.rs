@@ -1,6 +1,6 @@
 //! The routes of jobs and their schedules. All are for administrators: parameters and logs name private things.
 
-use api_types::jobs::{JobInfo, JobLog, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
 use jobs::{JobError, JobWaitError, Jobs};
 use server::Response;
 
@@ -16,8 +16,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/jobs", "mesh", Administrator, "The jobs of this site, the newest first.")
             .pages(of::<JobInfo>).with(&[Param::text("kind", Names::Nothing)]);
     "startNodeJob" => start(req).await,
-        post(Effect::Change, "/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
-            .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>);
+        post(Effect::Change, "/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it. Read-only mode allows only `backup`, `scrub`, `snapshot`, and a `gc` that deletes no untagged images.")
+            .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>).despite_read_only();
     "getNodeJob" => ApiRequest::json(&jobs(req)?.get(id(req))?),
         get("/mesh/jobs/{job}", "mesh", Administrator, "The state, progress and result of a job.")
             .gives(of::<JobInfo>);
@@ -27,9 +27,9 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "stopNodeJob" => ApiRequest::json(&req.call.services().admin.stop_job(req.administrator()?, id(req), &req.call.id).await?),
         post(Effect::Stop, "/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
             .gives(of::<JobInfo>);
-    "retryNodeJob" => ApiRequest::json(&req.call.services().admin.retry_job(req.administrator()?, id(req), &req.call.id).await?),
-        post(Effect::Change, "/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
-            .gives(of::<JobInfo>);
+    "retryNodeJob" => retry(req).await,
+        post(Effect::Change, "/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped. Read-only mode allows the same kinds as for a start.")
+            .gives(of::<JobInfo>).despite_read_only();
     "reportNodeJob" => report(req).await,
         post(Effect::Maintenance, "/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
             .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
@@ -64,8 +64,21 @@ fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
+/// Applies read-only mode. The table of routes can't, because the answer depends on the job.
+fn check_read_only(req: &ApiRequest<'_>, kind: &str, parameters: &JobParameters) -> Result<(), Error> {
+    let is_maintenance = jobs(req)?.is_maintenance(kind, parameters)?;
+    server::read_only::refusal_of_change(req.call, is_maintenance).map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+async fn retry(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let earlier = jobs(req)?.get(id(req))?;
+    check_read_only(req, &earlier.kind, &earlier.parameters)?;
+    ApiRequest::json(&req.call.services().admin.retry_job(req.administrator()?, id(req), &req.call.id).await?)
+}
+
 async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let request = req.read().await?;
+    let request: JobRequest = req.read().await?;
+    check_read_only(req, &request.kind, &request.parameters)?;
     ApiRequest::json(&req.call.services().admin.start_job(req.administrator()?, request, &req.call.id).await?)
 }
 

@@ -8,7 +8,7 @@ use auth::policy::Resource::{ImmutableTag, TagRetention};
 use auth::policy::Verb::{self, Create, Delete, List, Read, Update};
 use auth::policy::{Permission, ProjectPermit};
 use http::StatusCode;
-use lifecycle::{PreviewQuery, RetentionError, retention_templates};
+use lifecycle::{DefaultRetention, PreviewQuery, RetentionError, retention_templates};
 use projects::ImmutableRuleKind;
 use resources::GovernedResource as _;
 use server::Response;
@@ -69,6 +69,9 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
     "previewRetention" => preview(req).await,
         get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
             .with(PREVIEW).gives(of::<RetentionPreview>).list_queries().predicts();
+    "getDefaultRetention" => ApiRequest::json(&req.call.services().lifecycle.default_retention(req.project()?).await?),
+        get("/projects/{project_name_or_id}/default-retention", "Retention", on_project(TagRetention, Read), "The default retention rules that apply to a project, and their schedule.")
+            .gives(of::<DefaultRetention>);
     "ListImmuRules" => immutable_rules(req),
         get("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, List), "The immutability rules, in Harbor's form.")
             .lists(of::<HarborTagRule>);

@@ -77,7 +77,7 @@ macro_rules! rules {
 }
 
 rules! {
-    /// A change that works in read-only mode: the way out of it, or shutting out a stolen site.
+    /// A change that works in read-only mode: the way out of it, shutting out a stolen site, or one whose handler decides.
     ignores_read_only: bool = false, despite_read_only() => true;
     /// A dry run takes it. The handler stays in its task, and asks [`model::is_dry_run`] before any effect outside the model.
     has_dry_run: bool = false, dry_run() => true;

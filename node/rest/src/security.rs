@@ -25,13 +25,13 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/projects/{project_name}/dry-run", "gate", on_project(Resource::Metadata, Read), "What this site would refuse if the project's gates were enforced now. Repeat with `after` while the answer has `next`.")
             .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries().quoting(Quotes::Project).predicts();
     "listHeldTags" => held_tags(req).await,
-        get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates.")
-            .pages(of::<HeldTagInfo>).quoting(Quotes::Project);
+        get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates. With `tag`, only those of that name.")
+            .pages(of::<HeldTagInfo>).with(&[Param::text("tag", Names::Nothing)]).quoting(Quotes::Project);
     "dropHeldTag" => drop_held_tag(req).await,
         delete(Effect::Change, "/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
-    "listDenials" => Page::read(&req.call.query()?)?.of(req.call.services().gates.denied_digests(req.administrator()?)).respond(&req.call.head.uri),
+    "listDenials" => denials(req),
         get("/mesh/denials", "gate", Administrator, "The digests that no site serves.")
-            .pages(of::<DeniedDigest>);
+            .pages(of::<DeniedDigest>).with(&[Param::flag("with_images")]);
     "denyDigest" => deny(req).await,
         put(Effect::Change, "/mesh/denials/{denied_digest}", "gate", Administrator, "Stop an image or a layer at all sites, in all projects and caches.")
             .takes(of::<DenialReq>, NO_PROJECT).of_all_sites();
@@ -55,9 +55,27 @@ async fn dry_run(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&req.call.services().gates.dry_run(req.project()?, &req.visibility(), query).await?)
 }
 
+fn denials(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.administrator()?;
+    let gates = &req.call.services().gates;
+    let query = req.call.query()?;
+    let mut page = Page::read(&query)?.of(gates.denied_digests(permit));
+    if crate::node::flag(&query, "with_images")? {
+        for denied in &mut page.items {
+            gates.name_denied(permit, denied)?;
+        }
+    }
+    page.respond(&req.call.head.uri)
+}
+
 async fn held_tags(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, services) = (req.project()?, req.call.services());
-    let mut page = Page::read(&req.call.query()?)?.of(services.gates.held_tags(permit, &req.visibility()));
+    let query = req.call.query()?;
+    let mut all = services.gates.held_tags(permit, &req.visibility());
+    if let Some(tag) = query.one("tag")?.filter(|tag| !tag.is_empty()) {
+        all.retain(|held| held.tag == tag);
+    }
+    let mut page = Page::read(&query)?.of(all);
     for held in &mut page.items {
         services.gates.explain_held(permit, held).await.map_err(ArtifactError::from)?;
     }

@@ -225,6 +225,12 @@ fn store_keys(node: &Node, keys: &Keys, progress: &mut dyn FnMut(&str)) -> Resul
         env.fs.sync_dir(data)
     };
     write().map_err(|error| format!("{} can't be written: {error}", path.display()))?;
+    if next.http != config.http
+        && let Ok(listen) = next.http.listen.parse::<SocketAddr>()
+        && listen.port() != 0
+    {
+        node.services.admin.moves_to(WelcomeAddress::of(&next, listen, &env.process.host_name()).url);
+    }
     Ok((&next.http, &next.mesh, &next.upgrade) != (&config.http, &config.mesh, &config.upgrade))
 }
 

@@ -1,16 +1,17 @@
 //! Digests that no site serves. Each is a record that replicates ahead of all others.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::security::DeniedDigest;
+use api_types::security::{DeniedDigest, DeniedImage};
 use auth::policy::{AdminPermit, recheck_admin_permit};
 use cache::read as read_untyped_manifest;
 use content::ManifestError;
 use model::{ModelError, ModelTransaction};
-use protocol::Digest;
 use protocol::manifest::MAX_BYTES;
+use protocol::{Digest, Reference};
+use storage::meta::MetaError;
 
 use crate::Gates;
 use crate::rules::{DenialReasons, ProjectRules};
@@ -18,6 +19,9 @@ use crate::rules::{DenialReasons, ProjectRules};
 /// The cache lifetime of the blobs of denied images, and the most that are cached.
 const KEPT: Duration = Duration::from_secs(10);
 const MAX_BLOBS: usize = 100_000;
+
+/// The most repositories that are named for a denied digest, and the most tags in each.
+const MAX_NAMES: usize = 10;
 
 /// The blobs of the denied images whose manifests are on this disk, also deleted ones.
 #[derive(Debug, Default)]
@@ -75,10 +79,34 @@ impl Gates {
         let show = |(digest, reason): (&Digest, &Arc<str>)| DeniedDigest {
             digest: digest.to_string(),
             reason: reason.to_string(),
+            images: None,
         };
         let mut all: Vec<_> = denied.iter().map(show).collect();
         all.sort_unstable_by(|one, other| one.digest.cmp(&other.digest));
         all
+    }
+
+    /// Adds the names under which this site stores a denied digest.
+    pub fn name_denied(&self, _permit: &AdminPermit, denied: &mut DeniedDigest) -> Result<(), MetaError> {
+        let Ok(digest) = denied.digest.parse::<Digest>() else { return Ok(()) };
+        let meta = self.store.meta();
+        let mut repositories = BTreeSet::from_iter(meta.manifest_repositories(&digest, MAX_NAMES)?);
+        repositories.extend(meta.blob_repositories(&digest, MAX_NAMES)?);
+        let mut images = Vec::new();
+        for repository in repositories.into_iter().take(MAX_NAMES) {
+            let mut tags = BTreeSet::new();
+            for tagged in meta.parents_of(&repository, &digest, MAX_NAMES)?.into_iter().chain([digest]) {
+                tags.extend(meta.tags_of(&repository, &tagged, MAX_NAMES)?.into_iter().map(|tag| tag.name));
+            }
+            if self.content.is_proxy_project(&repository.project()) {
+                let cached = self.cache.image(&repository, &Reference::Digest(digest));
+                tags.extend(cached.into_iter().flat_map(|image| image.tags));
+            }
+            let tags = tags.iter().take(MAX_NAMES).map(ToString::to_string).collect();
+            images.push(DeniedImage { repository: repository.to_string(), tags });
+        }
+        denied.images = Some(images);
+        Ok(())
     }
 
     /// Denies a manifest or a blob in all projects; without a reason, lifts that.

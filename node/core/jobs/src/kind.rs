@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use api_types::jobs::JobParameters;
+use api_types::jobs::{JobField, JobParameters};
 use base::config::Config;
 use base::workers::erased;
 use protocol::Timestamp;
@@ -38,6 +38,17 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
         service: &Self::Service,
         job: &JobHandle,
     ) -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
+
+    /// The parameters that a person can give. The console makes its form from them.
+    fn fields() -> Vec<JobField>;
+
+    /// The result in sentences, which the console and the command line show. See [`crate::words`].
+    fn describe_result(&self, output: &Self::Output) -> String;
+
+    /// Whether the job only saves, checks or tidies the node's storage. Such a job can be requested in read-only mode.
+    fn is_maintenance(&self) -> bool {
+        false
+    }
 
     /// Checks parameters that a client sent.
     ///
@@ -193,6 +204,8 @@ impl JobKindEntry {
 
 /// The methods of a [`JobKind`], on parameters as JSON. They do nothing once the service is gone.
 pub(super) trait ErasedKind: Send + Sync {
+    fn fields(&self) -> Vec<JobField>;
+    fn is_maintenance(&self, parameters: &JobParameters) -> Result<bool, JobError>;
     fn check(&self, parameters: &JobParameters) -> Result<(), JobError>;
     fn check_names(&self, parameters: &JobParameters) -> Result<(), JobError>;
     fn drive(&self, jobs: Arc<Jobs>, job: JobHandle) -> Boxed<'static, ()>;
@@ -204,6 +217,14 @@ pub(super) trait ErasedKind: Send + Sync {
 struct Bound<K: JobKind>(Weak<K::Service>);
 
 impl<K: JobKind> ErasedKind for Bound<K> {
+    fn fields(&self) -> Vec<JobField> {
+        K::fields()
+    }
+
+    fn is_maintenance(&self, parameters: &JobParameters) -> Result<bool, JobError> {
+        Ok(read::<K>(parameters)?.is_maintenance())
+    }
+
     fn check(&self, parameters: &JobParameters) -> Result<(), JobError> {
         if Value::Object(parameters.clone()).to_string().len() > MAX_JSON {
             return Err(JobError::Invalid(format!("parameters may have at most {MAX_JSON} bytes")));

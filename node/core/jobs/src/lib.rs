@@ -19,6 +19,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 pub mod timing;
+pub mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +37,7 @@ use serde_json::Value;
 use storage::Store;
 use storage::meta::MetaError;
 
+pub use api_types::jobs::{JobField, JobInput};
 pub use executor::is_executor;
 pub use handle::JobHandle;
 pub use kind::{DefaultSchedule, JobKind, JobKindEntry, JobRules, JobStorage, parameters_of};
@@ -188,6 +190,15 @@ impl Jobs {
         kind.rules.expect_external(false)?;
         kind.work.check(parameters)?;
         kind.work.check_names(parameters)
+    }
+
+    /// Whether such a job can be requested in read-only mode.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`], [`JobError::Invalid`].
+    pub fn is_maintenance(&self, kind: &str, parameters: &JobParameters) -> Result<bool, JobError> {
+        let kind = self.kind(kind)?;
+        Ok(!kind.rules.external && kind.work.is_maintenance(parameters)?)
     }
 
     /// All jobs, or those of one kind, the newest first.

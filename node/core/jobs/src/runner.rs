@@ -27,7 +27,7 @@ type Waited<K> = Result<<K as JobKind>::Output, JobWaitError<<K as JobKind>::Err
 
 /// The outcome of an attempt, without the types of its kind.
 enum Attempt {
-    Done { result: Value, was_idle: bool },
+    Done { result: Value, text: Option<String>, was_idle: bool },
     Failed { error: String, is_temporary: bool },
 }
 
@@ -202,6 +202,7 @@ impl Jobs {
             let attempt = match &outcome {
                 Ok(output) => Attempt::Done {
                     result: serde_json::to_value(output).unwrap_or_default(),
+                    text: read::<K>(&job.info().parameters).ok().map(|kind| kind.describe_result(output)),
                     was_idle: K::was_idle(output),
                 },
                 Err(JobWaitError::Failed(error)) => {
@@ -247,14 +248,18 @@ impl Jobs {
         let was_cut_short = job.0.was_cut_short.load(Ordering::Relaxed);
         match attempt {
             _ if was_cut_short && !info.stop_requested => self.postpone(job, None, "paused: the node shuts down"),
-            Attempt::Done { result, was_idle } => {
+            Attempt::Done { result, text, was_idle } => {
                 self.state().of(kind).latest = Some((now, Ok(result.clone())));
                 if was_idle && !was_cut_short && !job.0.is_durable && info.trigger != JobTrigger::Manual {
                     self.state().of(kind).jobs.remove(&info.number);
                     job.raise_version();
                     return false;
                 }
-                job.change(|job| (job.info.result, job.info.error) = (Some(result), None));
+                job.change(|StoredJob { info, .. }| {
+                    info.result = Some(result);
+                    info.result_text = text;
+                    info.error = None;
+                });
                 self.end(job, if was_cut_short { JobState::Stopped } else { JobState::Succeeded });
             }
             Attempt::Failed { .. } if was_cut_short => self.end(job, JobState::Stopped),

@@ -195,7 +195,7 @@ impl Jobs {
     /// # Errors
     /// [`JobError::Unknown`]; [`JobError::Invalid`] for an external kind.
     pub fn schedule(&self, kind: &str) -> Result<JobSchedule, JobError> {
-        let rules = self.kind(kind)?.rules;
+        let JobKindEntry { rules, work, .. } = self.kind(kind)?;
         rules.expect_external(false)?;
         let mut state = self.state();
         let KindState { jobs, timer, latest, .. } = state.of(rules.name);
@@ -213,6 +213,7 @@ impl Jobs {
                 .map(|Timestamp(at)| at),
             last_run: latest.as_ref().map(|(ended, _)| ended.0).or(last_kept),
             paused: self.is_paused(rules.name),
+            fields: Some(work.fields()),
         })
     }
 

@@ -52,6 +52,14 @@ impl JobKind for Probe {
         Ok(self.then.clone())
     }
 
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, output: &String) -> String {
+        output.clone()
+    }
+
     fn is_temporary(error: &String) -> bool {
         error == "temporary"
     }

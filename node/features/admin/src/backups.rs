@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::node::BackupStatus;
 use auth::policy::AdminPermit;
 use base::config::{Config, Period};
 use base::workers::LostTask;
 use bucket::BucketIo;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
+use jobs::words::{counted, size};
+use jobs::{DefaultSchedule, JobField, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::identity::NodeSecret;
 use protocol::io::Entropy;
 use protocol::{Digest, Timestamp};
@@ -60,6 +62,17 @@ pub(crate) struct LastBackups {
 impl Admin {
     pub(crate) fn last_backups(&self) -> Result<LastBackups, MetaError> {
         Ok(LAST.get(self.store.meta(), "")?.unwrap_or_default())
+    }
+
+    pub(crate) fn backup_status(&self) -> Result<BackupStatus, MetaError> {
+        let last = self.last_backups()?;
+        let (failed, error) = last.failed.unzip();
+        Ok(BackupStatus {
+            has_destination: matches!(self.backups.config.backup.location(), Ok(Some(_))),
+            succeeded: last.succeeded.map(|Timestamp(at)| at),
+            failed: failed.map(|Timestamp(at)| at),
+            error,
+        })
     }
 
     /// Records that a back-up has just ended.
@@ -184,6 +197,24 @@ impl JobKind for BackupJob {
             }
         }
         outcome
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, taken: &BackupResult) -> String {
+        format!(
+            "Took back-up {}, which has {}. It added {} ({}).",
+            taken.number,
+            counted(taken.blobs, "blob"),
+            counted(taken.new_blobs, "new blob"),
+            size(taken.new_bytes)
+        )
+    }
+
+    fn is_maintenance(&self) -> bool {
+        true
     }
 
     /// Once a back-up is taken, further attempts would only pile up more.

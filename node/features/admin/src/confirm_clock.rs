@@ -1,6 +1,6 @@
 //! The job `confirm-clock`: an operator's word that the machine's clock is right.
 
-use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes};
+use jobs::{JobField, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use site::MeshError;
@@ -27,5 +27,13 @@ impl JobKind for ConfirmClockJob {
         let now = admin.site.confirm_clock().await?;
         job.log(format!("the time is {}", api_types::time(now)));
         Ok(now)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, now: &Timestamp) -> String {
+        format!("Confirmed that the time was {:.19}Z.", api_types::time(*now).to_string())
     }
 }

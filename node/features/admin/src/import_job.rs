@@ -1,6 +1,7 @@
 //! The job `import`. `portolan import` does the work, so the operator's files and credentials never reach the node.
 
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, size};
+use jobs::{JobField, JobHandle, JobKind, JobRules, Removes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -30,5 +31,19 @@ impl JobKind for ImportJob {
 
     async fn run(&self, _admin: &Admin, job: &JobHandle) -> Result<Value, String> {
         job.reported_outcome().await
+    }
+
+    fn fields() -> Vec<JobField> {
+        // Only the command starts an import, so it has no form.
+        Vec::new()
+    }
+
+    fn describe_result(&self, tally: &Value) -> String {
+        let number = |field: &str| tally[field].as_u64().unwrap_or_default();
+        format!(
+            "Imported {}, and sent {} of blobs for them.",
+            counted(number("images"), "image"),
+            size(number("bytes"))
+        )
     }
 }

@@ -132,6 +132,8 @@ pub struct Admin {
     started: (Timestamp, Duration),
     /// The listeners' addresses, and the URL for clients.
     listen: Arc<OnceLock<(Vec<String>, String)>>,
+    /// See [`Admin::next_url`].
+    next_url: Arc<OnceLock<String>>,
     config: Arc<site_configuration::RunningConfig>,
     doctor: Arc<doctor::Doctor>,
     /// The data directory, for display.
@@ -173,6 +175,7 @@ impl Admin {
             live: Arc::default(),
             started: (node.clock.now(), node.clock.monotonic()),
             listen: Arc::default(),
+            next_url: Arc::default(),
             config: site_configuration::RunningConfig::new(&node.config),
             doctor: Arc::default(),
             data: node.config.storage.data.display().to_string(),

@@ -29,15 +29,29 @@ impl Admin {
         let _ = self.listen.set((addresses, client_url));
     }
 
+    /// Records the URL for clients after the restart that is about to follow.
+    pub fn moves_to(&self, client_url: String) {
+        if self.listen.get().is_none_or(|(_, present)| *present != client_url) {
+            let _ = self.next_url.set(client_url);
+        }
+    }
+
+    /// The URL for clients after the coming restart, if it is another one.
+    #[must_use]
+    pub fn next_url(&self) -> Option<&str> {
+        self.next_url.get().map(String::as_str)
+    }
+
     /// Returns the node's status, without the governance data.
     pub async fn local_status(&self) -> Result<Status, StoreError> {
         let coming = if self.store.is_tight() { Some(self.store.coming().await?) } else { None };
         let status = self.quick_status().await?;
         let history = Some(self.history_status()?);
-        Ok(Status { disk: DiskStatus { coming, ..status.disk }, history, ..status })
+        let backup = Some(self.backup_status()?);
+        Ok(Status { disk: DiskStatus { coming, ..status.disk }, history, backup, ..status })
     }
 
-    /// The same without the history and the space that will be freed. Only the first call waits for the disk.
+    /// The same without the history, the back-ups and the space that will be freed. Only the first call waits for the disk.
     pub async fn quick_status(&self) -> Result<Status, StoreError> {
         let uptime = self.clock.monotonic().saturating_sub(self.started.1);
         Ok(Status {
@@ -57,6 +71,7 @@ impl Admin {
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             damaged_blobs: Some(self.store.damaged_blobs().await?.len() as u64),
             snapshot: self.snapshots.newest(),
+            backup: None,
             out_of_mesh: None,
             other_sites: Vec::new(),
             contested_ids: Vec::new(),

@@ -29,6 +29,7 @@ pub fn healthy() -> Status {
         scrub: None,
         damaged_blobs: Some(0),
         snapshot: Some(Timestamp(3_600_000)),
+        backup: None,
         out_of_mesh: None,
         other_sites: Vec::new(),
         contested_ids: vec![],

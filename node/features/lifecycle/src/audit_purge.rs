@@ -6,7 +6,9 @@ use std::time::Duration;
 use api_types::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
 use auth::policy::SystemPermit;
 use base::config::Period;
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, Removes, StoredSchedule, parameters_of};
+use jobs::{
+    JobError, JobField, JobHandle, JobInput, JobKind, JobRules, JobTiming, Removes, StoredSchedule, parameters_of,
+};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -86,6 +88,41 @@ impl JobKind for AuditPurgeJob {
         job.progress(report.examined, None, "entries");
         job.log(describe_report(&report));
         Ok(report)
+    }
+
+    fn fields() -> Vec<JobField> {
+        let age = JobField::new(
+            "audit_retention_hour",
+            JobInput::Number,
+            "Hours to keep",
+            "Younger entries stay. 720 hours are 30 days.",
+        );
+        let operations = JobField::new(
+            "include_operations",
+            JobInput::Choices,
+            "Operations",
+            "The entries of these operations are removed.",
+        );
+        vec![
+            age.required().with_warning("Removed entries can't be restored."),
+            JobField {
+                choices: storage::meta::Operation::ALL.map(|operation| operation.name().to_owned()).into(),
+                ..operations
+            },
+            JobField::new(
+                "include_event_types",
+                JobInput::Text,
+                "Further event types",
+                "Such as create_artifact, with commas between them.",
+            ),
+            JobField::dry_run(),
+        ]
+    }
+
+    fn describe_result(&self, report: &PurgeReport) -> String {
+        let verb = if self.0.dry_run { "A run would remove" } else { "Removed" };
+        let noun = if report.purged == 1 { "entry" } else { "entries" };
+        format!("{verb} {} {noun} of the audit log.", report.purged)
     }
 
     fn check(&self) -> Result<(), String> {

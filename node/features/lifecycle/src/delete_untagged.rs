@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::config::Period;
-use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes, is_executor};
+use jobs::words::counted;
+use jobs::{JobField, JobHandle, JobInput, JobKind, JobRules, JobStorage, Removes, is_executor};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -33,6 +34,26 @@ impl JobKind for DeleteUntaggedJob {
 
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<u64, InternalError> {
         Ok(delete(lifecycle, job, self.older_than, self.project.clone()).await?.deleted)
+    }
+
+    fn fields() -> Vec<JobField> {
+        let age = JobField::new(
+            "older_than",
+            JobInput::Period,
+            "Untagged for",
+            "Images that lost their last tag more recently stay.",
+        );
+        let sites =
+            "Names or labels of the sites that have this schedule, with commas between them. One of them runs the job.";
+        vec![
+            age.required().with_warning("This deletes images without a tag, at all sites."),
+            JobField::new("project", JobInput::Project, "Project", "Without one, the job deletes in all projects."),
+            JobField::new("sites", JobInput::Text, "Sites that share the schedule", sites),
+        ]
+    }
+
+    fn describe_result(&self, deleted: &u64) -> String {
+        format!("Deleted {}.", counted(*deleted, "untagged manifest"))
     }
 
     fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {

@@ -8,7 +8,11 @@ use api_types::jobs::JobParameters;
 use api_types::node::{LastRun, LeasedGarbage};
 use auth::policy::AdminPermit;
 use base::config::{Config, Period};
-use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes, parameters_of};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{
+    DefaultSchedule, JobError, JobField, JobHandle, JobInput, JobKind, JobRules, JobStorage, JobWaitError, Removes,
+    parameters_of,
+};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -133,6 +137,58 @@ impl JobKind for GcJob {
         lifecycle.artifacts.drop_ownerless_searches().await?;
         lifecycle.metrics.garbage_collected(freed, freed_bytes);
         Ok(untagged.added_to(report))
+    }
+
+    fn fields() -> Vec<JobField> {
+        let now = JobField::new(
+            "now",
+            JobInput::Switch,
+            "Free space at once",
+            "Deleted content does not wait for its grace period.",
+        );
+        let age = JobField::new(
+            "untagged_after",
+            JobInput::Period,
+            "Delete images that are untagged for",
+            "Without a period, images without a tag stay.",
+        );
+        vec![
+            now.with_warning("The content that this frees can't be restored."),
+            age.with_warning("This deletes images without a tag, at all sites."),
+            JobField::new("project", JobInput::Project, "Project", "Untagged images are deleted only in this project."),
+            JobField::dry_run(),
+        ]
+    }
+
+    fn describe_result(&self, report: &GcReport) -> String {
+        let blobs = format!("{} ({})", counted(report.freed, "blob"), size(report.freed_bytes));
+        if report.dry_run {
+            return sentences([
+                Some(format!("A run would move {blobs} to the trash.")),
+                if_any(report.untagged, "untagged manifest", "It would delete {}."),
+                self.now.then(|| "A dry run does not count the content that still has a grace period.".into()),
+            ]);
+        }
+        let freed = if report.trash_bytes == 0 {
+            "Freed no space.".into()
+        } else {
+            format!("Freed {}.", size(report.trash_bytes))
+        };
+        let left = |bytes: u64, place: &str| (bytes > 0).then(|| format!("{} {place}.", size(bytes)));
+        sentences([
+            if_any(report.untagged, "untagged manifest", "Deleted {}."),
+            if_any(report.untagged_undecided, "untagged manifest", "Kept {} whose use is unknown."),
+            if_any(report.released, "manifest", "Removed {} from the recycle bin."),
+            (report.freed > 0).then(|| format!("Moved {blobs} to the trash.")),
+            Some(freed),
+            left(report.coming.trash.bytes, "are still in the trash"),
+            left(report.held.bytes, "are still in the recycle bin"),
+            left(report.coming.waiting.bytes, "wait for the end of their grace period"),
+        ])
+    }
+
+    fn is_maintenance(&self) -> bool {
+        self.dry_run || self.untagged_after.is_none()
     }
 
     fn check(&self) -> Result<(), String> {

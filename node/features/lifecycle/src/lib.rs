@@ -49,6 +49,7 @@ pub use default_retention_kind::DefaultRetentionKind;
 pub use gc::GcJob;
 pub use gc_view::GcOptions;
 pub use restore::RestoreTarget;
+pub use retention::defaults::DefaultRetention;
 pub use retention::evaluation::PreviewQuery;
 pub use retention::harbor_form::retention_templates;
 pub use retention::{RetentionError, has_policy};

@@ -1,7 +1,8 @@
 //! The jobs `move-to-bucket` and `move-to-disk`.
 
 use api_types::jobs::JobTrigger;
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{JobField, JobHandle, JobKind, JobRules, Removes};
 use serde::{Deserialize, Serialize};
 use storage::store::{BlobLocation, MoveReport, StoreError};
 
@@ -43,6 +44,18 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
             report.blobs, report.bytes, report.damaged
         ));
         Ok(report)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, report: &MoveReport) -> String {
+        let place = if TO_BUCKET { "into the bucket" } else { "to the disk" };
+        sentences([
+            Some(format!("Moved {} ({}) {place}.", counted(report.blobs, "blob"), size(report.bytes))),
+            if_any(report.damaged, "blob", "Found {} damaged or missing."),
+        ])
     }
 
     fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {

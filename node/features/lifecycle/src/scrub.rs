@@ -7,7 +7,8 @@ use std::time::Duration;
 use auth::policy::AdminPermit;
 use base::config::Config;
 use base::workers::TaskScope;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError, Removes};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{DefaultSchedule, JobField, JobHandle, JobKind, JobRules, JobWaitError, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -63,6 +64,31 @@ impl JobKind for ScrubJob {
             job.log(format!("the next scrub may come early, because the time of this one was not stored: {error}"));
         }
         Ok(report)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, report: &ScrubReport) -> String {
+        let is_sound = report.quarantined + report.missing == 0;
+        sentences([
+            Some(format!("Checked {} ({}).", counted(report.blobs, "blob"), size(report.bytes))),
+            is_sound.then(|| "Found no new damage.".into()),
+            if_any(report.quarantined, "damaged blob", "Moved {} into quarantine."),
+            if_any(report.missing, "blob", "Found no file for {}."),
+            if_any(
+                report.still_damaged,
+                "blob",
+                "Nothing has replaced {} that an earlier check found damaged or missing.",
+            ),
+            if_any(report.orphans, "unknown file", "Moved {} to the trash."),
+            (!report.complete).then(|| "The next run goes on where this one stopped.".into()),
+        ])
+    }
+
+    fn is_maintenance(&self) -> bool {
+        true
     }
 
     async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_types::jobs::JobTrigger;
 use auth::policy::AdminPermit;
 use base::config::Config;
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes};
+use jobs::{DefaultSchedule, JobField, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, Removes};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
@@ -46,6 +46,18 @@ impl JobKind for SnapshotJob {
         }
         outcome?;
         Ok(now)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, _: &Timestamp) -> String {
+        "Saved a snapshot of the metadata.".into()
+    }
+
+    fn is_maintenance(&self) -> bool {
+        true
     }
 
     /// Storing a scheduled run would change the metadata, and so call for another snapshot.

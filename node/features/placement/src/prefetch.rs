@@ -9,7 +9,8 @@ use auth::policy::{ProjectPermit, rights};
 use base::workers::slots::{Tenant, WorkLimits};
 use cache::ProxiedRepository;
 use content::{ArtifactError, BlobError, FetchObstacle, ImageFetch, ImagePart, PartRole, Purpose};
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError, Removes};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{JobError, JobField, JobHandle, JobInput, JobKind, JobRules, JobWaitError, Removes};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 use transfer::FetchError;
@@ -68,6 +69,26 @@ impl JobKind for PrefetchJob {
         job.progress(blobs + here, None, "blobs");
         job.log(format!("blobs fetched: {blobs} ({bytes} bytes), already here: {here}"));
         Ok(fetched)
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![
+            JobField::new("image", JobInput::Text, "Image", "Such as hub/library/nginx:1.27.").required(),
+            JobField::new(
+                "paced",
+                JobInput::Switch,
+                "Keep to windows and budgets",
+                "The transfer windows and budgets of this site apply.",
+            ),
+        ]
+    }
+
+    fn describe_result(&self, fetched: &Prefetched) -> String {
+        sentences([
+            Some(format!("Fetched {} ({}).", counted(fetched.blobs, "blob"), size(fetched.bytes))),
+            if_any(fetched.here, "blob", "This site had {} already."),
+            if_any(fetched.missing_platforms, "platform", "The image lacks {} of its project."),
+        ])
     }
 
     fn check(&self) -> Result<(), String> {

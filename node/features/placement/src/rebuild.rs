@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use api_types::membership::SiteRebuildReport;
 use content::{ArtifactError, FetchObstacle, ImageFetch, ManifestError, Purpose};
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{JobField, JobHandle, JobKind, JobRules, Removes};
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacementRule;
@@ -70,6 +71,24 @@ impl JobKind for RebuildJob {
         let cached = placement.all_cached_tags(view.rules()).into_iter().filter(|(_, rule)| is_wanted(rule));
         run.report.left_to_policies += BTreeSet::from_iter(cached.map(|(tag, _)| tag)).len() as u64;
         Ok(run.report)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, report: &SiteRebuildReport) -> String {
+        sentences([
+            Some(format!(
+                "This site has {} in full, for which it fetched {}.",
+                counted(report.images, "image"),
+                size(report.bytes)
+            )),
+            if_any(report.left_to_policies, "image", "Replication policies will bring {} later."),
+            if_any(report.forbidden, "image", "Residency keeps {} out of this region."),
+            if_any(report.unreachable, "image", "{} could not be fetched while a site is offline."),
+            if_any(report.lost, "image", "No other site has a whole copy of {}."),
+        ])
     }
 
     fn check_names(&self, placement: &Placement) -> Result<(), String> {

@@ -1,7 +1,8 @@
 //! The job `replication`: one execution of a rule.
 
 use api_types::jobs::JobInfo;
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::size;
+use jobs::{JobField, JobHandle, JobInput, JobKind, JobRules, Removes};
 use protocol::record::governed::RuleTrigger;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,21 @@ impl JobKind for ReplicationJob {
 
     async fn run(&self, replication: &Replication, job: &JobHandle) -> Result<Replicated, TransferError> {
         Run::open(replication, job, *self).await?.execute().await
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![
+            JobField::new("rule", JobInput::OutsideRule, "Rule", "A replication rule for an outside registry.")
+                .required(),
+            JobField::dry_run(),
+        ]
+    }
+
+    fn describe_result(&self, done: &Replicated) -> String {
+        let noun = if done.repositories == 1 { "repository" } else { "repositories" };
+        let copied =
+            if self.dry_run { "This dry run copied nothing.".into() } else { format!("Copied {}.", size(done.bytes)) };
+        format!("Went through {} {noun}. {copied}", done.repositories)
     }
 
     fn check_names(&self, replication: &Replication) -> Result<(), String> {

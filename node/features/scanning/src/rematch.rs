@@ -6,7 +6,8 @@ use std::sync::Arc;
 use base::config::Config;
 use base::workers::yield_now;
 use gates::{SiteVerdict, epoch_topic};
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
+use jobs::words::{if_any, sentences};
+use jobs::{DefaultSchedule, JobField, JobHandle, JobKind, JobRules, JobStorage, Removes};
 use protocol::identity::NodeKey;
 use protocol::{Digest, Reference};
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase, TrivyResult};
@@ -54,6 +55,24 @@ impl JobKind for RematchJob {
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
         scanning.rematch(job).await
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, report: &RematchReport) -> String {
+        let database = if report.new_database {
+            "Fetched a new vulnerability database."
+        } else {
+            "Fetched no new vulnerability database."
+        };
+        sentences([
+            Some(database.into()),
+            if_any(report.matched, "image", "Matched the packages of {} again."),
+            if_any(report.scanned, "image", "Scanned the layers of {} again."),
+            if_any(report.failed, "image", "{} could not be checked."),
+        ])
     }
 
     fn was_idle(report: &RematchReport) -> bool {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use api_types::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
 use api_types::scanning::{ScanAllMetrics, ScanPhase};
 use auth::policy::SystemPermit;
-use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, Removes, StoredSchedule};
+use jobs::words::{counted, if_any, sentences};
+use jobs::{JobError, JobField, JobHandle, JobInput, JobKind, JobRules, JobTiming, Removes, StoredSchedule};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -78,6 +79,23 @@ impl JobKind for ScanAllJob {
         }
         job.log(format!("images: {}, scanned: {}, failed: {}", tally.images, tally.succeeded, tally.failed));
         Ok(tally)
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![JobField::new(
+            "project",
+            JobInput::Project,
+            "Project",
+            "Without one, the images of all projects are scanned.",
+        )]
+    }
+
+    fn describe_result(&self, tally: &ScanTally) -> String {
+        sentences([
+            Some(format!("Scanned {} of {}.", tally.succeeded, counted(tally.images, "image"))),
+            if_any(tally.failed, "scan", "{} failed."),
+            if_any(tally.stopped, "scan", "Stopped {}."),
+        ])
     }
 
     fn check_names(&self, scanning: &Scanning) -> Result<(), String> {

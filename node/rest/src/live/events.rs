@@ -91,6 +91,7 @@ pub(super) async fn stream(req: &ApiRequest<'_>) -> Result<Response, Error> {
             () = stream.sender.closed() => {}
             () = stream.app.parts.scope.stopping() => {}
         }
+        stream.announce_move().await;
     });
     Ok(response(receiver))
 }
@@ -152,6 +153,15 @@ impl EventStream {
                 return Some(());
             }
             after = since.hints.id;
+        }
+    }
+
+    /// Sends the node's next address. An open console can't ask for it once the present one is gone.
+    async fn announce_move(&self) {
+        if let Some(url) = self.api.services.admin.next_url() {
+            let event = format!("event: moved\ndata: {}\n\n", serde_json::json!({ "url": url }));
+            // A client that does not read must not delay the restart.
+            drop(self.sender.send_timeout(event.into(), TICK).await);
         }
     }
 

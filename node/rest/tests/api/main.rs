@@ -18,6 +18,7 @@ mod garbage;
 mod gates;
 mod governed;
 mod inspect;
+mod job_forms;
 mod job_service;
 mod kinds;
 mod labelled;

@@ -61,3 +61,32 @@ async fn a_job_that_was_ordered_before_read_only_mode_deletes_nothing() {
     assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
     assert_eq!(edge.ended_job("delete-untagged-2").await["result"], 1);
 }
+
+#[tokio::test]
+async fn read_only_mode_starts_and_retries_only_jobs_of_maintenance() {
+    let edge = Edge::start().await;
+    let deleting = json!({ "kind": "delete-untagged", "parameters": { "older_than": "0s" } });
+    edge.steer("all", "pause").await;
+    for (job, id) in [(deleting.clone(), "delete-untagged-1"), (json!({ "kind": "scrub" }), "scrub-1")] {
+        assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
+        assert_eq!(edge.order("POST", &format!("/mesh/jobs/{id}/stop"), Value::Null).await.status, 200);
+        edge.ended_job(id).await;
+    }
+    set(&edge, true).await;
+    for (job, status) in [
+        (json!({ "kind": "snapshot" }), 200),
+        (json!({ "kind": "gc", "parameters": { "now": true } }), 200),
+        (json!({ "kind": "gc", "parameters": { "untagged_after": "0s", "dry_run": true } }), 200),
+        (json!({ "kind": "gc", "parameters": { "untagged_after": "0s" } }), 403),
+        (
+            json!({ "kind": "audit-purge", "parameters": { "audit_retention_hour": 0, "include_operations": "pull" } }),
+            403,
+        ),
+        (json!({ "kind": "import", "external": true, "parameters": { "source": "folder" } }), 403),
+        (deleting, 403),
+    ] {
+        assert_eq!(edge.order("POST", "/mesh/jobs", job.clone()).await.status, status, "{job}");
+    }
+    assert_eq!(edge.order("POST", "/mesh/jobs/scrub-1/retry", Value::Null).await.status, 200);
+    assert_eq!(edge.order("POST", "/mesh/jobs/delete-untagged-1/retry", Value::Null).await.status, 403);
+}

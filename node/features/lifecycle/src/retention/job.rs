@@ -8,7 +8,8 @@ use api_types::fingerprint::Fingerprint;
 use api_types::retention::{RetentionTotals, RetentionVerdict};
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
-use jobs::{JobError, JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, if_any, sentences};
+use jobs::{JobError, JobField, JobHandle, JobInput, JobKind, JobRules, Removes};
 use model::{ModelError, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -119,6 +120,25 @@ impl JobKind for RetentionJob {
         job.log(format!("{verb} {deleted_images} of {images} images, with {deleted_tags} tags"));
         lifecycle.keep_report(&survey.project, report).await?;
         outcome.map(|()| survey.totals)
+    }
+
+    fn fields() -> Vec<JobField> {
+        let warning = "This deletes the images that no retention rule keeps, at all sites.";
+        let hint = "The project whose retention rules apply.";
+        vec![
+            JobField::new("project", JobInput::Project, "Project", hint).required().with_warning(warning),
+            JobField::dry_run(),
+        ]
+    }
+
+    fn describe_result(&self, totals: &RetentionTotals) -> String {
+        let verb = if self.dry_run { "A run would delete" } else { "Deleted" };
+        let images = counted(totals.images, "image");
+        let tags = counted(totals.deleted_tags, "tag");
+        sentences([
+            Some(format!("{verb} {} of {images}, with {tags}.", totals.deleted_images)),
+            if_any(totals.warnings.len() as u64, "warning", "The log has {}."),
+        ])
     }
 
     fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {

@@ -2,6 +2,7 @@
 //! [`protocol::retention`]. Harbor's form of these rules, and of immutability rules, is here too.
 
 mod confirmation;
+pub(crate) mod defaults;
 pub(crate) mod evaluation;
 mod executions;
 pub(crate) mod harbor_form;

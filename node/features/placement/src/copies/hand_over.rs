@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use api_types::copies::HandOverReport;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, if_any, sentences};
+use jobs::{JobField, JobHandle, JobInput, JobKind, JobRules, Removes};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -96,6 +97,24 @@ impl JobKind for HandOverJob {
             image.problem = image.problem.take().or_else(|| problems.remove(&image.image));
         }
         Ok(HandOverReport { handed_over: run.handed_over, receivers: run.receivers.into_iter().collect(), remaining })
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![JobField::new(
+            "site",
+            JobInput::Text,
+            "Departing site",
+            "Without a name, it is the site that runs the job.",
+        )]
+    }
+
+    fn describe_result(&self, report: &HandOverReport) -> String {
+        let receivers = if report.receivers.is_empty() { "other sites".into() } else { report.receivers.join(", ") };
+        sentences([
+            Some(format!("Copied {} to {receivers}.", counted(report.handed_over, "image"))),
+            if_any(report.remaining.total, "image", "The mesh would still lose {} with the site."),
+            report.remaining.refusal.as_ref().map(|why| format!("The site can't go yet: {why}.")),
+        ])
     }
 
     fn check_names(&self, placement: &Placement) -> Result<(), String> {

@@ -13,7 +13,8 @@ use api_types::placement::{PolicyPlan, PolicyPlanReq, PolicyReq};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::words::{counted, size};
+use jobs::{JobField, JobHandle, JobInput, JobKind, JobRules, Removes};
 use model::{ModelError, StoredItem};
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::{RecordKind, ScopeId};
@@ -72,6 +73,24 @@ impl JobKind for PlanJob {
         plans.push_front((id, plan));
         plans.truncate(Self::RULES.keep);
         Ok(totals)
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![JobField::new(
+            "offline",
+            JobInput::Switch,
+            "Do not ask other sites",
+            "The plan then does not tell how much each site still lacks.",
+        )]
+    }
+
+    fn describe_result(&self, totals: &Value) -> String {
+        let number = |field: &str| totals[field].as_u64().unwrap_or_default();
+        format!(
+            "The plan covers {} ({}). Nothing was changed.",
+            counted(number("images"), "image"),
+            size(number("bytes"))
+        )
     }
 
     fn check(&self) -> Result<(), String> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base::workers::report;
 use content::ArtifactError;
-use jobs::{JobHandle, JobKind, JobRules, Removes};
+use jobs::{JobField, JobHandle, JobKind, JobRules, Removes};
 use model::ProjectEntry;
 use projects::CopyDemand;
 use protocol::RepositoryName;
@@ -88,6 +88,14 @@ impl JobKind for RelocateJob {
         }
         *placement.confined.lock() = left;
         Ok(tally)
+    }
+
+    fn fields() -> Vec<JobField> {
+        Vec::new()
+    }
+
+    fn describe_result(&self, tally: &PruneTally) -> String {
+        tally.describe()
     }
 }
 

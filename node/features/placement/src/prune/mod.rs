@@ -19,7 +19,8 @@ use std::time::Duration;
 use base::config::{Config, Period};
 use base::cost::Mutex;
 use content::{ArtifactError, Remover};
-use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, Removes};
+use jobs::words::{counted, if_any, sentences, size};
+use jobs::{DefaultSchedule, JobField, JobHandle, JobInput, JobKind, JobRules, JobStorage, Removes};
 use model::PlacementRules;
 use protocol::Digest;
 use serde::{Deserialize, Serialize};
@@ -81,6 +82,20 @@ fn any_prunes(rules: &PlacementRules) -> bool {
     rules.all().any(|(_, rule)| rule.is_active() && rule.policy().prune)
 }
 
+impl PruneTally {
+    fn describe(&self) -> String {
+        sentences([
+            Some(format!(
+                "Dropped the layers of {} ({}) from this site.",
+                counted(self.pruned, "manifest"),
+                size(self.bytes)
+            )),
+            if_any(self.too_few_copies, "manifest", "Kept {} of which other sites have too few copies."),
+            if_any(self.promised, "manifest", "Kept {} that this site has promised to keep."),
+        ])
+    }
+}
+
 impl JobKind for PruneJob {
     type Service = Placement;
     type Output = PruneTally;
@@ -123,6 +138,15 @@ impl JobKind for PruneJob {
                 return Ok(tally);
             }
         }
+    }
+
+    fn fields() -> Vec<JobField> {
+        let hint = "An image that was pulled here within this period stays. The default is one day.";
+        vec![JobField::new("unused_for", JobInput::Period, "Unused for", hint)]
+    }
+
+    fn describe_result(&self, tally: &PruneTally) -> String {
+        tally.describe()
     }
 
     fn was_idle(tally: &PruneTally) -> bool {

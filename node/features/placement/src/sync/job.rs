@@ -9,7 +9,8 @@ use api_types::jobs::JobTrigger;
 use api_types::replication_status::ReplicationState as State;
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
-use jobs::{JobHandle, JobKind, JobRules, JobStorage, Removes};
+use jobs::words::{counted, size};
+use jobs::{JobField, JobHandle, JobInput, JobKind, JobRules, JobStorage, Removes};
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -106,6 +107,17 @@ impl JobKind for ReplicateJob {
             }
             None => Ok(run.done),
         }
+    }
+
+    fn fields() -> Vec<JobField> {
+        vec![
+            JobField::new("policy", JobInput::Text, "Policy", "The name of a replication policy.").required(),
+            JobField::new("project", JobInput::Project, "Project", "The project of the policy, if it belongs to one."),
+        ]
+    }
+
+    fn describe_result(&self, done: &Replicated) -> String {
+        format!("Completed {} at this site, and fetched {}.", counted(done.images, "image"), size(done.bytes))
     }
 
     fn check_names(&self, placement: &Placement) -> Result<(), String> {

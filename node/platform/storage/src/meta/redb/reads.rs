@@ -190,10 +190,15 @@ impl View {
         })
     }
 
-    pub(super) fn blob_repositories(&self, digest: &Digest, limit: usize) -> Result<Vec<RepositoryName>, Failure> {
+    pub(super) fn repositories_with(
+        &self,
+        digest: &Digest,
+        kind: Kind,
+        limit: usize,
+    ) -> Result<Vec<RepositoryName>, Failure> {
         let (holders, named) = (self.holders()?, self.named_projects()?);
         let mut found = Vec::new();
-        holders.scan(&tables::holders(digest, Kind::Blob), None, |key, _| {
+        holders.scan(&tables::holders(digest, kind), None, |key, _| {
             let at = tables::read_by_name(key).ok_or_else(|| holders.damaged(key, "the repository can't be read"))?;
             if named.number(at.name.project_str().as_bytes())? == Some(at.project.0) {
                 found.push(at.name);

@@ -6,6 +6,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
 use crate::meta::redb::reads::Hold;
+use crate::meta::redb::tables::Kind;
 use crate::meta::rows::HeldRow;
 use crate::meta::{
     AuditContext, BlobRow, Candidate, GcDecision, LinkBlob, Listing, MetaError, MetaFuture, MetaStore, MountBlob,
@@ -39,7 +40,12 @@ impl MetaStore {
 
     /// Repositories that link a blob, at most `limit`, by name.
     pub fn blob_repositories(&self, digest: &Digest, limit: usize) -> Result<Vec<RepositoryName>, MetaError> {
-        self.read(|view| view.blob_repositories(digest, limit))
+        self.read(|view| view.repositories_with(digest, Kind::Blob, limit))
+    }
+
+    /// Repositories that store a manifest at this site, at most `limit`, by name.
+    pub fn manifest_repositories(&self, digest: &Digest, limit: usize) -> Result<Vec<RepositoryName>, MetaError> {
+        self.read(|view| view.repositories_with(digest, Kind::Manifest, limit))
     }
 
     /// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
