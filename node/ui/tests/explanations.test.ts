@@ -1,4 +1,5 @@
 // What a page predicts is what a real request gets.
+import { generateKeyPairSync } from 'node:crypto';
 import { expect, open, test } from './kit';
 import { pull, pushImage, pushIndex } from './kit/images';
 import { makeSigner } from './kit/security';
@@ -88,4 +89,38 @@ test('a collection says what went to the trash, also after an idle one', async (
   await run(office, 'gc');
   await page.reload();
   await expect(row).toContainText(/Nothing was freed.*Moved \d+ blobs/s);
+});
+
+test('a block names its images, and the page of a pending tag says why it waits', async ({ page, nodes }) => {
+  const main = page.getByRole('main');
+  const [office, upstream] = await Promise.all([nodes.first(), nodes.first()]);
+  const platform = await pushImage(office, 'library/scale');
+  await pushIndex(office, 'library/scale:2.0', [platform]);
+  const till = await pushImage(office, 'library/till:1.5', { annotations: { version: '1.5' } });
+  const cached = await pushImage(upstream, 'library/nginx:1.27', { annotations: { version: '1.27' } });
+  await office.api('POST', '/registries', { name: 'hub', type: 'docker-registry', url: upstream.url });
+  await office.api('POST', '/projects', { project_name: 'hub', registries: ['hub'] });
+  await pull(office, 'hub/library/nginx', '1.27');
+  const blocks = [
+    [platform.digest, 'library/scale:2.0'],
+    [till.digest, 'library/till:1.5'],
+    [cached.digest, 'hub/library/nginx:1.27'],
+    [`sha256:${'0'.repeat(64)}`, 'Not stored at this site'],
+  ];
+  for (const [digest] of blocks) await office.api('PUT', `/mesh/denials/${digest}`, { reason: 'A leak' });
+  await open(page, office, '/security?tab=denied');
+  for (const [digest, name] of blocks) await expect(main.getByRole('row', { name: digest })).toContainText(name);
+
+  const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const material = publicKey.export({ type: 'spki', format: 'pem' });
+  await office.api('POST', '/mesh/trust-entries', { name: 'ci', material, scope: 'g' });
+  await office.api('POST', '/mesh/gates', { name: 'signed', signed: ['ci'], hold: true, mode: 'enforce', scope: 'g' });
+  for (const tag of ['1.5', '1.6']) await pushImage(office, `library/till:${tag}`, { annotations: { new: tag } });
+  await open(page, office, '/images/library/till@1.5');
+  await expect(main).toContainText('A newer push of 1.5 waits');
+  await open(page, office, '/images/library/till@1.6');
+  await expect(main).toContainText(/The tag 1\.6 was pushed, and waits until its image passes the gates\..*sign/s);
+  await expect(main).not.toContainText('has no tag');
+  await open(page, office, '/images/library/till@1.7');
+  await expect(main).toContainText('has no tag 1.7');
 });

@@ -169,3 +169,23 @@ test('on a phone the menu is behind a button', async ({ page, sample }) => {
   await follow(page, 'Storage');
   await expect(page.getByRole('heading', { name: 'Usage by project' })).toBeVisible();
 });
+
+test('after `portolan init`, an open console names the new address, also in a hidden tab', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  await open(page, office, '/');
+  await expect(page.getByText('portolan init')).toBeVisible();
+  await expect(page.locator('[data-live=streaming]')).toBeAttached();
+  await page.evaluate(() => {
+    Object.defineProperty(document, 'visibilityState', { value: 'hidden' });
+    document.dispatchEvent(new Event('visibilitychange'));
+  });
+  await office.run('init', 'hq', '--address', '127.0.0.1', '--port', `${office.port}`, '--mesh-port', `${office.meshPort}`);
+  await expect(page.getByText(`This node has a new address: https://${office.host}.`)).toBeVisible();
+  await expect(page.getByRole('link', { name: 'Open the new address' })).toHaveAttribute('href', `https://${office.host}/ui/`);
+});
+
+test('a phone shows the labels of sites with their names', async ({ page, sample: { office } }) => {
+  await page.setViewportSize({ width: 390, height: 800 });
+  await open(page, office, '/mesh');
+  await expect(page.getByRole('row', { name: 'shop-hamburg' })).toContainText('region=north');
+});

@@ -125,6 +125,10 @@ test('a directory is connected step by step, its group gets a role, and its peop
   await finish(page, 'Change source');
   await expect(main).toContainText(/Name at the source\s*bob/);
   expect((await office.request('/v2/', {}, 'robert:bob-pw')).ok).toBe(true);
+  await expect(main.getByRole('textbox'), 'the directory owns the name and the address').toHaveCount(1);
+  await fill(main, { Comment: 'On leave' });
+  await press(main, 'Save');
+  await expect(page.getByText('Saved.', { exact: true }).last()).toBeVisible();
 
   directory.remove('ada');
   await page.goto(source);

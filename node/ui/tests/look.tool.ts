@@ -5,7 +5,7 @@
 // Optional: WIDTHS='1360 390', SCHEME=dark, AS=ana (or AS=visitor), SITE=shop, PRESS='Invite a site'.
 // Buttons for one page alone follow its address: /replication/policies/1#Edit#Transfer.
 import { expect, open, settled, test } from './kit';
-import { addIdentity, addReplication, addSecurity } from './kit/sample';
+import { addIdentity, addLongNames, addReplication, addSecurity } from './kit/sample';
 
 const { PAGES = '/', OUT = 'test-results', WIDTHS = '1360 820 390', AS = 'admin', SITE, SCHEME, PRESS } = process.env;
 
@@ -13,6 +13,7 @@ test('look', async ({ page, sample }) => {
   await addReplication(sample);
   await addSecurity(sample);
   await addIdentity(sample);
+  await addLongNames(sample);
   await page.emulateMedia({ colorScheme: SCHEME === 'dark' ? 'dark' : 'light' });
   for (const path of PAGES.split(' ')) {
     await open(page, SITE === 'shop' ? sample.shop : sample.office, path, AS === 'visitor' ? null : AS);

@@ -1,7 +1,8 @@
 // Jobs, storage, configuration, upstreams and the API explorer.
+import { appendFileSync, renameSync, writeFileSync } from 'node:fs';
 import { expect, open, test } from './kit';
 import { violations } from './kit/axe';
-import { pull } from './kit/images';
+import { pull, pushImage } from './kit/images';
 import { PASSWORD } from './kit/site';
 
 test('upkeep is run and scheduled at another site', async ({ page, sample }) => {
@@ -13,7 +14,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await expect(page.getByText(/A collection now would move/)).toBeVisible();
   await page.getByRole('button', { name: 'Run now: Scrub' }).click();
   await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();
-  await expect(page.getByRole('group', { name: 'Result' })).toContainText('"quarantined": 0');
+  await expect(page.getByText(/^Checked \d+ blobs \(1\.\d MiB\)\. Found no new damage\.$/)).toBeVisible();
   expect(await sample.shop.api('GET', '/mesh/jobs?kind=scrub')).toContainEqual(
     expect.objectContaining({ started_by: 'admin' }),
   );
@@ -32,6 +33,70 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await expect(page.getByRole('row', { name: /^http\.listen/ })).toContainText(
     new RegExp(`${sample.shop.host}.*node.toml`),
   );
+});
+
+test('space is freed through the form of a job, which tells the result in words', async ({ page, nodes }) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  const office = await nodes.first();
+  const { digest } = await pushImage(office, 'library/app:1', { steps: [['ADD app /', 2 << 20]] });
+  await office.api('DELETE', `/projects/library/repositories/app/artifacts/${digest}`);
+
+  await open(page, office, '/storage');
+  await main.getByRole('button', { name: 'Run now: Garbage collection' }).click();
+  await dialog.getByLabel('Free space at once').check();
+  await expect(dialog).toContainText("can't be restored");
+  await dialog.getByLabel('Dry run').check();
+  await expect(dialog).not.toContainText("can't be restored");
+  await dialog.getByLabel('Dry run').uncheck();
+  await dialog.getByRole('button', { name: 'Run now' }).click();
+  await expect(main).toContainText(/Free space at once\s*Yes/);
+  await expect(main).toContainText(/Freed 2\.0 MiB\./);
+  await open(page, office, '/storage');
+  await expect(main.getByRole('row', { name: /^Garbage collection/ })).toContainText(/Freed 2\sMiB\./);
+
+  await open(page, office, '/jobs?tab=schedules');
+  await main.getByRole('button', { name: 'Edit the schedule of audit-purge' }).click();
+  await dialog.getByRole('textbox', { name: 'Schedule' }).fill('1d');
+  await dialog.getByLabel('Hours to keep').fill('720');
+  for (const operation of ['pull', 'login']) await dialog.getByLabel(operation, { exact: true }).check();
+  await dialog.getByRole('button', { name: 'Save' }).click();
+  await expect(main.getByRole('row', { name: /^audit-purge/ })).toContainText('Hours to keep: 720');
+  expect((await office.api('GET', '/mesh/job-schedules/audit-purge')).parameters).toEqual({
+    audit_retention_hour: 720,
+    include_operations: 'pull,login',
+  });
+
+  for (const { kind, fields } of await office.api('GET', '/mesh/job-schedules')) {
+    await main.getByRole('button', { name: `Run now: ${kind}`, exact: true }).click();
+    await expect(dialog.getByRole('heading')).toHaveText(`Run ${kind} now`);
+    for (const { label } of fields) await expect(dialog.getByText(label, { exact: true })).toBeVisible();
+    await dialog.getByRole('button', { name: 'Cancel' }).click();
+  }
+});
+
+test('a back-up runs in read-only mode, and storage shows its schedule and its failure', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  const folder = `${office.folder}/backups`;
+  const row = page.getByRole('row', { name: /^Back-up/ });
+  await open(page, office, '/storage');
+  await expect(row).toContainText(/Never.*Not scheduled/s);
+  await expect(page.getByText('set backup.to')).toBeVisible();
+
+  await office.stop();
+  appendFileSync(`${office.folder}/node.toml`, `\nbackup.to = "${folder}"`);
+  await office.start();
+  await office.api('PUT', '/mesh/job-schedules/backup', { when: '5h' });
+  await office.api('PUT', '/configurations', { read_only: true });
+  await open(page, office, '/storage');
+  await row.getByRole('button', { name: 'Run now' }).click();
+  await expect(page.getByText(/^Took back-up 1, /)).toBeVisible();
+  await open(page, office, '/storage');
+  await expect(row).toContainText(/The back-up is complete\.\s*in 5 hours/);
+
+  renameSync(folder, `${folder}.gone`);
+  writeFileSync(folder, '');
+  await office.api('POST', '/mesh/jobs', { kind: 'backup' });
+  await expect(row).toContainText(/The back-up failed: .*The last complete back-up/s);
 });
 
 test('storage shows the history, and the nodes, database and bucket of a cluster', async ({ page, sample }) => {

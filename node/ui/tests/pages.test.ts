@@ -5,7 +5,7 @@ import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
 import type { Nodes } from './kit/mesh';
-import { addIdentity, addReplication, addSecurity, makeSample } from './kit/sample';
+import { addIdentity, addLongNames, addReplication, addSecurity, LONG_TAG, LONG_USER, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
@@ -25,6 +25,24 @@ const STARTS = [
   '/images/shop/till@1.5?tab=findings',
 ];
 
+/** Pages that are about one long name. */
+const LONG_STARTS = [`/images/shop/till@${LONG_TAG}`, `/images/shop/till@${LONG_TAG}?tab=history`];
+
+/** The buttons that lie beyond the window, or beyond a part of the page that scrolls sideways. */
+function buttonsOutOfView(page: Page) {
+  return page.locator('button, .button').evaluateAll((buttons) => {
+    const isCutOff = (button: Element) => {
+      const { right, width } = button.getBoundingClientRect();
+      let edge = document.documentElement.clientWidth;
+      for (let frame = button.parentElement; frame; frame = frame.parentElement) {
+        if (getComputedStyle(frame).overflowX !== 'visible') edge = Math.min(edge, frame.getBoundingClientRect().right);
+      }
+      return width > 0 && right > edge + 1;
+    };
+    return buttons.filter(isCutOff).map((button) => button.ariaLabel ?? button.textContent);
+  });
+}
+
 /** Opens every page, and runs axe where `needsAxe` says so. */
 async function checkPages(page: Page, nodes: Nodes, needsAxe: (view: string) => boolean) {
   test.slow();
@@ -32,6 +50,7 @@ async function checkPages(page: Page, nodes: Nodes, needsAxe: (view: string) => 
   await addReplication(sample, MARKUP);
   await addSecurity(sample, MARKUP);
   await addIdentity(sample, MARKUP);
+  await addLongNames(sample);
   const { office } = sample;
 
   // An upstream and a job that put markup into their errors.
@@ -53,19 +72,26 @@ async function checkPages(page: Page, nodes: Nodes, needsAxe: (view: string) => 
   await office.request('/api/v2.0/users/current', {}, `${MARKUP}:wrong`);
 
   const withMarkup: string[] = [];
+  const withLongName: string[] = [];
+  await page.setViewportSize({ width: 1280, height: 860 });
   await open(page, office, '/');
-  const shown = await crawl(page, STARTS, async (view) => {
+  const shown = await crawl(page, [...STARTS, ...LONG_STARTS], async (view) => {
     expect.soft(await page.locator('[data-failed]').allTextContents(), view).toEqual([]);
     expect.soft(await page.locator('#planted').count(), view).toBe(0);
-    if ((await page.locator('main').innerText()).includes(MARKUP)) withMarkup.push(view);
+    const text = await page.locator('main').innerText();
+    if (text.includes(MARKUP)) withMarkup.push(view);
+    if (text.includes(LONG_TAG) || text.includes(LONG_USER)) withLongName.push(view);
+    // A table that is too wide adapts in the next frame.
+    await expect.configure({ soft: true, timeout: 5_000 }).poll(() => buttonsOutOfView(page), view).toEqual([]);
     if (needsAxe(view)) expect.soft(await violations(page), view).toEqual([]);
     await page.setViewportSize({ width: 360, height: 800 });
     expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), view).toBeLessThanOrEqual(360);
-    await page.setViewportSize({ width: 1360, height: 860 });
+    await page.setViewportSize({ width: 1280, height: 860 });
   });
   // That page only leads on.
   expect(ROUTES.filter((route) => !shown.has(route))).toEqual(['/sign-in']);
   expect(withMarkup.length, withMarkup.join('\n')).toBeGreaterThanOrEqual(12);
+  expect(withLongName.length, withLongName.join('\n')).toBeGreaterThanOrEqual(8);
 }
 
 test('every page opens, fits a phone and shows markup as text, and a sample is accessible', ({ page, nodes }) =>
@@ -93,6 +119,7 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/identity?tab=workloads', 'Add a workload trust'],
     ['/users?tab=groups', 'Roles of'],
     ['/account', 'New access key'],
+    ['/jobs?tab=schedules', 'Run now: audit-purge'],
     ['/robots', /^(New|Create).* robot/],
   ] as const) {
     await open(page, sample.office, path);

@@ -32,9 +32,10 @@
 
   // Hidden tabs give their stream up: a browser has only six connections to a host.
   const isKnown = $derived(!!session.info || !!sessionState.error);
+  const listens = $derived(visibility === 'visible' || live.expectsMove);
   $effect(() => {
     void session.identity;
-    if (visibility !== 'visible' || !isKnown) return;
+    if (!listens || !isKnown) return;
     untrack(() => live.start());
     return () => live.stop();
   });

@@ -1,4 +1,4 @@
-<!-- What every page must say: the node is unreachable, the site is cut off, nothing can be changed, or the banner. -->
+<!-- What every page must say: the node has moved or is unreachable, the site is cut off, nothing can be changed, or the banner. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { Notice } from '@/parts';
@@ -22,7 +22,12 @@
 </script>
 
 <div class="stack tight" role="status">
-  {#if live.state === 'unreachable'}
+  {#if live.movedTo}
+    <Notice tone="info">
+      {t.moved(live.movedTo)}
+      {#snippet action()}<a class="button small primary" href="{live.movedTo}/ui/">{t.openMoved}</a>{/snippet}
+    </Notice>
+  {:else if live.state === 'unreachable'}
     <Notice tone="error">{t.unreachable(clockTime(live.heard))}</Notice>
   {:else if cutOffSince !== undefined}
     <Notice tone="warning">{t.cutOff(dateTime(cutOffSince))}</Notice>

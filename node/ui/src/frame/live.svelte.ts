@@ -15,6 +15,10 @@ class Live {
   state = $state<'connecting' | 'streaming' | 'polling' | 'unreachable'>('connecting');
   /** When the node was last heard from, by the browser's clock. */
   heard = $state(Date.now());
+  /** The address that the node announced before it stopped, as after `portolan init`. */
+  movedTo = $state<string>();
+  /** Whether the page has suggested a command that moves the node. A hidden tab then goes on listening. */
+  expectsMove = $state(false);
   #listeners = new Set<Listener>();
   #lastId: string | undefined;
   #stream: EventSource | undefined;
@@ -43,8 +47,14 @@ class Live {
     };
     this.#stream = new EventSource(`${BASE}/mesh/events${after}`);
     this.#stream.onerror = fallBack;
+    this.#stream.addEventListener('moved', (event) => {
+      const { url } = JSON.parse(event.data);
+      if (/^https?:\/\//.test(url)) this.movedTo = url;
+    });
     this.#stream.onmessage = (event) => {
       hasWorked = true;
+      // The node still answers here, as through a proxy.
+      this.movedTo = undefined;
       clearTimeout(this.#timer);
       this.#timer = setTimeout(fallBack, SILENCE_MS);
       this.#receive({ ...JSON.parse(event.data), id: event.lastEventId }, 'streaming');

@@ -24,6 +24,17 @@
 
   const heads = $derived(columns.map((column) => (typeof column === 'string' ? { label: column } : column)));
 
+  // Browsers share the width of a table badly among cells that may break anywhere, so only a table that is too wide has those.
+  let isTight = $state(false);
+  function watchWidth(frame: HTMLElement) {
+    const observer = new ResizeObserver(() => {
+      if (!isTight && frame.scrollWidth > frame.clientWidth) requestAnimationFrame(() => (isTight = true));
+    });
+    observer.observe(frame);
+    observer.observe(frame.firstElementChild!);
+    return () => observer.disconnect();
+  }
+
   function nameCells(table: HTMLElement) {
     heads.forEach((head, index) =>
       table.style.setProperty(`--name-${index + 1}`, JSON.stringify(head.hidden ? '' : head.label)),
@@ -32,8 +43,8 @@
 </script>
 
 <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll it) -->
-<div role="group" aria-label={label} tabindex="0">
-  <table class={{ dense }} aria-label={label} {@attach nameCells}>
+<div role="group" aria-label={label} tabindex="0" {@attach watchWidth}>
+  <table class={{ dense, tight: isTight }} aria-label={label} {@attach nameCells}>
     <thead>
       <tr>
         {#each heads as head, index (index)}
@@ -127,6 +138,13 @@
   @media (min-width: 40.01rem) {
     tr > :global(.end + :not(.end)) {
       padding-left: 1.75rem;
+    }
+    .tight tr > :global(td:not(.end)) {
+      min-width: 6rem;
+      overflow-wrap: anywhere;
+    }
+    .tight tr > :global(.end .row) {
+      flex-wrap: wrap;
     }
   }
   tr > :global(.end .row) {

@@ -254,3 +254,21 @@ export async function addIdentity({ office }: Sample, text?: string) {
   });
   await office.api('POST', '/mesh/users/1/keys', { name: 'laptop', projects: ['shop'] });
 }
+
+export const LONG_TAG = 'a94a8fe5ccb19ba61c4c0873d391e987982fbbd3';
+export const LONG_USER = 'maximiliane.von.hohenberg_schwarzenfeld@engineering.example.org';
+
+/** Adds a tag and a user whose names have no place to break, wherever tags and users are listed. Not for the shared sample. */
+export async function addLongNames({ office }: Sample) {
+  await office.api('POST', '/users', { username: LONG_USER, email: LONG_USER, realname: 'Max', password: PASSWORD });
+  await office.api('POST', '/projects/shop/members', { role_id: 1, member_user: { username: LONG_USER } });
+  const asUser = Object.create(office, {
+    request: { value: (path: string, init?: RequestInit) => office.request(path, init, `${LONG_USER}:${PASSWORD}`) },
+  });
+  for (const build of ['1', '2']) await pushImage(asUser, `shop/till:${LONG_TAG}`, { annotations: { build } });
+  const deleted = await pushImage(asUser, `shop/till:${LONG_TAG}0`, { annotations: { build: '3' } });
+  await asUser.api('DELETE', `/projects/shop/repositories/till/artifacts/${deleted.digest}`);
+  const blocked = await pushImage(asUser, `shop/till:${LONG_TAG}1`, { annotations: { build: '4' } });
+  await office.api('PUT', `/mesh/denials/${blocked.digest}`, { reason: 'A wrong build' });
+  await pushImage(office, `release/kiosk:${LONG_TAG}`);
+}

@@ -1,4 +1,4 @@
-<!-- The name, address and comment of a user, as a form. -->
+<!-- The name, address and comment of a user, as a form. An identity source owns the first two of its people. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
@@ -28,8 +28,17 @@
 
 <Card title={t.users.profile} lead={user.identity ? t.users.profileFrom(user.identity.source) : undefined}>
   <Form submit={common.save} action={save}>
+    {#if user.identity}
+      <dl class="facts">
+        <dt>{t.users.fullName}</dt>
+        <dd>{user.realname || common.none}</dd>
+        <dt>{t.users.email}</dt>
+        <dd>{user.email || common.none}</dd>
+      </dl>
+    {:else}
     <Field label={t.users.fullName} required bind:value={form.fields.realname} />
     <Field label={t.users.email} type="email" required={!isBuiltIn(user)} bind:value={form.fields.email} />
+{/if}
     <Field label={t.users.comment} bind:value={form.fields.comment} />
   </Form>
 </Card>

@@ -5,6 +5,7 @@
   import { Load, Page } from '@/parts';
   import menu from '@text/menu';
   import t from '@text/settings';
+  import TagRules from '../projects/retention/TagRules.svelte';
   import SettingsForm from './SettingsForm.svelte';
 
   async function loadSettings() {
@@ -25,4 +26,5 @@
       <SettingsForm {stored} events={events.map(({ event_type }) => event_type)} />
     {/snippet}
   </Load>
+  <TagRules kind="defaults" may={() => true} />
 </Page>

@@ -1,10 +1,17 @@
 <!-- The steps from a new node to a fleet, for the administrator of a node without images. -->
 <script lang="ts">
   import { plainHttp } from '@/frame/format';
+  import { live } from '@/frame/live.svelte';
   import { Card, Command, Status } from '@/parts';
   import words from '@text/home';
 
   let { isMesh }: { isMesh: boolean } = $props();
+
+  // The first step is typed in a terminal, which may hide this tab.
+  $effect(() => {
+    live.expectsMove = !!plainHttp;
+    return () => (live.expectsMove = false);
+  });
 
   const t = words.steps;
   const steps = $derived([

@@ -1,5 +1,6 @@
 <!-- An artifact, by tag or digest. -->
 <script lang="ts">
+  import { allPages, api } from '@/api/client';
   import { shortDigest } from '@/frame/format';
   import { projectLink, repositoryLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
@@ -10,6 +11,7 @@
   import security from '@text/security';
   import LabelBadge from '../projects/LabelBadge.svelte';
   import BlockButton from '../security/BlockButton.svelte';
+  import PendingNotice from '../security/PendingNotice.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
   import CopyDialog from './CopyDialog.svelte';
   import Exposure from './Exposure.svelte';
@@ -29,6 +31,19 @@
       topics: ['images', 'access'],
     },
   );
+
+  const waiting = resource(
+    async () => {
+      if (!tag) return [];
+      return allPages((page) =>
+        api.GET('/mesh/projects/{project_name}/held-tags', {
+          params: { path: { project_name: project }, query: { ...page, tag } },
+        }),
+      );
+    },
+    { topics: ['images', 'access'] },
+  );
+  const pending = $derived(waiting.data?.find((it) => it.tag === tag && it.repository === repository));
 
   let isCopying = $state(false);
 
@@ -73,8 +88,9 @@
   {/snippet}
   <Load from={here}>
     {#snippet children(place)}
+      {#if pending}<PendingNotice {pending} hasImage={!!found.data} />{/if}
       {#if tag && found.error?.status === 404 && !place.isCache}
-        <Notice tone="warning">{t.artifact.noTag(tag)}</Notice>
+        {#if !pending && (waiting.loaded || waiting.error)}<Notice tone="warning">{t.artifact.noTag(tag)}</Notice>{/if}
         <History {place} {tag} />
       {:else}
         <Load from={found}>

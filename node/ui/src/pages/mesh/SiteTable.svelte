@@ -91,7 +91,7 @@
             {#if site.authority}<Badge tone="info">{t.authority}</Badge>{/if}
             {#if site.standing === 'suspended'}<Badge tone="warning">{t.suspended}</Badge>{/if}
             <span class="muted small labels">
-              {compact ? Object.values(site.labels).join(' · ') : labelWords(site.labels).join(' ')}
+              {labelWords(site.labels).join(' ')}
             </span>
           </div>
           {#if compact}

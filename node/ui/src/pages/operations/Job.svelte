@@ -6,8 +6,10 @@
   import { resource } from '@/frame/resource.svelte';
   import { address, go } from '@/frame/router.svelte';
   import { Badge, Card, Code, Load, Page, Time } from '@/parts';
+  import Prose from '@/parts/Prose.svelte';
   import t from '@text/operations';
   import JobState from './JobState.svelte';
+  import { describeParameters } from './parameters';
   import { JOBS, linkThere, there } from './site';
 
   let { job: id }: { job: string } = $props();
@@ -15,6 +17,8 @@
   const options = () => ({ params: { path: { job: id } }, ...there() });
   const job = resource(() => body(api.GET('/mesh/jobs/{job}', options())), JOBS);
   const log = resource(() => body(api.GET('/mesh/jobs/{job}/log', options())), JOBS);
+  const schedules = resource(() => body(api.GET('/mesh/job-schedules', there())), { immutable: true });
+  const kind = $derived(schedules.data?.find(({ kind }) => kind === job.data?.kind));
   const state = $derived(job.data?.state);
 
   const stop = () => attempt(() => api.POST('/mesh/jobs/{job}/stop', options()), t.stopAsked);
@@ -22,7 +26,7 @@
     attempt(async () => go(linkThere(`/jobs/${(await body(api.POST('/mesh/jobs/{job}/retry', options()))).id}`)));
 </script>
 
-<Page title={id} trail={[{ label: t.jobs, href: linkThere('/jobs') }]}>
+<Page title={id} lead={kind && `${kind.summary}.`} trail={[{ label: t.jobs, href: linkThere('/jobs') }]}>
   {#snippet badges()}{#if address.value('site')}<Badge>{address.value('site')}</Badge>{/if}{/snippet}
   {#snippet actions()}
     {#if state === 'waiting' || state === 'running'}<button class="danger" onclick={stop}>{t.stop}</button>{/if}
@@ -45,12 +49,11 @@
             <dd>{job.attempts}</dd>
             {#if job.retry_at}<dt>{t.nextAttempt}</dt>
               <dd><Time at={job.retry_at} /></dd>{/if}
-            {#if Object.keys(job.parameters ?? {}).length}<dt>{t.parameters}</dt>
-              <dd><code>{JSON.stringify(job.parameters)}</code></dd>{/if}
+{#each describeParameters(job.parameters ?? {}, kind?.fields) as { name, label, text } (name)}<dt>{label}</dt><dd>{text}</dd>{/each}
           </dl>
         </Card>
         {#if job.result != null}
-          <Card title={t.result}><Code label={t.result} text={JSON.stringify(job.result, null, 2)} /></Card>
+          <Card title={t.result}><p><Prose text={job.result_text ?? t.resultInLog} /></p></Card>
         {/if}
       </div>
       <Card title={t.log} lead={log.data?.dropped ? t.dropped(log.data.dropped) : undefined}>

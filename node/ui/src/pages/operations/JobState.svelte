@@ -1,7 +1,7 @@
 <!-- The state of a job, with its progress while it runs. -->
 <script lang="ts">
   import type { Api } from '@/api/client';
-  import { count } from '@/frame/format';
+  import { bytes, count } from '@/frame/format';
   import { Meter, Status } from '@/parts';
   import t from '@text/operations';
 
@@ -25,7 +25,7 @@
       value={done}
       max={total ?? 0}
       warns={false}
-      text={t.progress(count(done), total ? count(total) : undefined, unit)}
+      text={unit === 'bytes' ? bytes(done) : t.progress(count(done), total ? count(total) : undefined, unit)}
     />
   </div>
 {/if}

@@ -4,7 +4,7 @@
   import { duration } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Card, Command, Empty, Load, Page, PagedTable, SitePicker, Tabs, Time, type PageQuery } from '@/parts';
+  import { Card, Empty, Load, Page, PagedTable, SitePicker, Tabs, Time, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
   import JobState from './JobState.svelte';
@@ -38,12 +38,12 @@
             {/snippet}
             {#snippet row(job)}
               <td><a href={linkThere(`/jobs/${job.id}`)}>{job.id}</a></td>
-              <td><JobState {job} /></td>
+              <td><JobState {job} />{#if job.result_text}<div class="muted small">{job.result_text}</div>{/if}</td>
               <td>{!job.trigger || job.trigger === 'manual' ? job.started_by : t.triggers[job.trigger]}</td>
               <td><Time at={job.created} /></td>
               <td class="end">{job.ended && job.created ? duration((job.ended - job.created) / 1000) : common.none}</td>
             {/snippet}
-            {#snippet empty()}<Empty text={t.noJobs}><Command text="portolan job run scrub" /></Empty>{/snippet}
+            {#snippet empty()}<Empty text={t.noJobs} />{/snippet}
           </PagedTable>
         {:else}
           <Load from={schedules}>

@@ -3,35 +3,17 @@
   import { api, body, type Api } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
-  import { Badge, Field, FormDialog, Notice, Table, Time } from '@/parts';
+  import { Badge, Notice, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
-  import { JOBS, startJob, there } from './site';
+  import JobDialog from './JobDialog.svelte';
+  import { describeParameters } from './parameters';
+  import { JOBS, there } from './site';
 
   let { schedules }: { schedules: Api['JobSchedule'][] } = $props();
 
-  /** Without `when` the job runs now. */
-  let form = $state<{ kind: string; parameters: string; when?: string }>();
+  let form = $state.raw<{ schedule: Api['JobSchedule']; isNow: boolean }>();
   const paramsOf = (kind: string) => ({ params: { path: { job_kind: kind } }, ...there() });
-  const textOf = (parameters: object) => (Object.keys(parameters).length ? JSON.stringify(parameters) : '');
-
-  function parse(text: string): Record<string, unknown> {
-    try {
-      const value = JSON.parse(text.trim() || '{}');
-      if (value?.constructor === Object) return value;
-    } catch {
-      // The message below says what is expected.
-    }
-    throw new Error(t.badParameters);
-  }
-
-  async function submit({ kind, when, parameters }: NonNullable<typeof form>) {
-    if (when === undefined) return startJob({ kind, parameters: parse(parameters) });
-    await api.PUT('/mesh/job-schedules/{job_kind}', {
-      ...paramsOf(kind),
-      body: { when, parameters: parse(parameters) },
-    });
-  }
 
   const reset = (kind: string) =>
     attempt(() => api.DELETE('/mesh/job-schedules/{job_kind}', paramsOf(kind)), t.wasReset);
@@ -55,22 +37,21 @@
   columns={[t.kind, t.schedule, t.lastRun, t.nextRun, { label: common.actions, hidden: true, end: true }]}
   rows={schedules}
 >
-  {#snippet row({ kind, summary, when, parameters, is_default, last_run, next_run, paused })}
+  {#snippet row(schedule)}
+{const { kind, summary, when, parameters, fields, is_default, last_run, next_run, paused } = $derived(schedule)}
     <td>
       {kind}
       <div class="muted small">{summary}</div>
     </td>
     <td>
       {#if when === 'off'}<span class="muted">{t.off}</span>{:else}<code>{when}</code>{/if}
-      {#if textOf(parameters)}<div><code class="muted">{textOf(parameters)}</code></div>{/if}
+      {#each describeParameters(parameters, fields) as { name, label, text } (name)}<div class="muted small">{label}: {text}</div>{/each}
     </td>
     <td><Time at={last_run} /></td>
     <td>
       {#if paused}<Badge tone="warning">{t.paused}</Badge>{:else}<Time at={next_run} />{/if}
     </td>
     <td class="end">
-      <!-- An import runs in the command line, which only reports here. -->
-      {#if kind !== 'import'}
         <div class="row">
           {#if !is_default}<button class="small" aria-label={t.resetKind(kind)} onclick={() => reset(kind)}>
               {t.reset}
@@ -85,35 +66,20 @@
           <button
             class="small"
             aria-label={t.editKind(kind)}
-            onclick={() => (form = { kind, when, parameters: textOf(parameters) })}
+            onclick={() => (form = { schedule, isNow: false })}
           >
             {common.edit}
           </button>
           <button
             class="small"
             aria-label={t.runKind(kind)}
-            onclick={() => (form = { kind, parameters: textOf(parameters) })}
+            onclick={() => (form = { schedule, isNow: true })}
           >
             {t.runNow}
           </button>
         </div>
-      {/if}
     </td>
   {/snippet}
 </Table>
 
-{#if form}
-  {const isNow = $derived(form.when === undefined)}
-  {const deletes = $derived(/older_than|untagged_after|"now"/.test(form.parameters))}
-  <FormDialog
-    title={isNow ? t.runTitle(form.kind) : t.editKind(form.kind)}
-    submit={isNow ? t.runNow : common.save}
-    danger={deletes}
-    action={() => submit(form!)}
-    onclose={() => (form = undefined)}
-  >
-    {#if !isNow}<Field label={t.schedule} hint={t.scheduleHint} bind:value={form.when} required />{/if}
-    <Field label={t.parameters} hint={t.parametersHint} rows={2} bind:value={form.parameters} />
-    {#if deletes}<Notice tone="warning">{t.deletesImages}</Notice>{/if}
-  </FormDialog>
-{/if}
+{#if form}<JobDialog {...form} onclose={() => (form = undefined)} />{/if}

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, paged } from '@/api/client';
   import { shortDigest } from '@/frame/format';
+  import { artifactLink, repositoryLink } from '@/frame/links';
   import { Card, Empty, PagedTable, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
@@ -21,14 +22,21 @@
   <UsageGaps {usage} />
   <PagedTable
     label={t.title}
-    columns={[words.digest, words.reason, { label: common.actions, end: true, hidden: true }]}
+    columns={[words.image, words.digest, words.reason, { label: common.actions, end: true, hidden: true }]}
     load={({ page, page_size }: PageQuery) =>
-      paged(api.GET('/mesh/denials', { params: { query: { page, page_size } } }))}
+      paged(api.GET('/mesh/denials', { params: { query: { page, page_size, with_images: true } } }))}
     fresh={DECISIONS}
     key={({ digest }) => digest}
   >
-    {#snippet row({ digest, reason })}
-      <td><code>{digest}</code><InUseAt {usage} {digest} /></td>
+    {#snippet row({ digest, reason, images })}
+      <td>
+        {#each images ?? [] as { repository, tags } (repository)}
+          {#each tags as tag (tag)}<div><a href={artifactLink(repository, tag)}>{repository}:{tag}</a></div>
+          {:else}<div><a href={repositoryLink(repository)}>{repository}</a></div>{/each}
+        {:else}<span class="muted">{t.notHere}</span>{/each}
+        <InUseAt {usage} {digest} />
+      </td>
+      <td><code>{digest}</code></td>
       <td>{reason}</td>
       <td class="end">
         <button class="small" aria-label={t.liftNamed(shortDigest(digest))} onclick={() => confirmUnblock(digest)}>

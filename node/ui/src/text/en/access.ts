@@ -44,7 +44,7 @@ export default {
     email: 'E-mail address',
     comment: 'Comment',
     profile: 'Profile',
-    profileFrom: (source: string) => `${source} overwrites the name and the address.`,
+    profileFrom: (source: string) => `The name and the address come from ${source}, and can be changed only there.`,
     administrator: 'Administrator',
     loginAt: 'Signs in at',
     atAuthorities: 'Authorities',

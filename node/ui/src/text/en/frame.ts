@@ -57,6 +57,9 @@ export default {
 
   live: { connecting: 'Connecting', streaming: 'Live', polling: 'Live (polling)', unreachable: 'No connection' },
   unreachable: (time: string) => `This node does not answer. What you see is as of ${time}. Trying again…`,
+  moved: (url: string) =>
+    `This node has a new address: ${url}. Sign in again there. Your browser may warn of a certificate that it does not know yet.`,
+  openMoved: 'Open the new address',
   cutOff: (since: string) =>
     `This site is offline: it reaches no other site. What it shows of other sites is as of ${since}. Pulls of stored images and pushes go on here; changes that need an authority fail until it is back.`,
   readOnly: 'The registry is read-only. Pulls work, but pushes and changes are denied.',

@@ -26,8 +26,22 @@ export default {
     title: 'Retention rules',
     lead: 'In the repositories that a rule is about, a run deletes every image that no rule keeps. What any site pulled in the last 30 days always stays.',
     create: 'New retention rule',
-    none: 'Without a rule of its own, the project follows the rules for all projects, if an administrator has made any.',
+    none: 'The project has no rule of its own.',
     removeText: 'The next run deletes the images that only this rule keeps, if another rule is about their repository.',
+  },
+  defaults: {
+    title: 'Default retention rules',
+    lead: 'They apply to every project that has neither a retention rule nor a schedule of its own, except proxy caches. A run deletes the images that no rule keeps.',
+    create: 'New default rule',
+    none: 'There are no default rules, so such projects keep all images.',
+    removeText: 'The next run deletes the images that only this rule keeps, if another rule is about their repository.',
+  },
+  followed: {
+    title: 'Default rules that apply',
+    lead: 'A run deletes the images that these rules do not keep. They stop applying once the project has a rule or a schedule of its own.',
+    edit: 'Edit in Settings',
+    off: 'None. The rules delete only when somebody starts a run.',
+    nextRun: 'Next run',
   },
   immutable: {
     title: 'Immutable tags',
@@ -83,6 +97,7 @@ export default {
     andMore: (number: number) => `and ${number} more, which the dry run lists`,
     schedule: 'Schedule',
     scheduleHint: 'off, hourly, daily, weekly, or cron fields in UTC: 0 30 2 * * *',
+    endsDefaults: 'If you change the schedule, the default rules no longer apply to this project.',
     without: 'Go on without these sites',
     withoutHint:
       'While a site is offline, nothing is deleted. Name sites or site labels (tier=ship) whose pulls may be ignored then, separated by commas.',

@@ -3,7 +3,7 @@
   import { api, paged, type Api } from '@/api/client';
   import { confirm } from '@/frame/feedback.svelte';
   import type { May } from '@/frame/rights.svelte';
-  import { Badge, Card, Empty, Field, FormDialog, PagedTable, Status, Time, type PageQuery, type Tone } from '@/parts';
+  import { Badge, Card, Empty, Field, FormDialog, Notice, PagedTable, Status, Time, type PageQuery, type Tone } from '@/parts';
   import common from '@text/frame';
   import words from '@text/retention';
   import { entry } from '../../images/json';
@@ -16,15 +16,17 @@
     project: Api['Project'];
     policy: string;
     may: May;
+    /** Set if the project follows the default rules. */
+    defaultSchedule?: string | null;
     onstarted: () => void;
   }
-  let { project, policy, may, onstarted }: Props = $props();
+  let { project, policy, may, defaultSchedule, onstarted }: Props = $props();
 
   const t = words.runs;
   const RUNS = '/retentions/{retention_id}/executions';
   const TONES: Record<string, Tone> = { Running: 'info', Success: 'good', Error: 'error' };
   const path = $derived({ retention_id: policy });
-  const schedule = $derived(project.metadata?.retention_schedule ?? t.off);
+  const schedule = $derived(project.metadata?.retention_schedule ?? defaultSchedule ?? t.off);
   let settings = $state<{ retention_schedule: string; retention_without_sites: string }>();
   let shown = $state<number>();
 
@@ -90,6 +92,7 @@
 
 {#if settings}
   <FormDialog title={t.schedule} submit={common.save} action={saveSettings} onclose={() => (settings = undefined)}>
+    {#if defaultSchedule}<Notice tone="warning">{t.endsDefaults}</Notice>{/if}
     <Field label={t.when} hint={t.scheduleHint} required bind:value={settings.retention_schedule} />
     <Field label={t.without} hint={t.withoutHint} bind:value={settings.retention_without_sites} />
   </FormDialog>

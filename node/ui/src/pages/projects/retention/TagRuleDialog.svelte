@@ -70,7 +70,7 @@
 
 <FormDialog title={old ? t.edit(old.name) : t[kind].create} submit={common.save} action={save} {onclose}>
   <Field label={t.name} hint={t.nameHint} required maxlength={64} bind:value={form.name} />
-  {#if kind === 'retention'}
+  {#if kind !== 'immutable'}
     <Select label={t.keeps} options={optionsOf(t.limits)} bind:value={form.limit} />
     {#if COUNTS.some((limit) => limit === form.limit)}
       <Field label={t.count} type="number" required min={1} bind:value={form.count} />
@@ -83,7 +83,7 @@
   <Field label={t.tags} hint={t.tagsHint} bind:value={form.tags} />
   <Field label={t.exceptTags} bind:value={form.exceptTags} />
   <Field label={t.versions} hint={t.versionsHint} bind:value={form.versions} />
-  {#if kind === 'retention'}
+  {#if kind !== 'immutable'}
     <Field label={t.labels} hint={t.labelsHint} bind:value={form.labels} />
     <Check label={t.untagged} bind:checked={form.untagged} />
   {/if}

@@ -1,26 +1,28 @@
-<!-- The retention rules or the immutability rules of a project. -->
+<!-- The retention rules or the immutability rules of a project, or the default retention rules. -->
 <script lang="ts">
   import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
-  import { Badge, Card, Empty, Load, LocalTable } from '@/parts';
+  import { Card, Empty, Load, LocalTable } from '@/parts';
   import common from '@text/frame';
   import t from '@text/retention';
   import { deleteRule, loadRules, RESOURCES, type Rule, type RuleKind } from './rules';
+  import TagRuleCells from './TagRuleCells.svelte';
   import TagRuleDialog from './TagRuleDialog.svelte';
 
   interface Props {
     kind: RuleKind;
-    project: string;
+    /** Default rules have none. */
+    project?: string;
     may: May;
     /** Gets the rules as a text, which changes only when they do. */
-    onload: (rules: string) => void;
+    onload?: (rules: string) => void;
   }
-  let { kind, project, may, onload }: Props = $props();
+  let { kind, project = '', may, onload }: Props = $props();
 
   const words = $derived(t[kind]);
   const rules = resource(() => loadRules(kind, project), { topics: ['access'], every: 15_000 });
-  $effect(() => onload(JSON.stringify(rules.data)));
+  $effect(() => onload?.(JSON.stringify(rules.data)));
   let draft = $state<{ of?: Rule }>();
 
   // Retention rules decide what is deleted, so the node also asks for the right to delete.
@@ -36,11 +38,6 @@
     });
 </script>
 
-{#snippet patterns(included: string[], excluded: string[])}
-  {#if included.length}<code>{included.join(' ')}</code>{:else}{t.all}{/if}
-  {#if excluded.length}<div class="muted small">{t.except(excluded)}</div>{/if}
-{/snippet}
-
 <Card title={words.title} lead={words.lead}>
   {#snippet actions()}
     {#if mayChange('create')}<button onclick={() => (draft = {})}>{words.create}</button>{/if}
@@ -54,25 +51,14 @@
           t.name,
           t.repositories,
           t.tags,
-          ...(kind === 'retention' ? [t.keeps] : []),
+          ...(kind === 'immutable' ? [] : [t.keeps]),
           { label: common.actions, end: true, hidden: true },
         ]}
         {rows}
         key={({ id }) => id}
       >
         {#snippet row(rule)}
-          <td>
-            {rule.name}
-            {#if rule.disabled}<Badge>{t.disabled}</Badge>{/if}
-          </td>
-          <td>{@render patterns(rule.repositories, rule.except_repositories)}</td>
-          <td>
-            {@render patterns(rule.tags, rule.except_tags)}
-            {#if rule.versions}<div class="muted small">{t.inVersions(rule.versions)}</div>{/if}
-            {#if rule.untagged}<div class="muted small">{t.andUntagged}</div>{/if}
-            {#if rule.labels?.length}<div class="muted small">{t.withLabels(rule.labels)}</div>{/if}
-          </td>
-          {#if kind === 'retention'}<td>{rule.keeps}</td>{/if}
+<TagRuleCells {rule} showsLimit={kind !== 'immutable'} />
           <td class="end">
             <div class="row">
               {#if mayChange('update')}
