@@ -14,7 +14,7 @@ test('Check access finds an immutable tag, a full quota and read-only mode', asy
   await expect(page.getByText('admin may push library/app:v1.')).toBeVisible();
   for (const [command, action, tag, reason] of [
     ['immutable create all --project library --tag v*', 'delete', 'v1', /immutable by the rule all/],
-    ['project edit library --quota 1KiB', 'push', 'new', /the project uses \d+ of its 1024 bytes/],
+    ['project edit library --quota 1KiB', 'push', 'new', /the project uses [\d.]+ \w+ of its 1\.0 KiB/],
     ['settings set read_only=true', 'delete', 'new', /the system is set read-only/],
   ] as const) {
     await run(office, command);

@@ -207,7 +207,7 @@ fn a_quota_refuses_the_upload_that_crosses_it_and_evicts_only_abandoned_ones() {
     let answers = large.each_ref().map(|layer| upload("app/large", layer));
     assert_eq!(answers.each_ref().map(|answer| answer.status), [201, 201, 201, 403, 403]);
     let refusal = answers[3].text();
-    assert!(refusal.contains("quota") && refusal.contains("unfinished pushes take 3670018 more"), "{refusal}");
+    assert!(refusal.contains("quota") && refusal.contains("unfinished pushes take 3.5 MiB more"), "{refusal}");
     let manifest = push::image_manifest(b"{}", &[&small]).to_string();
     push::manifest(&web, "app/small", "1", manifest.as_bytes()).expect(201);
     // A layer that the project has already takes no room.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use auth::policy::{Permit, PullRight};
+use base::typed_size::rounded_size;
 use base::workers::slot_pools::without_slot;
 use cache::{CacheError, ProxiedRepository, Served};
 use protocol::record::value::MAX_CHILDREN;
@@ -82,8 +83,11 @@ pub enum ManifestError {
     TooManyChildren,
     /// The project would use more than its quota.
     #[error(
-        "the project uses {used} of its {limit} bytes and this would add {adds}: delete unused images, or ask an \
-         administrator for a larger quota"
+        "the project uses {} of its {} and this would add {}: delete unused images, or ask an administrator for a \
+         larger quota",
+        rounded_size(*used),
+        rounded_size(*limit),
+        rounded_size(*adds)
     )]
     OverQuota {
         /// Bytes it uses.

@@ -232,7 +232,8 @@ impl Registry {
                 if percent < WARNING_PERCENT {
                     return;
                 }
-                (RegistryEventType::QuotaWarning, format!("the project uses {percent}% of its quota of {limit} bytes"))
+                let quota = base::typed_size::rounded_size(limit);
+                (RegistryEventType::QuotaWarning, format!("the project uses {percent}% of its quota of {quota}"))
             }
             Some(_) | None => return,
         };

@@ -111,7 +111,8 @@ impl Registry {
         let (is_held, home) = self.gates.rehearse_publish(publish).await?;
         if let Some(limit) = quota {
             let left = limit.saturating_sub(self.store.meta().quota_usage(&project.name)?);
-            steps.push(step("quota", format!("an image is refused if it adds more than {left} bytes")));
+            let left = base::typed_size::rounded_size(left);
+            steps.push(step("quota", format!("an image is refused if it adds more than {left}")));
         }
         steps.extend(is_held.then(|| step("gates", "the tag waits until its image has passed the project's gates")));
         steps.extend(home.map(|home| step("home", format!("the tag is committed at {home}, which answers"))));

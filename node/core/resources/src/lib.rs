@@ -28,6 +28,7 @@ use site::Site;
 use storage::Store;
 use storage::secrets::SecretSlot;
 
+pub use base::typed_period::spell_period;
 pub use base::typed_size::{read_rate, read_size, show_size};
 pub use operations::{GovernedError, GovernedPermit, secret_of};
 pub use spec::{
@@ -37,9 +38,7 @@ pub use tag_selection::{
     DISABLED, EXCEPT_REPOSITORIES, EXCEPT_TAGS, REPOSITORIES, TAGS, VERSIONS, assign_set, check, check_below_project,
     check_total,
 };
-pub use typed_time::{
-    read_date, read_period, read_retention_period, show_date, show_period, show_retention_period, spell_period,
-};
+pub use typed_time::{read_date, read_period, read_retention_period, show_date, show_period, show_retention_period};
 
 /// The operations on items of any governed kind.
 #[derive(Debug)]
@@ -375,9 +374,9 @@ pub fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<()
 }
 
 /// Refuses a pattern of repositories, without braces, that would silently match nothing below a project.
-fn check_can_match(project: Option<&protocol::ProjectName>, pattern: &str) -> Result<(), ModelError> {
+pub fn check_can_match(project: Option<&protocol::ProjectName>, pattern: &str) -> Result<(), ModelError> {
     if let Some(below) = project.and_then(|project| pattern.strip_prefix(project.as_str())?.strip_prefix('/')) {
-        return Err(invalid(format!("name repositories without the project: {below}, not {pattern}")));
+        return Err(invalid(format!("repositories must be named without the project: {below}, not {pattern}")));
     }
     let has_empty_part = pattern.contains('/') && pattern.split('/').any(str::is_empty);
     if has_empty_part || pattern.contains(|c: char| c.is_ascii_uppercase()) {

@@ -51,14 +51,6 @@ pub fn show_retention_period(seconds: u64) -> String {
     show_period(seconds).replace('m', "min")
 }
 
-/// A period in words, in days or a smaller unit: `90 days`.
-pub fn spell_period(seconds: u64) -> String {
-    let units = [(DAY, "day"), (3600, "hour"), (60, "minute")];
-    let exact = units.into_iter().find(|(scale, _)| seconds > 0 && seconds.is_multiple_of(*scale));
-    let (scale, name) = exact.unwrap_or((1, "second"));
-    format!("{} {name}{}", seconds / scale, if seconds == scale { "" } else { "s" })
-}
-
 /// A period in its largest unit.
 #[must_use]
 pub fn show_period(seconds: u64) -> String {
@@ -87,6 +79,8 @@ pub fn show_date(at: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+
+    use base::typed_period::spell_period;
 
     use super::*;
 

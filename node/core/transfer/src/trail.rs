@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use api_types::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
+use base::typed_size::rounded_size;
 use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
@@ -301,8 +302,8 @@ impl TransferRecord {
 
     fn words(&self, step: &Step) -> String {
         let reply = match &step.reply {
-            SourceReply::Sends if self.end.is_none() => return format!("has sent {} bytes so far", step.sent),
-            SourceReply::Sends => return format!("sent {} bytes", step.sent),
+            SourceReply::Sends if self.end.is_none() => return format!("has sent {} so far", rounded_size(step.sent)),
+            SourceReply::Sends => return format!("sent {}", rounded_size(step.sent)),
             SourceReply::NotAsked if self.sender.is_some() => "not asked: an earlier source answered",
             SourceReply::NotAsked => "not asked",
             SourceReply::Away => "not asked: it is offline",
@@ -317,6 +318,6 @@ impl TransferRecord {
             SourceReply::Unchanged => "confirmed that the tag has not changed",
             SourceReply::Failed(cause) => cause,
         };
-        if step.sent > 0 { format!("sent {} bytes, then: {reply}", step.sent) } else { reply.into() }
+        if step.sent > 0 { format!("sent {}, then: {reply}", rounded_size(step.sent)) } else { reply.into() }
     }
 }

@@ -261,7 +261,7 @@ mod tests {
         trail.end(&DONE);
         let shown = log.recent(|_| true).0[0].shown(None);
         let outcomes: Vec<&str> = shown.tried.iter().map(|tried| tried.outcome.as_str()).collect();
-        assert_eq!(outcomes, ["sent 10 bytes, then: reset", "sent 20 bytes", "not asked: an earlier source answered"]);
+        assert_eq!(outcomes, ["sent 10 B, then: reset", "sent 20 B", "not asked: an earlier source answered"]);
         assert_eq!(shown.origin.name.as_deref(), Some("b"));
         assert_eq!(shown.origin.reason, "The image was pushed there, and one other source was asked first.");
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use accounts::harbor_login_setting;
 use api_types::settings::FIXED_IN_0_2;
 use auth::policy::SystemPermit;
+use base::typed_period::spell_period;
 use gates::{KeptAllowlist, SYSTEM_ALLOWLIST};
 use model::settings::{READ_ONLY, REPLICATION_GRACE, tagged_artifact};
 use model::{ModelError, ModelSnapshot, OFFLINE_SECONDS, OFFLINE_SETTING};
@@ -40,8 +41,8 @@ enum Range {
     Flag,
     /// One of these words.
     Word(&'static [&'static str]),
-    /// A number between these.
-    Number(i64, i64),
+    /// A length of time of at most `days`, as a number of `unit` seconds.
+    Period { unit: u64, days: u64 },
     /// A number of bytes, or -1 for no limit.
     Bytes,
     /// Text of at most this many characters.
@@ -95,8 +96,11 @@ const WEBHOOKS_ON: &str = "notification_enable";
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
-/// Minutes of a year.
-const YEAR: i64 = 365 * 24 * 60;
+/// Seconds of a day.
+const DAY: u64 = 86_400;
+const SECONDS: Range = Range::Period { unit: 1, days: 365 };
+const MINUTES: Range = Range::Period { unit: 60, days: 365 };
+const DAYS: Range = Range::Period { unit: DAY, days: 36_500 };
 
 /// All items, sorted by name.
 const ITEMS: [Item; 63] = [
@@ -126,7 +130,7 @@ const ITEMS: [Item; 63] = [
     item("ldap_uid", Default::Text(""), Range::OfSource),
     item("ldap_url", Default::Text(""), Range::OfSource),
     item("ldap_verify_cert", Default::Flag(false), Range::OfSource),
-    item(OFFLINE_SETTING, Default::Number(OFFLINE_SECONDS), Range::Number(1, 60 * YEAR)),
+    item(OFFLINE_SETTING, Default::Number(OFFLINE_SECONDS), SECONDS),
     item(WEBHOOKS_ON, Default::Flag(true), Range::Flag),
     item("oidc_admin_group", Default::Text(""), Range::OfSource),
     item("oidc_auto_onboard", Default::Flag(false), Range::Flag),
@@ -145,7 +149,7 @@ const ITEMS: [Item; 63] = [
     item(projects::defaults::SETTING, Default::Text(""), Range::Checked(|it| projects::defaults::parse(it).map(drop))),
     item("quota_per_project_enable", Default::Flag(true), Range::Flag),
     item(READ_ONLY, Default::Flag(false), Range::Flag),
-    item("replication_grace_seconds", Default::Number(REPLICATION_GRACE), Range::Number(1, 60 * YEAR)),
+    item("replication_grace_seconds", Default::Number(REPLICATION_GRACE), SECONDS),
     item(
         RETENTION_SCHEDULE,
         Default::Text(""),
@@ -157,16 +161,16 @@ const ITEMS: [Item; 63] = [
         Range::Checked(|it| projects::normal(RETENTION_WITHOUT_SITES, it).map(drop)),
     ),
     item("robot_name_prefix", Default::Text(model::ROBOT_PREFIX), Range::Prefix),
-    item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
+    item("robot_token_duration", Default::Number(30), DAYS),
     item("scanner_database", Default::Text(""), Range::Artifact),
     item("scanner_java_database", Default::Text(""), Range::Artifact),
     item("scanner_skip_update_pulltime", Default::Flag(false), Range::Flag),
     item("self_registration", Default::Flag(false), Range::Flag),
-    item("session_timeout", Default::Number(60), Range::Number(1, YEAR)),
+    item("session_timeout", Default::Number(60), MINUTES),
     item(site_configuration::SETTING, Default::Text(""), Range::SiteConfiguration),
     no("skip_audit_log_database"),
     item("storage_per_project", Default::Number(-1), Range::Bytes),
-    item(TOKEN_MINUTES, Default::Number(5), Range::Number(1, YEAR)),
+    item(TOKEN_MINUTES, Default::Number(5), MINUTES),
     none("uaa_client_id"),
     none("uaa_endpoint"),
     no("uaa_verify_cert"),
@@ -241,7 +245,7 @@ impl Item {
             Range::OfSource => harbor_login_setting(snapshot, self.name).unwrap_or_else(unset),
             Range::Flag
             | Range::Word(_)
-            | Range::Number(..)
+            | Range::Period { .. }
             | Range::Bytes
             | Range::Text(_)
             | Range::Prefix
@@ -273,10 +277,11 @@ impl Range {
                 let known = value.as_str().is_some_and(|text| words.contains(&text));
                 (!known).then(|| format!("it must be one of {}", words.join(", ")))
             }
-            Self::Number(least, most) => {
-                let good = value.as_i64().is_some_and(|number| (least..=most).contains(&number));
-                (!good).then(|| format!("it must be a number from {least} to {most}"))
-            }
+            Self::Period { unit, days } => match value.as_i64().map(u64::try_from) {
+                Some(Ok(number)) if (1..=days * DAY / unit).contains(&number) => None,
+                Some(_) => Some(format!("it must be from {} to {}", spell_period(unit), spell_period(days * DAY))),
+                None => Some(format!("it must be a whole number, in units of {}", spell_period(unit))),
+            },
             Self::Bytes => {
                 let good = value.as_i64().is_some_and(|number| number == -1 || number > 0);
                 unless(good, "it must be a number of bytes, or -1 for no limit")

@@ -10,6 +10,7 @@ pub mod pem;
 pub mod redact;
 pub mod retry_queue;
 pub mod telemetry;
+pub mod typed_period;
 pub mod typed_size;
 pub mod workers;
 

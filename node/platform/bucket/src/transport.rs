@@ -211,7 +211,7 @@ fn server_name(url: &Uri) -> String {
 }
 
 fn stalled(patience: Duration) -> Failure {
-    format!("no answer within {patience:?}").into()
+    format!("no answer within {}", base::typed_period::rounded_period(patience)).into()
 }
 
 /// Every request of this crate is safe to repeat, so every failure gets the kind that the library retries.

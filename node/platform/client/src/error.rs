@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::egress::ProxyFailure;
+use base::typed_period::rounded_period;
 use protocol::Digest;
 use protocol::manifest::ManifestParseError;
 
@@ -31,6 +32,19 @@ pub enum Stage {
     Body,
     /// A body that arrives too slowly.
     Speed,
+}
+
+impl Stage {
+    /// The end of a sentence that says what took too long.
+    const fn purpose(self) -> &'static str {
+        match self {
+            Self::Turn => "to have a free connection",
+            Self::Connect => "to connect",
+            Self::Answer => "to answer",
+            Self::Body => "to send more data",
+            Self::Speed => "to send a little data",
+        }
+    }
 }
 
 /// A protocol or safety violation by an upstream. Most come from broken proxies, some are attacks.
@@ -141,7 +155,7 @@ pub enum UpstreamError {
         source: Arc<io::Error>,
     },
     /// A timeout.
-    #[error("{host} took longer than {limit:?} ({stage:?})")]
+    #[error("{host} took longer than {} {}", rounded_period(*limit), stage.purpose())]
     Late {
         /// The host.
         host: Arc<str>,
@@ -200,7 +214,7 @@ pub enum UpstreamError {
         status: u16,
     },
     /// The circuit breaker is open after repeated failures.
-    #[error("{host} failed repeatedly: the next attempt is in {rest:?}")]
+    #[error("{host} failed repeatedly: the next attempt is in {}", rounded_period(*rest))]
     Resting {
         /// The host.
         host: Arc<str>,

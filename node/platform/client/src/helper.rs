@@ -25,7 +25,8 @@ pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: 
     let shown = program.display().to_string();
     let said = scope.run_blocking("credential helper", move || run(&program, &server, &held));
     // Cancelling the caller drops the guard, which kills the helper.
-    let said = clock.within(TIME, said).await.ok_or_else(|| format!("{shown} takes longer than {TIME:?}"))?;
+    let late = || format!("{shown} takes longer than {}", base::typed_period::rounded_period(TIME));
+    let said = clock.within(TIME, said).await.ok_or_else(late)?;
     let said = said.map_err(|lost| lost.to_string())?;
     let said = said.map_err(|error| format!("{shown}: {error}"))?;
     if said.len() as u64 > MAX_OUTPUT { Err(format!("{shown} printed more than {MAX_OUTPUT} bytes")) } else { Ok(said) }

@@ -84,12 +84,7 @@ pub fn some<'n>(names: impl Iterator<Item = &'n str>) -> String {
 /// A length of time in words.
 #[must_use]
 pub fn period(seconds: u64) -> String {
-    match seconds {
-        0..=119 => format!("{seconds} s"),
-        120..=7199 => format!("{} min", seconds / 60),
-        7200..=172_799 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
+    base::typed_period::rounded_period(Duration::from_secs(seconds))
 }
 
 /// The time that lies `ago` before `now`.

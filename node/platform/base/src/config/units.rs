@@ -29,7 +29,6 @@ pub enum UnitError {
     TooLarge,
 }
 
-const SIZES: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 /// The accepted units, in any case: the same with and without the B, and powers of 1000.
 const READ: [(&str, u64); 19] = [
     ("b", 1),
@@ -128,7 +127,7 @@ impl FromStr for Period {
 
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&show(self.0, &SIZES))
+        f.write_str(&crate::typed_size::show_size(self.0))
     }
 }
 
@@ -170,7 +169,7 @@ mod tests {
 
     #[test]
     fn what_is_shown_can_be_read_again() {
-        for text in ["0B", "1B", "64MiB", "3TiB", "1500KiB"] {
+        for text in ["0B", "1B", "64MiB", "3TiB", "1500KiB", "20GB"] {
             assert_eq!(text.parse::<ByteSize>().unwrap().to_string(), text);
         }
         for text in ["0ms", "15s", "90s", "24h", "30d", "1500ms"] {

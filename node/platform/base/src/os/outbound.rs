@@ -90,7 +90,7 @@ pub enum OutboundError {
     #[error("no TLS connection")]
     Tls(#[source] io::Error),
     /// The request timed out.
-    #[error("no answer within {0:?}")]
+    #[error("no answer within {}", crate::typed_period::rounded_period(*.0))]
     Late(Duration),
     /// The response exceeds the size limit.
     #[error("the answer is larger than {0} bytes")]

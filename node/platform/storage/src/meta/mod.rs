@@ -39,6 +39,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use base::typed_size::rounded_size;
 use bytes::Bytes;
 use protocol::record::value::Value;
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
@@ -103,9 +104,12 @@ pub enum MetaError {
     Overridden(String),
     /// Refused because a blob would exceed the project's quota; nothing was written.
     #[error(
-        "the project uses {used} of its {limit} bytes{} and this blob would add {adds}: delete unused images, or ask an \
-         administrator for a larger quota",
-        if *unfinished > 0 { format!(", unfinished pushes take {unfinished} more,") } else { String::new() }
+        "the project uses {} of its {}{} and this blob would add {}: delete unused images, or ask an administrator \
+         for a larger quota",
+        rounded_size(*used),
+        rounded_size(*limit),
+        if *unfinished > 0 { format!(", unfinished pushes take {} more,", rounded_size(*unfinished)) } else { String::new() },
+        rounded_size(*adds)
     )]
     OverQuota {
         /// Bytes it uses.
