@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use protocol::record::RecordKind;
-use protocol::url::UrlParts;
 use resources::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 use serde_json::{Value, json};
 
@@ -163,7 +162,7 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
         FieldInput::Switch => json!(arguments.get_one::<bool>(id)),
         FieldInput::Count => json!(arguments.get_one::<u32>(id)),
         FieldInput::Bytes | FieldInput::Rate => json!(arguments.get_one::<u64>(id)),
-        FieldInput::RegistryUrl => json!(text(arguments, id).map(registry_url)),
+        FieldInput::RegistryUrl => json!(text(arguments, id).map(model::completed_url)),
         FieldInput::Permissions => role::pairs(&texts())?,
         FieldInput::Secret => json!(secret::given(file(id), field.key)?),
         FieldInput::Login => {
@@ -182,10 +181,4 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
 
 fn file_text(path: &Path) -> Result<String, Failure> {
     file_or_stdin(path, MAX_TEXT)
-}
-
-/// The URL of a registry, from its address as other tools take it.
-fn registry_url(typed: &str) -> String {
-    let UrlParts { scheme, rest, .. } = UrlParts::of(typed);
-    format!("{}://{}", scheme.unwrap_or("https"), rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
 }

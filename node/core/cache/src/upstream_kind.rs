@@ -9,7 +9,10 @@ use api_types::registry::{RegistryChange, RegistryCredential, RegistryOurs, Regi
 use auth::ClientSecret;
 use auth::policy::{Resource, SystemPermit};
 use client::{RemoteOrigin, UpstreamError, check_ecr_upstream};
-use model::{KINDS, ModelError, ModelSnapshot, PRESETS, ProxySettings, PublicRegistry, StoredItem, TextRules, origin};
+use model::{
+    KINDS, ModelError, ModelSnapshot, PRESETS, ProxySettings, PublicRegistry, StoredItem, TextRules, completed_url,
+    origin,
+};
 use protocol::record::RecordKind;
 use protocol::record::governed::{ReplicationRule, Upstream};
 use resources::FieldInput::{Count, Login, Rate, RegistryUrl, Set, Switch, Text, TextFile};
@@ -272,7 +275,7 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelEr
     if let Some(other) = credential.kind.as_deref().filter(|kind| !matches!(*kind, "" | "basic" | "secret")) {
         return Err(invalid(format!("the type of credentials must be basic, not {}", other.escape_default())));
     }
-    upstream.url = origin(url.as_ref().unwrap_or(&upstream.url))?;
+    upstream.url = origin(&completed_url(url.as_ref().unwrap_or(&upstream.url)))?;
     assign(&mut upstream.name, name);
     assign(&mut upstream.kind, kind);
     assign(&mut upstream.description, description);
@@ -295,8 +298,8 @@ fn mirrored_registry(typed: &str) -> Result<String, ModelError> {
     if typed.is_empty() {
         return Ok(String::new());
     }
-    let url = if typed.contains("://") { typed.to_owned() } else { format!("https://{typed}") };
-    let url = origin(&url).map_err(|_| invalid("mirror_of must be the host of a registry, such as docker.io"))?;
+    let url = origin(&completed_url(typed))
+        .map_err(|_| invalid("mirror_of must be the host of a registry, such as docker.io"))?;
     Ok(model::namespace_of(&url).to_owned())
 }
 
@@ -335,7 +338,7 @@ fn check(
 async fn moves_to_private_network(cache: &ProxyCache, old: Option<&Upstream>, change: &RegistryChange) -> bool {
     let (old_url, was_insecure) = old.map_or(("", false), |old| (old.url.as_str(), old.insecure));
     let insecure = change.insecure.unwrap_or(was_insecure);
-    let Ok(url) = origin(change.url.as_deref().unwrap_or(old_url)) else { return false };
+    let Ok(url) = origin(&completed_url(change.url.as_deref().unwrap_or(old_url))) else { return false };
     let Ok(place) = url.parse::<RemoteOrigin>() else { return false };
     let is_new = url != old_url || insecure != was_insecure;
     is_new && (insecure || !place.is_secure()) && cache.is_private_name(place.host()).await

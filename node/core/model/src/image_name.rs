@@ -1,5 +1,7 @@
 //! Names of images, as people paste them and as container runtimes read them.
 
+use protocol::Digest;
+
 use crate::namespace_of;
 
 /// The parts of `[SCHEME://][HOST/]REPOSITORY[:TAG][@DIGEST]`, as they were typed. They are not validated.
@@ -51,6 +53,33 @@ impl std::fmt::Display for TypedImage<'_> {
     }
 }
 
+/// The first digits of a digest, as tables show it: `sha256:4f2a9c1`, or at least 12 digits without the algorithm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShortDigest<'a> {
+    /// The hexadecimal digits.
+    pub hex: &'a str,
+}
+
+impl<'a> ShortDigest<'a> {
+    /// Reads a whole or shortened digest, also with the dots that mark it as shortened.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let text = text.trim_end_matches(['…', '.']);
+        let named = text.strip_prefix("sha256:").or_else(|| text.strip_prefix("sha512:"));
+        let hex = named.unwrap_or(text);
+        // Seven bare digits are the usual tag of a commit.
+        let fewest = if named.is_some() { 7 } else { 12 };
+        let is_hex = hex.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+        (is_hex && (fewest..=128).contains(&hex.len())).then_some(Self { hex })
+    }
+
+    /// Whether a digest begins with these digits.
+    #[must_use]
+    pub fn begins(self, digest: &Digest) -> bool {
+        digest.to_string().split_once(':').is_some_and(|(_, hex)| hex.starts_with(self.hex))
+    }
+}
+
 /// The parts of a name, with the runtimes' defaults. They are not validated.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ImageName<'a> {
@@ -86,6 +115,13 @@ mod tests {
         for name in ["a/b", "r.test:5000/a/b", "a/b:1", "[::1]:5000/a/b:1@sha256:ab"] {
             assert_eq!(TypedImage::parse(&format!(" docker://{name}\n")).to_string(), name);
         }
+    }
+
+    #[test]
+    fn a_short_digest_needs_more_digits_without_its_algorithm() {
+        let texts = ["sha256:4f2a9c1", "sha256:4f2a9c1…", "4f2a9c10b3de", "4f2a9c1", "sha256:4f2a", "md5:4f2a9c10b3de"];
+        let read = texts.map(|text| ShortDigest::parse(text).map(|short| short.hex));
+        assert_eq!(read, [Some("4f2a9c1"), Some("4f2a9c1"), Some("4f2a9c10b3de"), None, None, None]);
     }
 
     #[test]

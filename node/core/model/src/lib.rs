@@ -80,7 +80,7 @@ pub use expression::Expression;
 pub use external::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub use hub_names::short_hub_path;
 pub use id_shares::ROBOT_PREFIX;
-pub use image_name::{ImageName, TypedImage};
+pub use image_name::{ImageName, ShortDigest, TypedImage};
 pub use items::{BUILT_IN_NAME, built_in_role, built_in_scanner};
 pub use join_import::{BUILT_IN, ModelBeforeJoin, TakeoverReport};
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
@@ -99,7 +99,7 @@ pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_k
 pub use stored::{ItemsById, StoredItem};
 pub use tag_overrides::TagOverrides;
 pub use text_rules::{TextRules, is_hidden};
-pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin, registry_of};
+pub use upstreams::{UpstreamEntry, Upstreams, answers_at, completed_url, namespace_of, origin, registry_of};
 pub use users::{Profile, USER_ADMIN, check_pattern, may_name_a_user};
 pub use verifiers::{Account, VerifierHolder};
 

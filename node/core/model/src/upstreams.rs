@@ -69,14 +69,13 @@ impl Upstreams {
 pub fn origin(url: &str) -> Result<String, ModelError> {
     let wrong = || {
         ModelError::Invalid(format!(
-            "{:?} is not a registry URL: write https://HOST[:PORT], without a path. In Nexus and Artifactory, give \
-             the repository a port or a host name of its own",
-            url
+            "url: {url:?} is not a registry URL: write HOST[:PORT], without a path. In Nexus and Artifactory, give \
+             the repository a port or a host name of its own"
         ))
     };
     if url.contains('@') {
         // The text is not echoed: it may contain a password.
-        return Err(ModelError::Invalid("a registry URL has no user name or password: give them as its login".into()));
+        return Err(ModelError::Invalid("url must have no user name or password: give them as its login".into()));
     }
     let uri: Uri = url.trim_end_matches('/').parse().map_err(|_| wrong())?;
     let (scheme, authority) = (uri.scheme_str().unwrap_or_default(), uri.authority().ok_or_else(wrong)?.as_str());
@@ -85,6 +84,13 @@ pub fn origin(url: &str) -> Result<String, ModelError> {
         return Err(wrong());
     }
     Ok(format!("{scheme}://{}", authority.to_ascii_lowercase()))
+}
+
+/// The URL of a registry whose address was typed as other tools take it: without a scheme, or with `/v2`.
+#[must_use]
+pub fn completed_url(typed: &str) -> String {
+    let UrlParts { scheme, rest, .. } = UrlParts::of(typed.trim());
+    format!("{}://{}", scheme.unwrap_or("https"), rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
 }
 
 fn host(url: &str) -> &str {

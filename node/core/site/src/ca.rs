@@ -148,15 +148,17 @@ pub fn new_key() -> Result<KeyPair, NotCertified> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }
 
+/// Whether a label's value is a name that its site may certify.
+pub(crate) fn is_host_label(name: &str) -> bool {
+    name == "https" || name.starts_with("https.")
+}
+
 /// Returns the names that a site may certify: the values of its labels that begin with `https`, its own name, and
 /// loopback. A name includes all below it, and `shop` or `app` are top-level domains, so a name without a dot has to be
 /// given by a label.
 #[must_use]
 pub fn names_of<'a>(site: &str, labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Vec<String> {
-    let labelled = labels
-        .into_iter()
-        .filter(|(name, _)| *name == "https" || name.starts_with("https."))
-        .map(|(_, value)| value.as_str());
+    let labelled = labels.into_iter().filter(|(name, _)| is_host_label(name)).map(|(_, value)| value.as_str());
     let own = Some(site).filter(|site| site.contains('.'));
     let names = OWN.into_iter().chain(own).chain(labelled).filter_map(|text| text.parse::<HostPattern>().ok());
     let mut names: Vec<String> = names.map(|host| host.to_string()).collect();

@@ -190,6 +190,7 @@ impl Accounts {
             recheck_permit(draft.snapshot, permit)?;
             let key = MemberKey { entity: who.find(draft.snapshot)?, repositories: repositories.clone() };
             let id = draft.add_member(permit.name(), &key, role)?;
+            repositories.iter().try_for_each(|pattern| resources::check_can_match(Some(permit.name()), pattern))?;
             check_role(draft.snapshot, permit, role)?;
             Ok(id)
         };

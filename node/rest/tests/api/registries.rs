@@ -34,7 +34,7 @@ async fn a_registry_is_described_changed_and_deleted_as_harbors_clients_do() {
     assert!(refused.status == 400 && !refused.json().to_string().contains("hunter2"), "{refused:?}");
     for bad in [
         json!({ "name": "x", "type": "docker-hub" }),
-        json!({ "name": "x", "type": "harbor", "url": "reg.example" }),
+        json!({ "name": "x", "type": "harbor", "url": "reg.example/x" }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "ca_certificate": "no certificate" }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "realms": ["auth.example/token"] }),
         json!({ "name": "x", "type": "bananas", "url": "https://reg.example" }),

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use base::config::HostPattern;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::Renewal;
 use protocol::trust::{Grant, MeshTrust};
+use protocol::url::UrlParts;
 use serde_json::json;
 use storage::meta::{AuditContext, EventDetail, GovernedChange, GovernedKind};
 
 use super::inviting::check;
 use super::renewal::{Labels, check_readable};
 use super::{MeshError, Operation, Site};
+use crate::ca::is_host_label;
 
 /// The labels that sites act on.
 pub const BUILT_IN_LABELS: [&str; 10] = [
@@ -52,14 +55,38 @@ pub struct SiteEdit {
 }
 
 /// Spells the names of built-in labels in lower case, since `Region=north` would have no effect, and flags as
-/// `true` or `false`, since selectors compare text. Any other word, such as `metered=lte`, means true. Removals stay as typed.
+/// `true` or `false`, since selectors compare text. Any other word, such as `metered=lte`, means true. A host for HTTPS
+/// loses the rest of its URL. Removals stay as typed.
 pub(super) fn normalised(labels: Labels) -> Labels {
     let label = |(name, value): (String, String)| {
         let built_in = BUILT_IN_LABELS.into_iter().find(|known| known.eq_ignore_ascii_case(&name) && !value.is_empty());
         let flag = (is_flag_label(&name) && !value.is_empty()).then(|| flag_value(&value).unwrap_or("true"));
-        (built_in.map_or(name, str::to_owned), flag.map_or(value, str::to_owned))
+        let host = is_host_label(&name).then(|| pasted_host(&value)).flatten();
+        (built_in.map_or(name, str::to_owned), host.or(flag.map(str::to_owned)).unwrap_or(value))
     };
     labels.into_iter().map(label).collect()
+}
+
+/// The host of a URL or of `HOST:PORT`. A host, or a network, stays as it is.
+fn pasted_host(typed: &str) -> Option<String> {
+    let is_host = |text: &&str| text.parse::<HostPattern>().is_ok();
+    let UrlParts { scheme, authority, target, .. } = UrlParts::of(typed.trim());
+    // A network with a mistake in its length must not become a single address.
+    let is_address = scheme.is_some() || matches!(target, "" | "/");
+    let without_port = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let host = without_port.map_or(authority, |(host, _)| host).trim_matches(['[', ']']);
+    [typed.trim()].into_iter().chain(is_address.then_some(host)).find(is_host).map(str::to_owned)
+}
+
+/// Refuses newly typed labels with a host that no certificate can name, because the site would silently lack HTTPS.
+pub(super) fn check_hosts(labels: &Labels) -> Result<(), MeshError> {
+    let is_wrong = |value: &String| !value.is_empty() && value.parse::<HostPattern>().is_err();
+    match labels.iter().find(|(name, value)| is_host_label(name) && is_wrong(value)) {
+        Some((name, value)) => Err(MeshError::Invalid(format!(
+            "{name:.80} must be a DNS name or an IP address, such as shop.example.org, not \"{value:.80}\""
+        ))),
+        None => Ok(()),
+    }
 }
 
 impl Site {
@@ -150,7 +177,9 @@ impl Site {
             }
             grant.site = name;
         }
-        grant.labels.extend(normalised(edit.labels));
+        let labels = normalised(edit.labels);
+        check_hosts(&labels)?;
+        grant.labels.extend(labels);
         grant.labels.retain(|_, value| !value.is_empty());
         check(&grant.site, &grant.labels, &[], false)?;
         Ok(grant)

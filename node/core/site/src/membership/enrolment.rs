@@ -15,7 +15,7 @@ use storage::meta::MetaError;
 
 use super::approvals::{APPROVALS, Approval};
 use super::delete_right::read_with_flags;
-use super::editing::normalised;
+use super::editing::{check_hosts, normalised};
 
 use super::inviting::check;
 use super::welcome::not_now;
@@ -89,6 +89,7 @@ impl Site {
             return Err(MeshError::Invalid(format!("an enrolment key lasts at most {MAX_KEY_DAYS} days")));
         }
         let enrol = NewEnrolmentKey { labels: normalised(enrol.labels), ..enrol };
+        check_hosts(&enrol.labels)?;
         let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
         self.resolve_own_names().await;
         let addresses = self.reached_at(enrol.addresses)?;
@@ -196,7 +197,9 @@ impl Site {
         let taken = self.reserved_names()?;
         let machine = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?;
         let site = site.unwrap_or_else(|| format!("site-{:.8}", machine.node.to_string()));
-        machine.labels.extend(normalised(labels));
+        let labels = normalised(labels);
+        check_hosts(&labels)?;
+        machine.labels.extend(labels);
         check(&site, &machine.labels, &[], false)?;
         if taken.contains(&site) {
             return Err(MeshError::Taken(site));

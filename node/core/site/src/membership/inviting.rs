@@ -10,7 +10,7 @@ use protocol::trust::RightExtent;
 use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
-use super::editing::normalised;
+use super::editing::{check_hosts, normalised};
 use super::ids::free_ranges;
 use super::uplink::{ALLOWANCE_LABEL, parse_allowance};
 use super::{MeshError, Site, taken};
@@ -143,6 +143,7 @@ impl Site {
 
     fn add(&self, adding: &mut Adding, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         let invite = SiteToInvite { labels: normalised(invite.labels), ..invite };
+        check_hosts(&invite.labels)?;
         let over = check(&invite.site, &invite.labels, &invite.projects, invite.authority)?;
         let addresses = self.reached_at(invite.addresses)?;
         if !adding.names.insert(invite.site.clone()) {
@@ -270,6 +271,23 @@ pub(super) fn check(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_for_https_is_taken_from_a_url_or_refused() {
+        let read = |typed: &str| {
+            let labels = normalised([("https.2".to_owned(), typed.to_owned())].into());
+            check_hosts(&labels).ok().map(|()| labels["https.2"].clone())
+        };
+        for typed in ["shop.test", " https://shop.test/ui/ ", "shop.test:5000", "https://shop.test:443"] {
+            assert_eq!(read(typed).as_deref(), Some("shop.test"), "{typed}");
+        }
+        for (typed, host) in
+            [("https://[fd00::1]:5000", "fd00::1"), ("fd00::1", "fd00::1"), ("10.0.0.0/8", "10.0.0.0/8")]
+        {
+            assert_eq!(read(typed).as_deref(), Some(host));
+        }
+        assert_eq!(["shop_1.test", "10.0.0.0/80", "https://"].map(read), [None, None, None]);
+    }
 
     #[test]
     fn a_wrong_label_or_project_is_named() {
