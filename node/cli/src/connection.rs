@@ -294,7 +294,10 @@ impl Connection {
         };
         // A numeric project name must be treated as a name, not as an ID.
         let mut request = Request::builder().method(method).uri(path).header("x-is-resource-name", "true");
-        if !body.is_empty() {
+        if body.is_empty() {
+            // Harbor's routes escape a description for the pages of Harbor's own portal.
+            request = request.header("prefer", "text=plain");
+        } else {
             // A command must fail if the node does not know one of its fields.
             request = request.header(CONTENT_TYPE, "application/json").header("prefer", "handling=strict");
         }

@@ -11,7 +11,8 @@ use api_types::system::{AuditLog, AuditLogEventType, AuditLogExt};
 use api_types::time as shown;
 use audit::AuditQuery;
 use auth::policy::{Permission, Resource, Verb};
-use protocol::{RepositoryName, Tag, Timestamp};
+use model::{ShortDigest, TypedImage};
+use protocol::{ProjectName, RepositoryName, Tag, Timestamp};
 use server::Response;
 use storage::audit::{
     AuditEntry, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType,
@@ -163,7 +164,10 @@ fn failed(error: AuditError) -> Error {
 /// Parses the query for a list of entries. Unknown keys are ignored.
 fn asked(req: &ApiRequest<'_>, list: &ListQuery) -> Result<AuditQuery, Error> {
     let wanted = &list.filter;
-    let resource = text(wanted, "resource")?;
+    let resource = text(wanted, "resource")?.map(|resource| match resource {
+        TextMatch::Contains(part) => TextMatch::Contains(logged_name(req, &part).unwrap_or(part)),
+        TextMatch::Exactly(_) | TextMatch::OneOf(_) => resource,
+    });
     let (since, until) = times(wanted)?;
     let filter = AuditFilter {
         operations: wanted
@@ -190,6 +194,30 @@ fn asked(req: &ApiRequest<'_>, list: &ListQuery) -> Result<AuditQuery, Error> {
     let order = if oldest_first { AuditOrder::OldestFirst } else { AuditOrder::NewestFirst };
     let limit = usize::try_from(list.page.size).unwrap_or_default();
     Ok(AuditQuery { filter, order, offset: list.page.before(), limit })
+}
+
+/// The spelling that entries have for a pasted name of an image; `None` if the text is no such name.
+fn logged_name(req: &ApiRequest<'_>, text: &str) -> Option<String> {
+    // The console shortens digests with this mark.
+    let text = text.trim_end_matches('…');
+    if ShortDigest::parse(text).is_some() {
+        return Some(text.to_owned());
+    }
+    let typed = TypedImage::parse(text);
+    // A project's name may have a dot too.
+    let is_project =
+        |host: &str| host.parse::<ProjectName>().is_ok_and(|it| req.visible(|model| model.project(&it).is_some()));
+    let without_host = typed.split_host().filter(|(host, rest)| rest.name.contains('/') && !is_project(host));
+    let TypedImage { name, tag, digest } = without_host.map_or(typed, |(_, rest)| rest);
+    name.parse::<RepositoryName>().ok().filter(|_| name.contains('/'))?;
+    Some(match (tag, digest) {
+        (_, Some(digest)) if ShortDigest::parse(digest).is_some() && !digest.contains(':') => {
+            format!("{name}@sha256:{digest}")
+        }
+        (_, Some(digest)) => format!("{name}@{digest}"),
+        (Some(tag), None) => format!("{name}:{}", tag.replace('+', "_")),
+        (None, None) => name.to_owned(),
+    })
 }
 
 /// The images that a tag has ever named, if a search is for the whole name of one.

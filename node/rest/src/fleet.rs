@@ -75,6 +75,7 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
         .permit_repository(PULL, &name)
         .or_else(|_| req.permit_repository(READ_ARTIFACT, &name))
         .or_else(|refusal| req.call.authorizer().permit_fleet_in(req.principal(), &name).ok_or(refusal))?;
+    let reference = crate::content::pasted_reference(req, &name, &reference)?;
     let (permission, sites) = (permit.permission(), selector(query.one("site")?)?);
     let options = match req.call.authorizer().permit_fleet(req.principal()) {
         Some(permit) => Some(RolloutOptions { permit, sites }),

@@ -66,7 +66,9 @@ async fn matrix(req: &ApiRequest<'_>) -> Result<Response, Error> {
 async fn why_held(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (query, (name, reference)) = (req.call.query()?, content::mirrored::image_in_query(req)?);
     let site = query.one("site")?.filter(|site| !site.is_empty());
-    ApiRequest::json(&req.call.services().placement.why_held(req.administrator()?, (&name, &reference), site).await?)
+    let permit = req.administrator()?;
+    let reference = content::pasted_reference(req, &name, &reference)?;
+    ApiRequest::json(&req.call.services().placement.why_held(permit, (&name, &reference), site).await?)
 }
 
 async fn history(req: &ApiRequest<'_>) -> Result<Response, Error> {

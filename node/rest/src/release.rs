@@ -5,10 +5,10 @@ use auth::policy::Resource::Repository;
 use auth::policy::Verb::Push;
 use model::permission::RELEASE;
 use placement::TagCommand;
-use protocol::{Reference, Tag};
+use protocol::Tag;
 use server::Response;
 
-use crate::content::{repository, repository_in};
+use crate::content::{is_reference, pasted_reference, repository, repository_in};
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need::Handler;
@@ -66,22 +66,14 @@ async fn change(
     hold: Option<bool>,
 ) -> Result<Response, Error> {
     let (services, admin) = (req.call.services(), req.call.authorizer().permit_administration(req.principal()).ok());
-    let to = options.to.map(|to| to.parse::<Reference>()).transpose();
-    let to = to.map_err(|_| error::bad_request("the new version must be a tag or a digest, without the repository"))?;
+    if options.to.as_deref().is_some_and(|to| !is_reference(to)) {
+        return Err(error::bad_request("to must be a tag or a digest, without the repository"));
+    }
+    let name = repository(req)?;
+    let to = options.to.map(|to| pasted_reference(req, &name, &to)).transpose()?;
     let (at, dry_run, release) = (options.at, options.dry_run == Some(true), req.permit_of_path(RELEASE).ok());
     let confirmed = options.fingerprint;
-    let command = TagCommand {
-        name: repository(req)?,
-        tag: tag(req)?,
-        to,
-        is_rollback,
-        hold,
-        at,
-        dry_run,
-        confirmed,
-        release,
-        admin,
-    };
+    let command = TagCommand { name, tag: tag(req)?, to, is_rollback, hold, at, dry_run, confirmed, release, admin };
     ApiRequest::json(&services.placement.change_tag(&services.artifacts, req.project()?, &command, &req.call.id).await?)
 }
 

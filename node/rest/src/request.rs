@@ -303,6 +303,12 @@ impl<'a> ApiRequest<'a> {
     }
 }
 
+/// Whether a request states a preference (RFC 7240).
+pub(crate) fn prefers(headers: &http::HeaderMap, preference: &str) -> bool {
+    let mut stated = headers.get_all("prefer").iter().flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    stated.any(|it| it.trim().eq_ignore_ascii_case(preference))
+}
+
 fn warning_header(text: &str) -> Option<HeaderValue> {
     let text = text.replace(|c: char| !matches!(c, ' '..='~') || "\"\\".contains(c), "'");
     HeaderValue::try_from(format!("299 - \"{text}\"")).ok()

@@ -29,8 +29,7 @@ const LENIENT_TAGS: &str = "artifact,configure,immutable,jobservice,label,oidc,p
 pub(crate) fn are_ignored(route: &Route, headers: &HeaderMap) -> bool {
     let is_own = route.path.starts_with("/mesh/") || route.path.contains("/immutable-rules");
     let is_lenient = LENIENT_TAGS.split(',').any(|tag| tag == route.tag) || route.rules.is_lenient;
-    let mut preferences = headers.get_all("prefer").iter().flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    is_lenient && !is_own && !preferences.any(|it| it.trim().eq_ignore_ascii_case("handling=strict"))
+    is_lenient && !is_own && !crate::request::prefers(headers, "handling=strict")
 }
 
 /// The names of the fields that were left out of a body.

@@ -248,10 +248,11 @@ impl Artifacts {
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
-        description: String,
+        description: &str,
         request: &Arc<str>,
     ) -> Result<(), ArtifactError> {
         proven(permit, UPDATE, name)?;
+        let description = crate::description::escaped(description);
         if description.len() > MAX_DESCRIPTION {
             return Err(ArtifactError::TooLong { found: description.len() });
         }

@@ -18,6 +18,7 @@ fn image(req: &ApiRequest<'_>, permit: &ProjectPermit) -> Result<(RepositoryName
     if repository.project() != *permit.name() {
         return Err(wrong("it is in another project"));
     }
+    let reference = super::pasted_reference(req, &repository, &reference)?;
     Ok((repository, reference))
 }
 
@@ -25,15 +26,17 @@ fn wrong(what: &str) -> Error {
     error::bad_request(format!("image must be PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST: {what}"))
 }
 
-/// The image that the parameter `image` names, in any project.
-pub(crate) fn image_in_query(req: &ApiRequest<'_>) -> Result<(RepositoryName, Reference), Error> {
+/// The image that the parameter `image` names, in any project. Its tag or digest is for `pasted_reference`.
+pub(crate) fn image_in_query(req: &ApiRequest<'_>) -> Result<(RepositoryName, String), Error> {
     let query = req.call.query()?;
     let text = query.one("image")?.unwrap_or_default();
     let image = model::TypedImage::parse(text);
     let (name, reference) = (image.name, image.reference().unwrap_or("latest"));
     let repository: RepositoryName = name.parse().map_err(|_| wrong("the name is invalid"))?;
-    let reference = reference.parse().map_err(|_| wrong("the tag or digest is invalid"))?;
-    Ok((repository, reference))
+    if !super::is_reference(reference) {
+        return Err(wrong("the tag or digest is invalid"));
+    }
+    Ok((repository, reference.to_owned()))
 }
 
 pub(crate) async fn prefetch(req: &ApiRequest<'_>) -> Result<Response, Error> {

@@ -21,8 +21,11 @@ pub(crate) async fn copy_from_query(req: &ApiRequest<'_>, as_tag: Option<&Tag>) 
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
     let (from, wanted) = parse(from)
         .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
-    req.call.check_as_visitor(&from, wanted.clone().into()).await?;
+    if let Ok(sample) = wanted.parse::<Reference>() {
+        req.call.check_as_visitor(&from, sample.into()).await?;
+    }
     let permit = req.permit_repository(PULL, &from)?;
+    let wanted = super::pasted_reference(req, &from, wanted)?;
     req.call.check_membership().await?;
     let services = req.call.services();
     let to = repository(req)?;
@@ -42,9 +45,9 @@ pub(crate) async fn copy_from_query(req: &ApiRequest<'_>, as_tag: Option<&Tag>) 
 }
 
 /// Reads `project/repository:tag` or `project/repository@digest`.
-fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
-    let model::TypedImage { name, tag, digest } = model::TypedImage::parse(text);
-    let reference =
-        if let Some(digest) = digest { Reference::Digest(digest.parse().ok()?) } else { tag?.parse().ok()? };
-    Some((name.parse().ok()?, reference))
+fn parse(text: &str) -> Option<(RepositoryName, &str)> {
+    let image = model::TypedImage::parse(text);
+    let is_digest = |digest| model::ShortDigest::parse(digest).is_some();
+    let reference = image.reference().filter(|it| super::is_reference(it) && image.digest.is_none_or(is_digest))?;
+    Some((image.name.parse().ok()?, reference))
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use api_types::content::RepositoryReq;
+use api_types::content::{Repository, RepositoryReq};
 use api_types::number;
-use artifacts::{LIST_REPOSITORIES, RepositoryQuery};
-use auth::policy::{Permission, Resource, Verb};
+use artifacts::{LIST_REPOSITORIES, RepositoryQuery, typed_description};
+use auth::policy::{Permission, Resource, Verb, VisibleModel};
 use protocol::ProjectName;
 use server::Response;
 use storage::meta::{CountedPage, RepositoryFilter, RepositoryKey, RepositoryView};
@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::q::{Field, Filter, ListQuery, Pattern};
 use crate::request::ApiRequest;
 use crate::route::ProjectKey;
-use crate::{error, sorted};
+use crate::{error, request, sorted};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
@@ -145,39 +145,32 @@ async fn find(req: &ApiRequest<'_>, list: &ListQuery, project: Option<&ProjectNa
 }
 
 fn page(req: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
-    let items = req.visible(|model| shown.items.iter().map(|view| show::repository(model, view)).collect());
+    let items = req.visible(|model| shown.items.iter().map(|view| to_response(req, model, view)).collect());
     lists::respond(req, list.page, items, shown.total)
+}
+
+/// Harbor's clients expect HTML markup in a description to be escaped. The console and the command line opt out.
+fn to_response(req: &ApiRequest<'_>, model: VisibleModel<'_>, view: &RepositoryView) -> Repository {
+    let mut repository = show::repository(model, view);
+    if request::prefers(req.call.headers(), "text=plain") {
+        repository.description = typed_description(&view.description);
+    }
+    repository
 }
 
 /// A repository.
 pub(crate) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let view = req.call.services().artifacts.repository(req.project()?, &repository(req)?)?;
-    ApiRequest::json(&req.visible(|model| show::repository(model, &view)))
+    ApiRequest::json(&req.visible(|model| to_response(req, model, &view)))
 }
 
 /// Changes a repository's description.
 pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: RepositoryReq = req.read().await?;
     let (permit, name) = (req.project()?, repository(req)?);
-    // Harbor escapes HTML markup, and its clients expect that.
-    let description = escape(&asked.description.unwrap_or_default());
-    req.call.services().artifacts.describe_repository(permit, &name, description, &req.call.id).await?;
+    let description = asked.description.unwrap_or_default();
+    req.call.services().artifacts.describe_repository(permit, &name, &description, &req.call.id).await?;
     Ok(ApiRequest::done())
-}
-
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&#34;"),
-            '\'' => out.push_str("&#39;"),
-            other => out.push(other),
-        }
-    }
-    out
 }
 
 /// Deletes a repository with all its content.
@@ -212,10 +205,5 @@ mod tests {
         assert_eq!(read("q=name%3D~Till").contains, "till");
         let exact = read("q=name%3Dshop%2Ftill").wanted.unwrap();
         assert!(exact.wants("shop/till") && !exact.wants("shop/till2"));
-    }
-
-    #[test]
-    fn markup_is_made_harmless() {
-        assert_eq!(escape("a <b>\"c\" & 'd'"), "a &lt;b&gt;&#34;c&#34; &amp; &#39;d&#39;");
     }
 }

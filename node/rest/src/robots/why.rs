@@ -2,7 +2,7 @@
 
 use api_types::mesh::{Why, WhyRefusal, WhyStep};
 use auth::RepositoryAction;
-use auth::policy::{AccessTarget, Explanation, Permission, Verb, permission_of};
+use auth::policy::{AccessTarget, Explanation, PULL, Permission, Verb, permission_of};
 use http::StatusCode;
 use protocol::{ProjectName, Reference, RepositoryName};
 use server::v2::rehearsal::Rehearsal;
@@ -11,7 +11,7 @@ use server::{Response, read_only};
 use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Need;
-use crate::{error, request, table};
+use crate::{content, error, request, table};
 
 pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let who = req.logged_in()?;
@@ -30,7 +30,7 @@ pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
         found.map_err(|denied| request::refused(req.call, denied))
     };
     let mut found = explain()?;
-    let reference = reference_of(image);
+    let reference = reference_of(req, &place, image)?;
     let client_action = CLIENT_ACTIONS.into_iter().find(|action| permission_of(*action) == permission);
     let request = client_action.and_then(|action| {
         let repository = place.repository_for(action)?;
@@ -94,9 +94,15 @@ fn permission(action: &str) -> Result<Permission, Error> {
     permission.ok_or_else(|| error::bad_request("action must be pull, push, delete, or RESOURCE:ACTION"))
 }
 
-/// The digest of an image, or else its tag.
-fn reference_of(image: &str) -> Option<Reference> {
-    model::TypedImage::parse(image).reference()?.parse().ok()
+/// The digest of an image, or else its tag. Only a caller who may pull from the repository gets a short digest completed.
+fn reference_of(req: &ApiRequest<'_>, place: &Place, image: &str) -> Result<Option<Reference>, Error> {
+    let text = model::TypedImage::parse(image).reference().filter(|text| content::is_reference(text));
+    match (place, text) {
+        (Place::Repository(name), Some(text)) if req.permit_repository(PULL, name).is_ok() => {
+            content::pasted_reference(req, name, text).map(Some)
+        }
+        (_, text) => Ok(text.and_then(|text| text.parse().ok())),
+    }
 }
 
 /// The target of an image name: a repository, or only a project.

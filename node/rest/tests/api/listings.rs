@@ -113,6 +113,10 @@ async fn repositories_are_listed_in_any_order_described_and_deleted() {
     assert_eq!(edge.status("PUT", deep, &json!({ "description": "a <b>till</b>" })).await, 200);
     let shown = edge.get(deep).await.json();
     assert_eq!(shown["description"], "a &lt;b&gt;till&lt;/b&gt;");
+    let plain = format!("{}Prefer: text=plain\r\n", super::basic());
+    assert_eq!(edge.ask(&plain, "GET", deep, Value::Null).await.json()["description"], "a <b>till</b>");
+    let found = edge.shown_at("/mesh/search?q=%3Cb%3Etill").await;
+    assert_eq!(found["repositories"][0]["description"], "a <b>till</b>");
     assert_eq!((&shown["name"], &shown["artifact_count"]), (&json!("shop/a/deep"), &json!(1)));
     assert_eq!(names(&edge.get(&format!("{of_shop}?sort=-update_time&page_size=1")).await), ["shop/a/deep"]);
     assert_eq!(edge.status("DELETE", deep, &Value::Null).await, 200);

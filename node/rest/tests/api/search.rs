@@ -41,6 +41,82 @@ async fn a_search_finds_by_description_label_and_annotation() {
     }
 }
 
+/// The artifacts that a search finds, each by the name under which it is listed.
+async fn names_found(edge: &Edge, q: &str) -> Vec<String> {
+    let found = edge.shown_at(&format!("/mesh/search?q={q}")).await;
+    let found: api_types::search::SearchMatches = serde_json::from_value(found).unwrap();
+    let name = |it: &api_types::search::FoundArtifact| {
+        format!("{}:{}", it.repository, it.tags.first().map_or("", String::as_str))
+    };
+    found.artifacts.iter().map(name).collect()
+}
+
+#[tokio::test]
+async fn a_search_takes_names_as_they_are_pasted() {
+    let (_far, edge, cached) = super::cached::hub().await;
+    edge.pull_all("hub/open/app", "v1").await;
+    let digest = edge.push_image("open/till", Some("1.4"), "one four").await.to_string();
+    for (tag, content) in [("latest", "one four"), ("11.4", "eleven"), ("1.3.0_build.5", "chart")] {
+        edge.push_image("open/till", Some(tag), content).await;
+    }
+    for (q, expected) in [
+        ("till:1.4", "open/till:1.4 open/till:11.4"),
+        ("1.4", "open/till:1.4 open/till:11.4"),
+        ("till:latest", "open/till:latest"),
+        ("till:1.3.0%2Bbuild.5", "open/till:1.3.0_build.5"),
+        (&digest[7..19], "open/till:1.4"),
+        (&format!("r.test:5000/open/till@{}", &digest[7..19]), "open/till:1.4"),
+        ("hub/open/app:v1", "hub/open/app:v1"),
+        ("tag:v1", "hub/open/app:v1"),
+        (&cached[..19], "hub/open/app:v1"),
+    ] {
+        assert_eq!(names_found(&edge, q).await.join(" "), expected, "{q}");
+    }
+    let private = json!({ "metadata": { "public": "false" } });
+    assert_eq!(edge.order("PUT", "/projects/hub", private).await.status, 200);
+    let for_visitor = edge.ask("", "GET", "/mesh/search?q=app:v1", Value::Null).await.json();
+    assert_eq!(for_visitor["artifacts"], json!([]));
+}
+
+#[tokio::test]
+async fn routes_and_the_audit_log_take_a_short_digest() {
+    let edge = Edge::start().await;
+    let digest = edge.push_image("open/till", Some("1"), "one").await.to_string();
+    let (artifacts, short) = ("/projects/open/repositories/till/artifacts", &digest[7..19]);
+    for text in [short, &digest[..14]] {
+        assert_eq!(edge.shown_at(&format!("{artifacts}/{text}")).await["digest"], digest, "{text}");
+    }
+    assert_eq!(edge.order("GET", &format!("{artifacts}/{}", &short[..7]), Value::Null).await.status, 404);
+    // A tag wins over a digest that begins with its name.
+    let tagged = edge.push_image("open/till", Some(short), "two").await.to_string();
+    assert_eq!(edge.shown_at(&format!("{artifacts}/{short}")).await["digest"], tagged);
+
+    assert_eq!(edge.order("DELETE", &format!("{artifacts}/{}", &digest[..19]), Value::Null).await.status, 200);
+    for name in [format!("open/till@{short}"), "r.test:5000/open/till:1".into()] {
+        let logged = edge.shown_at(&format!("/auditlog-exts?q=operation%3Ddelete,resource%3D~{name}")).await;
+        assert_eq!(logged[0]["digest"], digest, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn an_index_is_found_by_a_label_of_a_platform_and_the_platform_by_its_digest() {
+    let edge = Edge::start().await;
+    let config = json!({ "config": { "Labels": { "team": "Payments" } } });
+    edge.push_kind("open/till", json!({}), ("application/vnd.oci.image.config.v1+json", config), &[]).await;
+    let platform = edge.shown_at("/projects/open/repositories/till/artifacts/1").await;
+    let size = edge.admin("GET", "/v2/open/till/manifests/1", "", b"").await.body.len();
+    let child = json!({ "mediaType": platform["manifest_media_type"], "digest": platform["digest"], "size": size });
+    let media_type = "application/vnd.oci.image.index.v1+json";
+    let index = json!({ "schemaVersion": 2, "mediaType": media_type, "manifests": [child] }).to_string();
+    let header = format!("Content-Type: {media_type}\r\n");
+    assert_eq!(edge.admin("PUT", "/v2/open/till/manifests/1", &header, index.as_bytes()).await.status, 201);
+    // The first search leaves a fingerprint, which must cover the platform.
+    for (q, expected) in [("nowhere", ""), ("label:team=pay", "open/till:1"), ("payments", "open/till:1")] {
+        assert_eq!(names_found(&edge, q).await.join(" "), expected, "{q}");
+    }
+    assert_eq!(names_found(&edge, &platform["digest"].as_str().unwrap()[7..19]).await, ["open/till:"]);
+}
+
 #[tokio::test]
 async fn a_search_says_when_it_found_more_than_it_lists() {
     let edge = Edge::start().await;
@@ -50,6 +126,11 @@ async fn a_search_says_when_it_found_more_than_it_lists() {
     for (q, count, more) in [("tag:v", 100, true), ("tag:v1", 12, false)] {
         let found = edge.shown_at(&format!("/mesh/search?q={q}")).await;
         assert_eq!((found["artifacts"].as_array().unwrap().len(), &found["more"]), (count, &json!(more)), "{q}");
+    }
+    // The list is full before the walk reaches this repository.
+    edge.push_image("open/last", Some("v"), "exact").await;
+    for q in ["tag:v", "v"] {
+        assert_eq!(names_found(&edge, q).await[0], "open/last:v", "{q}");
     }
 }
 
@@ -65,9 +146,9 @@ async fn a_search_by_tag_follows_pushes_and_deletes() {
     for tag in ["rc2", "rc", "2"] {
         edge.push_image("open/a", Some(tag), "two").await;
     }
-    assert_eq!(found().await, r#"["2","rc","rc2"]["1-RC1"]"#);
+    assert_eq!(found().await, r#"["rc","rc2","2"]["1-RC1"]"#);
     assert_eq!(edge.admin("DELETE", "/v2/open/b/manifests/1-RC1", "", b"").await.status, 202);
-    assert_eq!(found().await, r#"["2","rc","rc2"]"#);
+    assert_eq!(found().await, r#"["rc","rc2","2"]"#);
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use crate::Artifacts;
 use crate::repositories::LIST_REPOSITORIES;
 
 impl Artifacts {
-    /// Returns `false` if the search has no such term, or no index covers it.
+    /// Searches all but the proxy projects. Returns `false` if the search has no such term, or no index covers it.
     pub(super) async fn search_by_tag(
         &self,
         visibility: &Visibility,
@@ -39,16 +39,23 @@ impl Artifacts {
         };
         let mut after = None;
         while let Some((name, tags)) = meta.next_with_tag((part, AT_ONCE), after.as_ref(), &is_searched) {
-            if !progress.goes_on(self.clock.monotonic()) {
+            let goes_on = progress.goes_on(self.clock.monotonic());
+            if !goes_on && !progress.seeks_exact() {
                 break;
             }
-            if let Some(view) = meta.repository(&name)? {
+            let may_be_exact = tags.len() >= AT_ONCE || tags.iter().any(|tag| tag.as_str().eq_ignore_ascii_case(part));
+            if !goes_on && !may_be_exact {
+                progress.lookups -= 1;
+            } else if !self.content.is_proxy_project(&name.project())
+                && let Some(view) = meta.repository(&name)?
+            {
                 let open = open_terms(&terms, &view);
-                if tags.len() < AT_ONCE {
+                if goes_on && tags.len() < AT_ONCE {
                     self.search_artifacts(&name, self.tagged_as(&name, tags)?, &open, progress).await?;
-                } else {
+                } else if goes_on {
                     self.search_repository(&name, &open, progress).await?;
                 }
+                self.search_exact(&name, &open, progress).await?;
             }
             after = Some(name);
             yield_now().await;

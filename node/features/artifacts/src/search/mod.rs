@@ -4,6 +4,7 @@
 //! Only visible content is read and counted, so that the limits reveal nothing else. No other site is queried.
 
 mod by_tag;
+mod exact;
 pub(crate) mod fingerprint;
 mod saved;
 pub(crate) mod terms;
@@ -16,7 +17,7 @@ use auth::policy::{LIST_ARTIFACTS, Visibility};
 use base::workers::yield_now;
 use content::{ArtifactError, MAX_LOOKED};
 use protocol::identity::NodeKey;
-use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use serde_json::Value;
 use storage::meta::{ListingRange, Pager, RepositoryView, TaggedArtifact};
 
@@ -24,7 +25,9 @@ use self::fingerprint::Fingerprint;
 use self::terms::{SearchTerm, is_pair};
 use crate::Artifacts;
 use crate::describe::Described;
-use crate::repositories::{RepositoryQuery, SURVEYED_AT_ONCE, start_of};
+use crate::description::typed_description;
+use crate::pasted::tag_of_version;
+use crate::repositories::{LIST_REPOSITORIES, RepositoryQuery, SURVEYED_AT_ONCE, start_of};
 use terms::SearchTerms;
 
 /// Most repositories, and most artifacts, in one response.
@@ -36,6 +39,9 @@ const AT_ONCE: usize = 128;
 /// Most tags shown for an artifact, and the longest explanation of a match.
 const MAX_TAGS: usize = 10;
 const MAX_REASON: usize = 200;
+
+/// Most platforms of an index whose labels and annotations are read.
+const MAX_PLATFORMS: usize = 32;
 
 /// The timeout after which a search returns partial results.
 const LONGEST: Duration = Duration::from_secs(10);
@@ -57,6 +63,8 @@ struct Progress {
     found: SearchMatches,
     /// The number of artifacts that it may still examine.
     left: usize,
+    /// The number of repositories in which it may still look for an exact tag, once its list is full.
+    lookups: usize,
     deadline: Duration,
 }
 
@@ -76,9 +84,10 @@ struct Facts {
     tags: Vec<Tag>,
     labels: Vec<String>,
     kind: String,
-    annotations: BTreeMap<String, String>,
-    /// The labels in the configuration of an image.
-    built_in: BTreeMap<String, String>,
+    /// An index has those of its platforms too, so a key may repeat.
+    annotations: Vec<(String, String)>,
+    /// The labels in the configuration of an image, or of each platform of an index.
+    built_in: Vec<(String, String)>,
 }
 
 impl Facts {
@@ -86,17 +95,18 @@ impl Facts {
     fn meets(&self, term: &SearchTerm) -> Option<String> {
         let has = |text: &str, part: &str| text.to_lowercase().contains(part);
         let tag = |part: &str| self.tags.iter().find(|tag| has(tag.as_str(), part)).map(|tag| format!("tag {tag}"));
+        let has_digest = || term.short_digest().zip(self.digest).is_some_and(|(short, digest)| short.begins(&digest));
         let label = |is: &dyn Fn(&str) -> bool| self.labels.iter().find(|it| is(it)).map(|it| format!("label {it}"));
-        let pair = |pairs: &BTreeMap<String, String>, is: &dyn Fn(&str, &str) -> bool| {
+        let pair = |pairs: &[(String, String)], is: &dyn Fn(&str, &str) -> bool| {
             let found =
                 pairs.iter().find(|(key, value)| is(key, value)).map(|(key, value)| format!("{key}={value}"))?;
             Some(found[..found.floor_char_boundary(MAX_REASON)].to_owned())
         };
         match term {
             SearchTerm::Tag(part) => tag(part),
-            SearchTerm::Digest(start) => {
-                self.digest.filter(|it| it.to_string().starts_with(start)).map(|_| "digest".into())
-            }
+            SearchTerm::Digest(start) => (has_digest()
+                || self.digest.is_some_and(|it| it.to_string().starts_with(start)))
+            .then(|| "digest".into()),
             SearchTerm::Type(kind) => {
                 (self.kind.eq_ignore_ascii_case(kind) || (kind == "model" && self.kind == "CNAI")).then(String::new)
             }
@@ -104,6 +114,8 @@ impl Facts {
                 .or_else(|| pair(&self.built_in, &|key, value| is_pair(wanted, key, value))),
             SearchTerm::Annotation(wanted) => pair(&self.annotations, &|key, value| is_pair(wanted, key, value)),
             SearchTerm::Word(word) => tag(word)
+                .or_else(|| word.contains('+').then(|| tag(&tag_of_version(word))).flatten())
+                .or_else(|| has_digest().then(|| "digest".into()))
                 .or_else(|| label(&|name| has(name, word)))
                 .or_else(|| pair(&self.annotations, &|_, value| has(value, word)))
                 .or_else(|| pair(&self.built_in, &|_, value| has(value, word))),
@@ -131,11 +143,11 @@ impl Facts {
 
 /// Returns the terms that a repository's name and description do not match, which its artifacts must match.
 fn open_terms<'t>(terms: &[Sought<'t>], repository: &RepositoryView) -> Vec<Sought<'t>> {
-    let text = format!("{}\n{}", repository.name, repository.description.to_lowercase());
+    let text = format!("{}\n{}", repository.name, typed_description(&repository.description).to_lowercase());
     terms.iter().filter(|(term, _)| !matches!(term, SearchTerm::Word(word) if text.contains(word))).copied().collect()
 }
 
-fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
+fn built_in_labels(config: &[u8]) -> Vec<(String, String)> {
     #[derive(serde::Deserialize)]
     struct Image {
         config: Settings,
@@ -189,25 +201,42 @@ impl Artifacts {
         search: &SearchTerms,
     ) -> Result<SearchMatches, ArtifactError> {
         let deadline = self.clock.monotonic() + LONGEST;
-        let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, deadline };
+        let lookups = exact::lookups(&search.terms);
+        let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, lookups, deadline };
         if !self.search_by_tag(visibility, search, &mut progress).await? {
-            self.search_repositories(visibility, search, &mut progress).await?;
+            self.search_repositories(visibility, search.project.as_ref(), &search.terms, &mut progress).await?;
+        }
+        // The store's lists lack what is only cached.
+        let caches = if search.project.is_none() { self.visible_caches(visibility) } else { Vec::new() };
+        for cache in &caches {
+            self.search_repositories(visibility, Some(cache), &search.terms, &mut progress).await?;
         }
         let mut found = progress.found;
+        exact::sort(&mut found, &search.terms);
         found.more = found.repositories.len().max(found.artifacts.len()) > MAX_FOUND;
         found.repositories.truncate(MAX_FOUND);
         found.artifacts.truncate(MAX_FOUND);
         Ok(found)
     }
 
+    fn visible_caches(&self, visibility: &Visibility) -> Vec<ProjectName> {
+        self.model.read(|snapshot| {
+            let caches = snapshot.projects().map(|it| &it.name).filter(|name| snapshot.is_proxy_project(name));
+            let is_visible = |name| !visibility.repositories(snapshot, LIST_REPOSITORIES, Some(name)).is_nothing();
+            caches.filter(|name| is_visible(*name)).cloned().collect()
+        })
+    }
+
+    /// Searches one project, or all but the proxy projects.
     async fn search_repositories(
         &self,
         visibility: &Visibility,
-        search: &SearchTerms,
+        project: Option<&ProjectName>,
+        terms: &[SearchTerm],
         progress: &mut Progress,
     ) -> Result<(), ArtifactError> {
-        let (project, terms) = (search.project.as_ref(), Vec::from_iter(search.terms.iter().map(sought)));
-        let finds_repositories = search.terms.iter().all(|term| matches!(term, SearchTerm::Word(_)));
+        let finds_repositories = terms.iter().all(|term| matches!(term, SearchTerm::Word(_)));
+        let terms = Vec::from_iter(terms.iter().map(sought));
         let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, project));
         let (mut slice, mut last) = (ListingRange { offset: 0, limit: AT_ONCE }, String::new());
         while slice.offset < MAX_LOOKED as u64 && self.clock.monotonic() <= progress.deadline {
@@ -220,9 +249,13 @@ impl Artifacts {
                     continue;
                 }
                 view.name.as_str().clone_into(&mut last);
+                if project.is_none() && self.content.is_proxy_project(&view.name.project()) {
+                    continue;
+                }
                 let open = open_terms(&terms, &view);
                 if open.is_empty() {
-                    let (description, artifact_count) = (start_of(&view.description), view.artifacts);
+                    let (description, artifact_count) =
+                        (start_of(&typed_description(&view.description)), view.artifacts);
                     progress.found.repositories.push(FoundRepository { name: view.name, description, artifact_count });
                     if progress.found.repositories.len() > MAX_FOUND {
                         return Ok(());
@@ -230,9 +263,10 @@ impl Artifacts {
                 } else if seen.has(&view.name) {
                     if progress.goes_on(self.clock.monotonic()) {
                         self.search_repository(&view.name, &open, progress).await?;
-                    } else if !finds_repositories {
+                    } else if !finds_repositories && !progress.seeks_exact() {
                         return Ok(());
                     }
+                    self.search_exact(&view.name, &open, progress).await?;
                 }
             }
             if is_last {
@@ -278,22 +312,72 @@ impl Artifacts {
         progress: &mut Progress,
     ) -> Result<bool, ArtifactError> {
         let is_readable = self.projects.check_region(name).is_ok();
-        for TaggedArtifact { digest, pushed, tags, .. } in artifacts {
+        for artifact in artifacts {
             if !progress.goes_on(self.clock.monotonic()) {
                 return Ok(false);
             }
             progress.left -= 1;
-            progress.found.partial |= tags.len() >= MAX_LOOKED;
-            let labels =
-                self.model.read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
-            let facts = Facts { digest: Some(digest), tags, labels, ..Facts::default() };
-            let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
-            if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
-                self.match_artifact(name, (digest, pushed), facts, terms, &mut progress.found).await?;
-                yield_now().await;
-            }
+            self.search_artifact((name, is_readable), artifact, terms, &mut progress.found).await?;
         }
         Ok(true)
+    }
+
+    /// Adds an artifact if it matches the terms. A repository is not readable if residency keeps it from this site.
+    async fn search_artifact(
+        &self,
+        (name, is_readable): (&RepositoryName, bool),
+        TaggedArtifact { digest, pushed, tags, .. }: TaggedArtifact,
+        terms: &[Sought<'_>],
+        found: &mut SearchMatches,
+    ) -> Result<(), ArtifactError> {
+        found.partial |= tags.len() >= MAX_LOOKED;
+        let labels =
+            self.model.read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
+        let facts = Facts { digest: Some(digest), tags, labels, ..Facts::default() };
+        let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
+        if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
+            self.match_artifact(name, (digest, pushed), facts, terms, found).await?;
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Adds the annotations and labels of an image or an index to its facts, as far as the terms need them. Returns
+    /// whether all were read.
+    async fn read_facts(
+        &self,
+        name: &RepositoryName,
+        described: Described,
+        facts: &mut Facts,
+        terms: &[Sought<'_>],
+    ) -> Result<bool, ArtifactError> {
+        let config = |it: &Described| it.config.filter(|(_, size)| it.is_image() && *size <= content::MAX_CONFIG);
+        let mut configs = Vec::from_iter(config(&described));
+        facts.kind = described.kind;
+        facts.annotations.extend(described.annotations);
+        let is_decided =
+            |facts: &Facts| facts.lacks(terms, |it| matches!(it, SearchTerm::Type(_))) || !facts.lacks(terms, |_| true);
+        let mut is_whole = true;
+        for child in described.children.iter().take(MAX_PLATFORMS) {
+            if is_decided(facts) {
+                return Ok(false);
+            }
+            let stored = self.stored(name, &Reference::Digest(child.digest)).await?;
+            is_whole &= stored.is_some();
+            if let Some(platform) = stored.map(|it| Described::read(&it)) {
+                configs.extend(config(&platform));
+                facts.annotations.extend(platform.annotations);
+            }
+        }
+        for (blob, _) in configs {
+            if is_decided(facts) || facts.lacks(terms, |term| matches!(term, SearchTerm::Annotation(_))) {
+                return Ok(false);
+            }
+            let bytes = self.content.config(name, &blob).await?;
+            is_whole &= bytes.is_some();
+            facts.built_in.extend(bytes.iter().flat_map(|bytes| built_in_labels(bytes)));
+        }
+        Ok(is_whole)
     }
 
     async fn match_artifact(
@@ -307,21 +391,13 @@ impl Artifacts {
         let stored = self.stored(name, &Reference::Digest(digest)).await?;
         let described = stored.map(|it| Described::read(&it));
         let is_unread = described.is_none();
-        if let Some(described) = described {
-            let mut config = described.config.filter(|(_, size)| described.is_image() && *size <= content::MAX_CONFIG);
-            (facts.kind, facts.annotations) = (described.kind, described.annotations);
-            let is_ruled_out =
-                facts.lacks(terms, |term| matches!(term, SearchTerm::Type(_) | SearchTerm::Annotation(_)));
-            if let Some((blob, _)) = config.filter(|_| !is_ruled_out && facts.lacks(terms, |_| true))
-                && let Some(bytes) = self.content.config(name, &blob).await?
-            {
-                (facts.built_in, config) = (built_in_labels(&bytes), None);
-            }
-            // An unread configuration may hold any text.
-            if config.is_none() {
-                self.fingerprints.keep(name, &digest, facts.fingerprint());
-            }
+        // An unread configuration may hold any text.
+        if let Some(described) = described
+            && self.read_facts(name, described, &mut facts, terms).await?
+        {
+            self.fingerprints.keep(name, &digest, facts.fingerprint());
         }
+        exact::sort_tags(&mut facts.tags, terms);
         let Some(mut matches) = terms.iter().map(|(term, _)| facts.meets(term)).collect::<Option<Vec<_>>>() else {
             found.unread += u64::from(is_unread);
             return Ok(());

@@ -1,7 +1,9 @@
 //! Parsing of a search text into terms, all of which must match. Matching is case-insensitive.
 
-use model::TypedImage;
+use model::{ShortDigest, TypedImage};
 use protocol::ProjectName;
+
+use crate::pasted::tag_of_version;
 
 /// The longest text, in bytes, and the most terms.
 const MAX_TEXT: usize = 1024;
@@ -10,7 +12,7 @@ const MAX_TERMS: usize = 16;
 /// One condition of a search, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SearchTerm {
-    /// A substring of a name, description, tag, label or annotation.
+    /// A substring of a name, description, tag, label or annotation; or a short digest.
     Word(String),
     /// A substring of a tag.
     Tag(String),
@@ -22,6 +24,18 @@ pub(super) enum SearchTerm {
     Label(String),
     /// The key of an annotation, with a part of its value after `=`.
     Annotation(String),
+}
+
+impl SearchTerm {
+    /// The tag that meets it exactly.
+    pub(super) fn tag(&self) -> Option<String> {
+        if let Self::Word(text) | Self::Tag(text) = self { Some(tag_of_version(text)) } else { None }
+    }
+
+    /// The digits with which it names one manifest.
+    pub(super) fn short_digest(&self) -> Option<ShortDigest<'_>> {
+        if let Self::Word(text) | Self::Digest(text) = self { ShortDigest::parse(text) } else { None }
+    }
 }
 
 /// A parsed search.
@@ -65,7 +79,7 @@ impl SearchTerms {
                     project = Some(name.parse().map_err(|_| format!("{name:?} is not the name of a project"))?);
                     continue;
                 }
-                Some(("tag", tag)) => SearchTerm::Tag(tag.into()),
+                Some(("tag", tag)) => SearchTerm::Tag(tag_of_version(tag)),
                 Some(("type", "helm")) => SearchTerm::Type("chart".into()),
                 Some(("type", "cnai")) => SearchTerm::Type("model".into()),
                 Some(("type", kind)) => SearchTerm::Type(kind.into()),
@@ -88,16 +102,24 @@ impl SearchTerms {
         let split = |term: &SearchTerm| {
             let SearchTerm::Word(word) = term else { return vec![term.clone()] };
             let typed = TypedImage::parse(word);
-            let image = typed.split_host().map(|(_, rest)| rest).filter(|it| it.name.contains('/')).unwrap_or(typed);
+            // A project's name may have a dot too.
+            let is_host = |host: &str, rest: &str| rest.contains('/') || host.contains(':') || host == "docker.io";
+            let image =
+                typed.split_host().filter(|(host, rest)| is_host(host, rest.name)).map_or(typed, |(_, rest)| rest);
             let version = match (image.name, image.tag, image.digest) {
                 ("", ..) => return vec![term.clone()],
                 ("sha256" | "sha512", Some(_), None) => return vec![SearchTerm::Digest(word.clone())],
                 (_, _, Some(digest)) => Some(SearchTerm::Digest(digest.into())),
-                (_, tag, None) => tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag.into())),
+                (_, tag, None) => tag.filter(|tag| !tag.is_empty()).map(|tag| SearchTerm::Tag(tag_of_version(tag))),
             };
             [SearchTerm::Word(image.name.into())].into_iter().chain(version).collect()
         };
-        let terms = Vec::from_iter(self.terms.iter().flat_map(split));
+        // The console offers whole commands to copy, such as `docker pull NAME`.
+        let typed = match &self.terms[..] {
+            [SearchTerm::Word(_), SearchTerm::Word(verb), image] if verb == "pull" => std::slice::from_ref(image),
+            all => all,
+        };
+        let terms = Vec::from_iter(typed.iter().flat_map(split));
         (terms != self.terms).then(|| Self { project: self.project.clone(), terms })
     }
 }
@@ -121,6 +143,8 @@ mod tests {
             ("till:v2 type:image", Some("till tag:v2 type:image")),
             ("hq.test:5000/shop/till", Some("shop/till")),
             ("shop/till tag:v2", None),
+            ("docker pull docker.io/redis:7", Some("redis tag:7")),
+            ("chart:1.3.0+build.5", Some("chart tag:1.3.0_build.5")),
             ("docker://hq.test/shop/till:v2", Some("shop/till tag:v2")),
         ] {
             let meant = meant.map(|text| SearchTerms::parse(text).unwrap());
