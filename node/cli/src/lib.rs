@@ -28,6 +28,7 @@ mod events;
 mod examples;
 pub mod exit;
 pub mod failure;
+mod field_flags;
 mod file_images;
 mod find;
 mod findings;
@@ -160,6 +161,9 @@ pub struct Cli {
     /// The arguments that name an image with a registry's host.
     #[arg(skip)]
     pasted: Vec<String>,
+    /// The command's flags, each after the key of its field.
+    #[arg(skip)]
+    flags: Vec<(String, String)>,
 }
 
 /// The options of every command.
@@ -225,6 +229,7 @@ impl Cli {
         cli.global.yes |= aliases::is_forced(&said);
         cli.global.only_reads = each_site::only_reads(&said);
         cli.pasted = pasted::names(&known, &said);
+        cli.flags = field_flags::of_command(&known, &said);
         Ok(cli)
     }
 }
@@ -511,6 +516,7 @@ pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
     match outcome {
         Ok(exit) => exit,
         Err(failure) => {
+            let failure = field_flags::named_in(failure, &cli.flags);
             session.terminal.failure(&failure);
             failure.code.exit()
         }

@@ -11,7 +11,7 @@ mod upstream_usage;
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
 use features::GOVERNED_KINDS;
 use protocol::record::RecordKind;
-use resources::{FieldInput, ItemPreset, KindCommands, KindSpec};
+use resources::{FieldInput, FieldSpec, ItemPreset, KindCommands, KindSpec};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -138,6 +138,11 @@ impl<const PARENT: usize> KindCommand<PARENT> {
         }
         let has_user = session.global.user.is_some();
         let outcome = session.connection().and_then(|node| self.run_at(session, node));
+        // Some flags differ from their keys by more than the dashes.
+        let is_saving = |field: &FieldSpec| self.verb == "create" || (self.verb == "edit" && field.fixed.is_none());
+        let fields = self.commands.fields.iter().filter(|field| is_saving(field));
+        let flags = Vec::from_iter(fields.map(|field| (field.key.to_owned(), field.flag.to_owned())));
+        let outcome = outcome.map_err(|failure| crate::field_flags::named_in(failure, &flags));
         outcome.map_err(|failure| if has_user { self.explain_user(failure) } else { failure })
     }
 
