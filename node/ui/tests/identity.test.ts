@@ -82,6 +82,7 @@ test('a directory is connected step by step, its group gets a role, and its peop
   await fill(dialog, { 'Base DN': PEOPLE });
   await finish(page, 'Save');
   await expect(row(page, /^Connect/)).toContainText(/Failed.*certificate/s);
+  await expect(row(page, /^Connect/)).not.toContainText('--');
 
   await press(page, 'Edit');
   await fill(dialog, { 'Certificates to trust': directory.root });
@@ -93,6 +94,9 @@ test('a directory is connected step by step, its group gets a role, and its peop
   await press(page, 'Run the test');
   await expect(row(page, /^Password/)).toContainText('Failed');
   await expect(row(page, groupDn('staff'))).toContainText('Through another group');
+  await page.getByRole('button', { name: /^Map cn=R&D/ }).click();
+  await expect(dialog.getByLabel('Name', { exact: true })).toHaveValue('R&D, Köln');
+  await press(dialog, 'Cancel');
   await press(page, `Map ${groupDn('staff')}`);
   await expect(dialog.getByLabel('Name', { exact: true })).toHaveValue('staff');
   await finish(page, 'Create');

@@ -41,6 +41,8 @@ export function noteUse() {
 export async function send(request: Request): Promise<Response> {
   const changes = !['GET', 'HEAD'].includes(request.method);
   request.headers.set('X-Requested-With', 'portolan-console');
+  // Harbor's routes would escape a description.
+  if (!changes) request.headers.set('Prefer', 'text=plain');
   // A project may be called "2024".
   if (!request.headers.has('X-Is-Resource-Name')) request.headers.set('X-Is-Resource-Name', 'true');
   if (changes) request.headers.set(CSRF, csrfToken);

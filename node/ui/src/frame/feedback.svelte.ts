@@ -1,4 +1,5 @@
 // Short messages after an action, and questions before one.
+import { withPlaces } from './fields';
 
 export interface Toast {
   id: number;
@@ -49,7 +50,7 @@ export function warn(text: string) {
 /** A text of the node as a sentence. A first word such as `shop-1` or `tier=store` keeps its case. */
 export function messageOf(error: unknown): string {
   const text = error instanceof Error ? error.message : String(error);
-  return text.replace(/^[a-z](?=[a-z']*(,? |$))/, (letter) => letter.toUpperCase());
+  return withPlaces(text).replace(/^[a-z](?=[a-z']*(,? |$))/, (letter) => letter.toUpperCase());
 }
 
 /** Runs an action that needs no question, and reports how it ended. */

@@ -7,13 +7,17 @@
     label: string;
     value: Value;
     hint?: string;
+    /** Its key in the request, by which an error marks it. */
+    field?: string;
+    /** Keeps the form from being sent, with these words. */
+    problem?: string;
     rows?: number;
     suggestions?: string[];
   };
-  let { label, value = $bindable(), hint, rows, suggestions, ...input }: Props = $props();
+  let { label, value = $bindable(), hint, field, problem, rows, suggestions, ...input }: Props = $props();
 </script>
 
-<Labelled {label} {hint}>
+<Labelled {label} {hint} {field}>
   {#snippet children(names)}
     {#if rows}
       <textarea
@@ -25,7 +29,7 @@
         spellcheck="false"></textarea>
     {:else}
       {const list = $derived(suggestions && `${names.id}-list`)}
-      <input autocomplete="off" autocapitalize="off" spellcheck="false" {...input} {...names} {list} bind:value />
+      <input autocomplete="off" autocapitalize="off" spellcheck="false" {...input} {...names} {list} bind:value {@attach (element) => element.setCustomValidity(problem ?? '')} />
       {#if suggestions}
         <datalist id={list}>
           {#each suggestions as text, index (index)}<option value={text}></option>{/each}

@@ -1,8 +1,8 @@
 <!-- A form that runs one action at a time, and shows why it failed. -->
 <script lang="ts">
   import type { Snippet } from 'svelte';
-  import { messageOf } from '@/frame/feedback.svelte';
   import t from '@text/frame';
+  import { provideFields } from './fields.svelte';
   import Notice from './Notice.svelte';
   import Prose from './Prose.svelte';
 
@@ -18,16 +18,16 @@
   let { submit, action, danger = false, disabled = false, oncancel, children }: Props = $props();
 
   let isBusy = $state(false);
-  let failure = $state('');
+  const fields = provideFields();
 
   async function onsubmit(event: SubmitEvent) {
     event.preventDefault();
     if (isBusy || disabled) return;
-    [isBusy, failure] = [true, ''];
+    [isBusy, fields.failure] = [true, undefined];
     try {
       await action();
     } catch (error) {
-      failure = messageOf(error);
+      fields.fail(error);
     }
     isBusy = false;
   }
@@ -35,7 +35,9 @@
 
 <form class="stack" {onsubmit} aria-busy={isBusy}>
   {@render children()}
-  {#if failure}<div role="alert"><Notice tone="error"><Prose text={failure} /></Notice></div>{/if}
+  {#if fields.failure && !fields.failure.field}
+    <div role="alert"><Notice tone="error"><Prose text={fields.failure.text} /></Notice></div>
+  {/if}
   <div class={['row', { 'in-dialog': oncancel }]}>
     {#if oncancel}<button type="button" onclick={oncancel}>{t.cancel}</button>{/if}
     <button class={['primary', { danger }]} {disabled}>{submit}</button>

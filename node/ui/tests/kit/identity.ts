@@ -66,6 +66,7 @@ export async function startDirectory(nodes: Nodes) {
     `dn: ${READER}\nobjectClass: person\nsn: reader\nuserPassword: reader-pw`,
     ...['ada', 'bob'].map(person),
     `dn: ${groupDn('devs')}\nobjectClass: groupOfNames\nmember: uid=ada,${PEOPLE}`,
+    `dn: ${groupDn('R&D\\, Köln')}\nobjectClass: groupOfNames\nmember: uid=ada,${PEOPLE}`,
     `dn: ${groupDn('staff')}\nobjectClass: groupOfNames\nmember: ${groupDn('devs')}`,
   ];
   await expect(() => run('ldapwhoami')).toPass({ intervals: [50], timeout: 60_000 });

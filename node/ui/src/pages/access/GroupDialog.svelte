@@ -9,7 +9,7 @@
   import t from '@text/access';
   import common from '@text/frame';
   import SourceSelect from '../identity/SourceSelect.svelte';
-  import { aboutGroup, membersOf, type Group } from './groups';
+  import { aboutGroup, membersOf, shortName, type Group } from './groups';
   import NameField from './NameField.svelte';
 
   interface Props {
@@ -29,8 +29,7 @@
   const storedLink = { source: origin?.source ?? 'local', source_group: origin?.source_group ?? '' };
   const link = $state({ ...storedLink });
   const isLocal = $derived(link.source === 'local');
-  // Of a distinguished name, the first value is offered.
-  let name = $state(stored?.name ?? storedLink.source_group.replace(/^\w+=([^,]+),.*/, '$1'));
+  let name = $state(stored?.name ?? shortName(storedLink.source_group));
   let members = $state(before);
   const wasViewer = untrack(() => !!group?.fleet_viewer);
   let isViewer = $state(wasViewer);
@@ -104,7 +103,7 @@
   action={save}
   {onclose}
 >
-  <Field label={t.name} bind:value={name} required />
+  <Field label={t.name} field="name" bind:value={name} required />
   <SourceSelect bind:value={link.source} />
   {#if !isLocal}<Field
       label={t.groups.sourceGroup}

@@ -35,8 +35,8 @@
   <p>{t.moveText}</p>
   <SourceSelect always bind:value={form.source} />
   {#if !isLocal}
-    <Field label={t.name} required bind:value={form.name} />
-    <Field label={t.id} hint={t.idHint} bind:value={form.id} />
+    <Field label={t.name} required field="name" bind:value={form.name} />
+    <Field label={t.id} hint={t.idHint} field="id" bind:value={form.id} />
   {:else if !isUnchanged}
     <Field
       label={access.password.new}
@@ -44,7 +44,7 @@
       type="password"
       autocomplete="new-password"
       required
-      bind:value={form.password}
+      field="password" bind:value={form.password}
     />
   {/if}
 </FormDialog>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
+  import { pathIn } from '@/frame/imageName';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
   import { Field, FormDialog, Load, Notice, Select } from '@/parts';
@@ -39,7 +40,7 @@
       });
       return notify(t.saved);
     }
-    const wanted = { ...draft, entity_name: draft.entity_name.trim(), repository: draft.repository.trim() };
+    const wanted = { ...draft, entity_name: draft.entity_name.trim(), repository: await pathIn(project, draft.repository) };
     await (isGrant ? addGrant : addMember)(project, wanted);
     notify(t.members.added(wanted.entity_name));
   }
@@ -67,7 +68,7 @@
       required
     />
   {/if}
-  {#if isGrant}<Field label={t.grants.repositories} hint={t.grants.hint} bind:value={draft.repository} required />{/if}
+  {#if isGrant}<Field label={t.grants.repositories} hint={t.grants.hint} field="repository repositories" bind:value={draft.repository} required />{/if}
   <Load from={roles}>
     {#snippet children(all)}
       <Select

@@ -36,9 +36,9 @@
         <dd>{user.email || common.none}</dd>
       </dl>
     {:else}
-    <Field label={t.users.fullName} required bind:value={form.fields.realname} />
-    <Field label={t.users.email} type="email" required={!isBuiltIn(user)} bind:value={form.fields.email} />
-{/if}
-    <Field label={t.users.comment} bind:value={form.fields.comment} />
+      <Field label={t.users.fullName} required field="realname" bind:value={form.fields.realname} />
+      <Field label={t.users.email} type="email" required={!isBuiltIn(user)} field="email" bind:value={form.fields.email} />
+    {/if}
+    <Field label={t.users.comment} field="comment" bind:value={form.fields.comment} />
   </Form>
 </Card>

@@ -79,7 +79,7 @@
   action={save}
   {onclose}
 >
-  {#if !robot}<Field label={a.name} hint={t.nameHint} bind:value={draft.name} required />{/if}
+  {#if !robot}<Field label={a.name} hint={t.nameHint} field="name" bind:value={draft.name} required />{/if}
   {#if !owner}
     <Select
       label={t.belongsTo}
@@ -106,7 +106,7 @@
       ...[7, 30, 90, 365].map((value) => ({ value, label: t.inDays(value) })),
     ]}
   />
-  <Field label={a.description} bind:value={draft.description} />
+  <Field label={a.description} field="description" bind:value={draft.description} />
   <Check label={a.pulls.ignore} hint={a.pulls.hint} bind:checked={draft.ignorePulls} />
   {#if robot}<Check label={a.disabled} hint={t.disabledHint} bind:checked={draft.disable} />{/if}
 </FormDialog>

@@ -55,8 +55,8 @@
   wide
   {onclose}
 >
-  {#if !role}<Field label={t.name} bind:value={draft.name} required />{/if}
-  <Field label={t.description} bind:value={draft.description} />
+  {#if !role}<Field label={t.name} field="name" bind:value={draft.name} required />{/if}
+  <Field label={t.description} field="description" bind:value={draft.description} />
   {#if !role}
     <Select
       label={t.roles.startFrom}

@@ -74,7 +74,7 @@
           type="number"
           min="1"
           required
-          bind:value={get('session_timeout'), set('session_timeout')}
+          field="session_timeout" bind:value={get('session_timeout'), set('session_timeout')}
         />
         <Field
           label={t.tokenMinutes}
@@ -82,7 +82,7 @@
           type="number"
           min="1"
           required
-          bind:value={get('token_expiration'), set('token_expiration')}
+          field="token_expiration" bind:value={get('token_expiration'), set('token_expiration')}
         />
         <Field
           label={t.offlineDays}
@@ -91,7 +91,7 @@
           min="0"
           step="any"
           required
-          bind:value={
+          field="login_offline_seconds" bind:value={
             () => get('login_offline_seconds')() / DAY, (days) => set('login_offline_seconds')(Math.round(days * DAY))
           }
         />
@@ -99,7 +99,7 @@
           label={t.robotPrefix}
           hint={t.robotPrefixHint}
           required
-          bind:value={get('robot_name_prefix'), set('robot_name_prefix')}
+          field="robot_name_prefix" bind:value={get('robot_name_prefix'), set('robot_name_prefix')}
         />
         <Check
           label={t.selfRegistration}
@@ -112,7 +112,7 @@
         <Field
           label={t.networks}
           hint={t.networksHint}
-          bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')}
+          field="webhook_allowed_networks" bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')}
         />
       </Card>
     </div>
@@ -144,7 +144,7 @@
         <Field
           label={t.syslog}
           hint={t.syslogHint}
-          bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')}
+          field="audit_log_forward_endpoint" bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')}
         />
       </Card>
       <Card title={t.maintenance}>

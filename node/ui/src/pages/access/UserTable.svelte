@@ -59,13 +59,13 @@
 </PagedTable>
 {#if draft}
   <FormDialog title={t.users.create} submit={common.create} action={create} onclose={() => (draft = undefined)}>
-    <Field label={common.userName} bind:value={draft.username} required />
-    <Field label={t.users.fullName} bind:value={draft.realname} required />
-    <Field label={t.users.email} bind:value={draft.email} type="email" required />
+    <Field label={common.userName} field="username name" bind:value={draft.username} required />
+    <Field label={t.users.fullName} field="realname" bind:value={draft.realname} required />
+    <Field label={t.users.email} field="email" bind:value={draft.email} type="email" required />
     <Field
       label={common.password}
       hint={t.password.rules}
-      bind:value={draft.password}
+      field="password" bind:value={draft.password}
       type="password"
       autocomplete="new-password"
       required

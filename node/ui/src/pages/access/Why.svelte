@@ -1,7 +1,7 @@
 <!-- Asks the node whether an account may do something. The question stands in the address. -->
 <script lang="ts">
   import { api, body, containing } from '@/api/client';
-  import { host } from '@/frame/format';
+  import { joinImage, parseImage, readImage } from '@/frame/imageName';
   import { resource } from '@/frame/resource.svelte';
   import { address, go, link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
@@ -29,10 +29,10 @@
     Object.entries(Object.hasOwn(t.actions, asked.action) ? t.actions : { ...t.actions, [asked.action]: asked.action }),
   );
   const repositories = resource(async () => {
-    const query = { page_size: 10, q: containing('name', image.split(/[:@]/)[0]) };
+    const query = { page_size: 10, q: containing('name', parseImage(image).name) };
     return (await body(api.GET('/repositories', { params: { query } }))).map(({ name }) => name);
   });
-  const project = $derived(image.includes('/') ? image.split('/')[0] : '');
+  const project = $derived(/^([^/]+)\//.exec(parseImage(image).name)?.[1]);
   // Only suggestions, so a refusal is not shown.
   const robots = resource(async () => {
     if (!project) return [];
@@ -43,8 +43,7 @@
   });
 
   async function check() {
-    // People paste the name that they gave to Docker.
-    go(link('/why', { account: account.trim(), action, image: image.trim().replace(`${host}/`, '') }));
+    go(link('/why', { account: account.trim(), action, image: joinImage(await readImage(image, 'image')) }));
   }
 </script>
 
@@ -52,7 +51,7 @@
   <Card>
     <Form submit={t.submit} action={check}>
       <div class="fields">
-        <Field label={t.image} hint={t.imageHint} bind:value={image} suggestions={repositories.data ?? []} required />
+        <Field label={t.image} hint={t.imageHint} field="image" bind:value={image} suggestions={repositories.data ?? []} required />
         <NameField
           label={t.account}
           hint={t.accountHint}

@@ -7,7 +7,7 @@
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Command, Load, Notice, Table } from '@/parts';
+  import { Card, Command, Load, Notice, Prose, Table } from '@/parts';
   import access from '@text/access';
 
   let { account, action, image }: { account: string; action: string; image: string } = $props();
@@ -41,7 +41,7 @@
         <Table label={t.steps} columns={[t.rule, t.finding]} rows={steps.filter((step) => step !== advice)}>
           {#snippet row({ rule, outcome })}
             <td>{capital(rule)}</td>
-            <td>{outcome}</td>
+            <td><Prose text={outcome} /></td>
           {/snippet}
         </Table>
       </Card>

@@ -93,6 +93,7 @@
       <Field
         {label}
         hint={hint && !site && !session.info?.authority ? hint : secretHint}
+        field={key}
         type="password"
         autocomplete="new-password"
         required={needsSecret && (!old || losesSecret)}
@@ -102,6 +103,7 @@
       <Field
         {label}
         {hint}
+        field={key}
         rows={input === 'text' ? undefined : 2}
         required={spec.required.includes(key)}
         bind:value={() => String(form[key]), (text) => (form[key] = text)}

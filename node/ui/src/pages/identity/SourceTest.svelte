@@ -3,11 +3,12 @@
   import { api, body, type Api } from '@/api/client';
   import { attempt, messageOf } from '@/frame/feedback.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Badge, Card, Field, Form, LocalTable, Notice, Status, Table } from '@/parts';
+  import { Badge, Card, Field, Form, LocalTable, Notice, Prose, Status, Table } from '@/parts';
   import common from '@text/frame';
   import words from '@text/identity';
   import GroupDialog from '../access/GroupDialog.svelte';
   import { there } from '../operations/site';
+  import { inFormWords } from './sources';
 
   let { source, kind }: { source: string; kind: 'ldap' | 'oidc' } = $props();
 
@@ -60,7 +61,7 @@
       {#snippet row({ step, passed, outcome })}
         <td class="nowrap">{messageOf(step)}</td>
         <td><Status tone={passed ? 'good' : 'error'}>{passed ? t.stepPassed : t.stepFailed}</Status></td>
-        <td class="long">{outcome}</td>
+        <td class="long"><Prose text={inFormWords(outcome, kind)} /></td>
       {/snippet}
     </Table>
   {/if}

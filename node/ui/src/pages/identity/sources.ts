@@ -1,6 +1,8 @@
 // The three kinds of identity sources: the fields of their forms, and their routes.
 import { api, at, body, type Api } from '@/api/client';
+import { withLabels } from '@/frame/fields';
 import { link, type Query } from '@/frame/router.svelte';
+import t from '@text/identity';
 
 export interface Sources {
   ldap: Api['LdapDirectoryResp'];
@@ -120,3 +122,9 @@ export const deleteSource = (kind: SourceKind, id: number) =>
   api.DELETE(({ ldap: DIRECTORY, oidc: PROVIDER, workload: TRUST } as const)[kind], about(id));
 
 export const refreshDirectory = (id: number, site: string) => body(api.POST(`${DIRECTORY}/refresh`, about(id, site)));
+
+/** A text of the node about a source, with the labels of its form in place of flags. */
+export function inFormWords(text: string, kind: SourceKind): string {
+  const fields: Record<string, string[]> = t[kind].fields;
+  return withLabels(text, new Map(Object.entries(fields).map(([key, [label]]) => [key, label])));
+}

@@ -80,7 +80,7 @@
     {#if found.data && here.data?.may('artifact', 'delete')}
       <button
         class="danger"
-        onclick={() => removeArtifact(here.data!, found.data!, () => go(repositoryLink(repository)))}
+        onclick={() => removeArtifact(here.data!, found.data!, tag, () => go(repositoryLink(repository)))}
       >
         {t.remove[wording]}
       </button>

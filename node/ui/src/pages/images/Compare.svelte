@@ -1,8 +1,9 @@
 <!-- Chooses two tags or digests, as `a` and `b` in the address. Without them, the two newest images. -->
 <script lang="ts">
   import type { Api } from '@/api/client';
+  import { readReference } from '@/frame/imageName';
   import { address, changedLink, go } from '@/frame/router.svelte';
-  import { Card, Empty, Field } from '@/parts';
+  import { Card, Empty, Field, Form } from '@/parts';
   import words from '@text/images';
   import Comparison from './Comparison.svelte';
 
@@ -15,18 +16,18 @@
   let from = $derived(a);
   let to = $derived(b);
 
-  function onsubmit(event: SubmitEvent) {
-    event.preventDefault();
-    go(changedLink({ a: from.trim(), b: to.trim() }));
+  async function compare() {
+    go(changedLink({ a: await readReference(from, repository, 'from'), b: await readReference(to, repository, 'to') }));
   }
 </script>
 
 <Card>
-  <form class="row" {onsubmit}>
-    <Field label={t.from} suggestions={names} required bind:value={from} />
-    <Field label={t.to} suggestions={names} required bind:value={to} />
-    <button class="primary">{t.submit}</button>
-  </form>
+  <Form submit={t.submit} action={compare}>
+    <div class="row">
+      <Field label={t.from} suggestions={names} required field="from" bind:value={from} />
+      <Field label={t.to} suggestions={names} required field="to" bind:value={to} />
+    </div>
+  </Form>
   {#if !a || !b}<Empty text={t.choose} />{/if}
 </Card>
 {#if a && b}
@@ -34,7 +35,7 @@
 {/if}
 
 <style>
-  form {
-    align-items: end;
+  div {
+    align-items: start;
   }
 </style>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, body, repositoryPath } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
+  import { readImage } from '@/frame/imageName';
   import { artifactLink } from '@/frame/links';
   import { go } from '@/frame/router.svelte';
   import { Field, FormDialog } from '@/parts';
@@ -21,8 +22,9 @@
   let newTag = $state(tag ?? '');
 
   async function copy() {
-    const to = target.trim();
-    const tag_name = newTag.trim();
+    const { name: to, tag: pastedTag } = await readImage(target, 'repository');
+    if (!to.includes('/')) throw new Error(`repository: ${t.needsProject}`);
+    const tag_name = pastedTag ?? newTag.trim();
     const params = { path: { ...repositoryPath(to), tag_name }, query: { from: `${repository}@${digest}` } };
     const { pending } = await body(
       api.POST('/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/copy', { params }),
@@ -38,8 +40,8 @@
     label={t.repository}
     hint={t.repositoryHint}
     required
-    pattern="\s*[^\/:@\s]+/[^:@\s]+\s*"
+    field="repository"
     bind:value={target}
   />
-  <Field label={t.tag} hint={t.tagHint} required maxlength={128} bind:value={newTag} />
+  <Field label={t.tag} hint={t.tagHint} required maxlength={128} field="tag" bind:value={newTag} />
 </FormDialog>

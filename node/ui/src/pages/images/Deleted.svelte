@@ -45,6 +45,6 @@
 
 {#if name !== undefined}
   <FormDialog title={t.byName} submit={words.restore} action={restoreByName} onclose={() => (name = undefined)}>
-    <Field label={t.image} hint={t.byNameHint} required bind:value={name} />
+    <Field label={t.image} hint={t.byNameHint} required field="name" bind:value={name} />
   </FormDialog>
 {/if}

@@ -28,7 +28,7 @@
     <Table label={t.artifacts} columns={[t.name, t.type, t.matches, t.pushed]} rows={found.artifacts}>
       {#snippet row({ repository, digest, tags, type, matches, push_time })}
         <td>
-          <a href={artifactLink(repository, digest)}>
+          <a href={artifactLink(repository, matches.includes(`tag ${tags[0]}`) ? tags[0] : digest)}>
             {tags.length ? `${repository}:${tags[0]}` : `${repository}@${shortDigest(digest)}`}
           </a>
         </td>

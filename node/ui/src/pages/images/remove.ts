@@ -34,8 +34,9 @@ function onlyCached(error: unknown): undefined {
   if (!(error instanceof ApiError && error.status === 404)) throw error;
 }
 
-export function removeArtifact({ repository, isCache }: Place, { digest, tags }: Api['Artifact'], then?: () => void) {
-  const name = tags.length ? `${repository}:${tags[0].name}` : shortDigest(digest);
+/** `tag` is the one by which the user came to the artifact. */
+export function removeArtifact({ repository, isCache }: Place, { digest, tags }: Api['Artifact'], tag = tags.at(0)?.name, then?: () => void) {
+  const name = tag ? `${repository}:${tag}` : shortDigest(digest);
   const params = { path: artifactPath(repository, digest) };
   return attempt(async () => {
     const asked = body(api.GET(`/mesh${ARTIFACT}/deletion`, { params }));

@@ -1,7 +1,7 @@
 // Brings back deleted projects, repositories, images and tags. Only administrators may.
 import { api, at, body, type Api } from '@/api/client';
 import { warn } from '@/frame/feedback.svelte';
-import { host } from '@/frame/format';
+import { readImage } from '@/frame/imageName';
 import t from '@text/images';
 import { imageName, isDigest, shortName } from './image';
 
@@ -36,29 +36,20 @@ export async function restore(target: Target, { site, deleted_project }: Source 
   return images || restored?.tags.length || along ? t.restored(name, along) : t.wasBack(name);
 }
 
-/** Reads a name as people paste it: with a command or this registry's host in front, or with a short digest. */
+/** Reads a pasted name. A digest alone must be that of a listed image. */
 export async function readTarget(text: string, listed: Api['ImageOnHold'][]): Promise<Target> {
-  const words = text.trim().split(/\s+/);
-  const name = (words.find((word) => word.includes('/')) ?? words[0]).replace(/^\w+:\/\//, '');
-  const [, hex] = /^(?:sha256:)?([\da-f]{7,})$/.exec(name) ?? [];
-  if (hex) {
-    const [image, other] = listed.filter(({ digest }) => digest.includes(`:${hex}`));
-    if (!image || other) throw new Error(other ? t.deleted.severalDigests : t.deleted.noDigest);
+  // Seven digits are no tag here, since a tag needs its repository.
+  const { name: repository, tag, digest } = await readImage(text.replace(/^\s*(?=[\da-f]{7,}\s*$)/, '@'), 'name');
+  if (digest && !repository) {
+    const hex = digest.replace(/^\w+/, '');
+    const [image, other] = listed.filter((it) => it.digest.includes(hex));
+    if (!image || other) throw new Error(`name: ${other ? t.deleted.severalDigests : t.deleted.noDigest}`);
     return { repository: image.repository, digest: image.digest };
   }
-  const [, repository, tag, digest] = /^([^:@]+\/[^:@]+)(?::([^@]+))?(?:@(.+))?$/.exec(await withoutHost(name)) ?? [];
-  if (!repository) throw new Error(t.deleted.badName);
+  if (!repository.includes('/')) throw new Error(`name: ${t.deleted.badName}`);
   if (!digest) return { repository, tag };
   const isWhole = /^(sha256:.{64}|sha512:.{128})$/.test(digest);
   return isWhole ? { repository, digest } : { repository, short_digest: digest.replace(/^\w+:/, '') };
-}
-
-async function withoutHost(name: string) {
-  const [, first, rest] = /^([^/]*[.:][^/]*|localhost)\/(.+\/.+)$/.exec(name) ?? [];
-  if (!first) return name;
-  const { registry_url, aliases } = await body(api.GET('/systeminfo'));
-  const own = [host, registry_url, ...(aliases ?? [])].map((url) => url?.replace(/^\w+:\/\//, ''));
-  return own.includes(first) ? rest : name;
 }
 
 /** Without an ID, the last deleted project of this name. Returns a sentence about the result. */

@@ -9,11 +9,12 @@
   import words from '@text/mesh';
   import { eachSite } from './sites';
 
+  type Work = (site: string) => Promise<string>;
   interface Props {
     title: string;
     names: string[];
     /** Throws on bad input. The returned function resolves to the result at one site. */
-    prepare: () => (site: string) => Promise<string>;
+    prepare: () => Work | Promise<Work>;
     onclose: () => void;
     children: Snippet;
   }
@@ -30,7 +31,7 @@
   onDestroy(() => (isOpen = false));
 
   async function run(sites: string[]) {
-    const work = prepare();
+    const work = await prepare();
     hasBegun = true;
     for (const site of sites) results.delete(site);
     await eachSite(sites, async (site) => {

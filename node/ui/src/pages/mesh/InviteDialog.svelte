@@ -66,16 +66,16 @@
     {/if}
     <Form submit={isKey ? t.enrolSubmit : t.inviteSubmit} action={create} oncancel={onclose}>
       {#if isKey}<p>{t.enrolLead}</p>{/if}
-      <Field label={isKey ? t.keyName : t.siteName} hint={t.siteNameHint} bind:value={form.name} required />
-      {#if !isKey}<Field label={t.httpsHost} hint={t.httpsHostHint} bind:value={form.host} />{/if}
-      <Field label={t.region} hint={t.regionHint} bind:value={form.region} />
-      <Field label={t.projects} hint={t.projectsHint} bind:value={form.projects} />
+      <Field label={isKey ? t.keyName : t.siteName} hint={t.siteNameHint} field="name site" bind:value={form.name} required />
+      {#if !isKey}<Field label={t.httpsHost} hint={t.httpsHostHint} field="https" bind:value={form.host} />{/if}
+      <Field label={t.region} hint={t.regionHint} field="region" bind:value={form.region} />
+      <Field label={t.projects} hint={t.projectsHint} field="projects" bind:value={form.projects} />
       <details>
         <summary>{t.moreOptions}</summary>
         <div class="stack">
-          <Field label={t.labels} hint={t.labelsHint} bind:value={form.labels} />
-          <Field label={t.hours} type="number" min="1" bind:value={form.hours} />
-          <Field label={t.addresses} hint={t.addressesHint} bind:value={form.addresses} />
+          <Field label={t.labels} hint={t.labelsHint} field="labels" bind:value={form.labels} />
+          <Field label={t.hours} type="number" min="1" field="hours" bind:value={form.hours} />
+          <Field label={t.addresses} hint={t.addressesHint} field="addresses" bind:value={form.addresses} />
           <Check label={t.mayDelete} hint={t.mayDeleteHint} bind:checked={form.mayDelete} />
           {#if !isKey}<Check label={t.asAuthority} hint={t.asAuthorityHint} bind:checked={form.authority} />{/if}
         </div>

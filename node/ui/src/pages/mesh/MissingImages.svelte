@@ -7,7 +7,7 @@
   import { artifactLink, ifAdmin } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Empty, Load, LocalTable, Notice, Status, Time } from '@/parts';
+  import { Card, Empty, Load, LocalTable, Notice, Prose, Status, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
 
@@ -56,7 +56,7 @@
           <td><a href={ifAdmin(artifactLink(image.repository, image.digest))}>{name}</a></td>
           <td>
             <Status tone={tones[image.state]}>{t.missingStates[image.state]}</Status>
-            <div class="muted small">{image.reason}</div>
+            <div class="muted small"><Prose text={image.reason ?? ''} /></div>
           </td>
           <td class="end">{bytes(image.size)}</td>
           <td><Time at={image.pushed} /></td>

@@ -30,7 +30,7 @@
 </script>
 
 <FormDialog title={t.renameTitle(site)} submit={t.rename} action={rename} {onclose}>
-  <Field label={t.siteName} hint={t.siteNameHint} required bind:value={name} />
+  <Field label={t.siteName} hint={t.siteNameHint} required field="name" bind:value={name} />
   <p class="muted">{t.renameText}</p>
   {#if contested === name}<Check label={t.renameAnyway} hint={t.renameAnywayHint} bind:checked={force} />{/if}
 </FormDialog>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, at, body, repositoryPath } from '@/api/client';
   import { bytes } from '@/frame/format';
+  import { joinImage, readImage } from '@/frame/imageName';
   import { session } from '@/frame/session.svelte';
   import { Field } from '@/parts';
   import words from '@text/mesh';
@@ -31,8 +32,8 @@
       const change = { add: wordsOf(form.added), remove: wordsOf(form.removed) };
       return (site: string) => api.POST('/mesh/site-projects', { body: { site, ...change } }).then(() => t.saved);
     },
-    prefetch() {
-      const image = form.image.trim();
+    async prefetch() {
+      const image = joinImage(await readImage(form.image, 'image'));
       const params = { path: { project_name_or_id: repositoryPath(image).project_name }, query: { image } };
       return async (site: string) => {
         const report = await body(api.POST('/mesh/projects/{project_name_or_id}/prefetch', { params, ...at(site) }));
@@ -71,7 +72,7 @@
       <Field label={words.addProjects} hint={words.editProjectsHint} required={!form.removed} bind:value={form.added} />
       <Field label={words.removeProjects} hint={words.editProjectsText} bind:value={form.removed} />
     {:else if asked.action === 'prefetch'}
-      <Field label={words.image} hint={t.imageHint} required pattern=".+/.+" bind:value={form.image} />
+      <Field label={words.image} hint={t.imageHint} required pattern=".+/.+" field="image" bind:value={form.image} />
     {:else}
       <p>{t.gcText}</p>
     {/if}

@@ -82,8 +82,8 @@
     action={() => save(draft!)}
     onclose={() => (draft = undefined)}
   >
-    <Field label={words.name} required maxlength={128} bind:value={draft.name} />
-    <Field label={t.description} maxlength={1024} bind:value={draft.description} />
-    <Field label={t.colour} type="color" bind:value={draft.color} />
+    <Field label={words.name} required maxlength={128} field="name" bind:value={draft.name} />
+    <Field label={t.description} maxlength={1024} field="description" bind:value={draft.description} />
+    <Field label={t.colour} type="color" field="color" bind:value={draft.color} />
   </FormDialog>
 {/if}

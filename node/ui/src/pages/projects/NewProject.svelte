@@ -42,7 +42,7 @@
 </script>
 
 <FormDialog title={t.create} submit={t.createSubmit} action={create} {onclose}>
-  <Field label={t.name} hint={t.nameHint} required bind:value={name} />
+  <Field label={t.name} hint={t.nameHint} required field="name" bind:value={name} />
   {#if caches.length}
     <Select
       label={t.content}

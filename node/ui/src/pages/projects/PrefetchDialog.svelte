@@ -3,6 +3,7 @@
   import { api, body } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
+  import { isOwnHost, joinImage, parseImage } from '@/frame/imageName';
   import { Field, FormDialog } from '@/parts';
   import words from '@text/projects';
   import { projectPath } from './project';
@@ -14,7 +15,9 @@
   let isRunning = $state(false);
 
   async function prefetch() {
-    const image = `${project}/${name.trim()}`;
+    const { host, ...pasted } = parseImage(name);
+    // A name with this registry's host has the project already. Any other host is the upstream's.
+    const image = host && (await isOwnHost(host)) ? joinImage(pasted) : `${project}/${joinImage(pasted)}`;
     const params = { ...projectPath(project), query: { image } };
     isRunning = true;
     try {
@@ -28,5 +31,5 @@
 
 <FormDialog title={t.title(project)} submit={t.open} action={prefetch} {onclose}>
   <p class="muted" aria-live="polite">{isRunning ? t.running : t.text}</p>
-  <Field label={t.image} hint={t.hint} required bind:value={name} />
+  <Field label={t.image} hint={t.hint} required field="image" bind:value={name} />
 </FormDialog>

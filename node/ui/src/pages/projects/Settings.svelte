@@ -97,7 +97,7 @@
             min={1}
             max={8}
             required
-            bind:value={form.fields.copies}
+            field="copies" bind:value={form.fields.copies}
           />
           <Field
             label={t.settings.regions}
@@ -106,13 +106,13 @@
             min={1}
             max={8}
             required
-            bind:value={form.fields.regions}
+            field="regions" bind:value={form.fields.regions}
           />
           <Field
             label={t.settings.tagHome}
             hint={t.settings.tagHomeHint}
             suggestions={sites}
-            bind:value={form.fields.home}
+            field="tag_home" bind:value={form.fields.home}
           />
         {/if}
       </Form>

@@ -57,8 +57,8 @@
   action={save}
   {onclose}
 >
-  <Field label={t.name} required maxlength={128} bind:value={draft.name} />
-  <Field label={t.url} hint={t.urlHint} type="url" required maxlength={2048} bind:value={draft.url} />
+  <Field label={t.name} required maxlength={128} field="name" bind:value={draft.name} />
+  <Field label={t.url} hint={t.urlHint} type="url" required maxlength={2048} field="url" bind:value={draft.url} />
   <Select
     label={t.format}
     options={Object.entries(t.formats).map(([value, label]) => ({ value, label }))}
@@ -78,17 +78,17 @@
     hint={t.secretHint}
     type="password"
     autocomplete="new-password"
-    bind:value={secrets.auth_header}
+    field="auth_header" bind:value={secrets.auth_header}
   />
   <Field
     label={t.signingSecret}
     hint={t.signingHint}
     type="password"
     autocomplete="new-password"
-    bind:value={secrets.signing_secret}
+    field="signing_secret" bind:value={secrets.signing_secret}
   />
-  <Field label={t.description} maxlength={1024} bind:value={draft.description} />
-  <Field label={t.site} hint={t.siteHint} maxlength={128} bind:value={draft.site} />
+  <Field label={t.description} maxlength={1024} field="description" bind:value={draft.description} />
+  <Field label={t.site} hint={t.siteHint} maxlength={128} field="site" bind:value={draft.site} />
   <Check label={t.insecure} bind:checked={draft.insecure} />
   <Check label={t.enabled} bind:checked={draft.enabled} />
 </FormDialog>

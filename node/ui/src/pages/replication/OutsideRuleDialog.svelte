@@ -53,7 +53,7 @@
 </script>
 
 <FormDialog title={old ? words.edit(old.name) : t.create} submit={common.save} action={save} {onclose}>
-  <Field label={words.name} required bind:value={form.name} />
+  <Field label={words.name} required field="name" bind:value={form.name} />
   <Select label={t.direction} options={optionsOf(t.directions)} bind:value={form.direction} />
   <Load from={upstreams}>
     {#snippet children(all)}
@@ -61,15 +61,15 @@
       <Select label={t.upstream} required {options} bind:value={form.upstream} />
     {/snippet}
   </Load>
-  <Field label={t.repositories} hint={t.repositoriesHint} bind:value={form.repositories} />
-  <Field label={t.tags} hint={t.tagsHint} bind:value={form.tags} />
-  <Field label={t.versions} hint={t.versionsHint} bind:value={form.versions} />
-  <Field label={t.newest} type="number" min={0} bind:value={form.newest} />
-  {#if form.direction === 'from'}<Field label={t.platforms} hint={t.platformsHint} bind:value={form.platforms} />{/if}
-  <Field label={t.namespace} hint={t.namespaceHint} bind:value={form.dest_namespace} />
-  {#if form.dest_namespace}<Field label={t.flatten} hint={t.flattenHint} bind:value={form.flatten} />{/if}
-  <Field label={t.when} hint={t.whenHint} suggestions={['manual', 'event']} bind:value={form.when} />
-  <Field label={t.speed} type="number" min={0} bind:value={form.speed} />
+  <Field label={t.repositories} hint={t.repositoriesHint} field="repositories" bind:value={form.repositories} />
+  <Field label={t.tags} hint={t.tagsHint} field="tags" bind:value={form.tags} />
+  <Field label={t.versions} hint={t.versionsHint} field="versions" bind:value={form.versions} />
+  <Field label={t.newest} type="number" min={0} field="newest" bind:value={form.newest} />
+  {#if form.direction === 'from'}<Field label={t.platforms} hint={t.platformsHint} field="platforms" bind:value={form.platforms} />{/if}
+  <Field label={t.namespace} hint={t.namespaceHint} field="dest_namespace" bind:value={form.dest_namespace} />
+  {#if form.dest_namespace}<Field label={t.flatten} hint={t.flattenHint} field="flatten" bind:value={form.flatten} />{/if}
+  <Field label={t.when} hint={t.whenHint} suggestions={['manual', 'event']} field="when" bind:value={form.when} />
+  <Field label={t.speed} type="number" min={0} field="speed" bind:value={form.speed} />
   <Check label={t.overrides} bind:checked={form.override} />
   <Check label={t.deletes} hint={t.deletesHint} bind:checked={form.replicate_deletion} />
   <Check label={t.enabled} bind:checked={form.enabled} />

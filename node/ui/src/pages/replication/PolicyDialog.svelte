@@ -101,13 +101,13 @@
 
 {#snippet fields(names: readonly TextField[])}
   {#each names as name (name)}
-    <Field label={t.fields[name][0]} hint={t.fields[name][1]} bind:value={form[name]} />
+    <Field label={t.fields[name][0]} hint={t.fields[name][1]} field={name} bind:value={form[name]} />
   {/each}
 {/snippet}
 
 {#snippet images()}
   <div class="pairs">
-    <Field label={words.name} hint={words.nameHint} required autofocus maxlength={64} bind:value={form.name} />
+    <Field label={words.name} hint={words.nameHint} required autofocus maxlength={64} field="name" bind:value={form.name} />
     <Load from={projects}>
       {#snippet children(all)}
         <Select
@@ -124,13 +124,13 @@
     </Load>
     {#if ofCache}
       {#each ['repositories', 'tags'] as const as name (name)}
-        <Field label={t.fields[name][0]} hint={t.cacheHints[name]} required bind:value={form[name]} />
+        <Field label={t.fields[name][0]} hint={t.cacheHints[name]} required field={name} bind:value={form[name]} />
       {/each}
       {@render fields(['platforms'])}
     {:else}
       {@render fields(projectName ? ['repositories', 'tags'] : ['repositories', 'tags', 'projects'])}
     {/if}
-    <Field label={words.description} maxlength={1024} bind:value={form.description} />
+    <Field label={words.description} maxlength={1024} field="description" bind:value={form.description} />
   </div>
   {#if ofCache}
     <Notice tone="info">{t.cacheText}</Notice>

@@ -59,7 +59,7 @@
   />
 {/if}
 <div class="typed">
-  <Field label={t.fields.sites[0]} hint={hint ?? t.fields.sites[1]} bind:value={text} />
+  <Field label={t.fields.sites[0]} hint={hint ?? t.fields.sites[1]} field="sites at" bind:value={text} />
   <select aria-label={t.addSite} onchange={addSite}>
     <option value="">{t.addSite}</option>
     {#each sites.map(({ site }) => site).sort(byName) as site (site)}<option>{site}</option>{/each}

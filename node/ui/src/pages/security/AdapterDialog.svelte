@@ -54,9 +54,9 @@
 </script>
 
 <FormDialog title={old ? words.edit(old.name) : t.create} submit={common.save} action={save} {onclose}>
-  <Field label={words.name} required bind:value={form.name} />
-  <Field label={t.address} hint={t.addressHint} required bind:value={form.url} />
-  <Field label={words.description} bind:value={form.description} />
+  <Field label={words.name} required field="name" bind:value={form.name} />
+  <Field label={t.address} hint={t.addressHint} required field="url" bind:value={form.url} />
+  <Field label={words.description} field="description" bind:value={form.description} />
   <Select label={t.auth} options={optionsOf(t.auths)} bind:value={form.auth} />
   {#if form.auth}
     <Field
@@ -68,7 +68,7 @@
       bind:value={secret}
     />
   {/if}
-  <Field label={t.site} hint={t.siteHint} bind:value={form.site} />
+  <Field label={t.site} hint={t.siteHint} field="site" bind:value={form.site} />
   <Check label={t.makeDefault} bind:checked={form.is_default} />
   <Check label={t.insecure} bind:checked={form.skip_certVerify} />
   <Check label={t.disabled} bind:checked={form.disabled} />

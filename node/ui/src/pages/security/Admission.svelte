@@ -61,7 +61,6 @@
           <ul>
             {#each admission.objections as objection, index (index)}
               {const { gate, floor, outcome, message, advice } = $derived(objection)}
-              {const [, said, command] = $derived(/^(.*?:) (portolan .*)$/.exec(advice) ?? ['', advice])}
               {const exception = $derived(exceptionFor(objection))}
               <li>
                 <div class="what">
@@ -69,10 +68,7 @@
                     <strong>{asSentence(message)}</strong>
                     {#if gate}<Badge>{floor ? t.floor(gate) : t.gate(gate)}</Badge>{/if}
                   </Status>
-                  <p class="muted">
-                    {asSentence(said)}
-                    {#if command}<code>{command}</code>{/if}
-                  </p>
+                  <p class="muted">{asSentence(advice)}</p>
                 </div>
                 {#if exception}
                   <button class="small" aria-label={t.exceptNamed(message)} onclick={() => (draft = exception)}>

@@ -78,8 +78,8 @@
   <FormDialog title={t.edit} submit={common.save} action={save} onclose={() => (form = undefined)}>
     {#if project}<Check label={t.useSystem} bind:checked={form.usesSystem} />{/if}
     {#if !form.usesSystem}
-      <Field label={t.ids} hint={t.idsHint} rows={6} bind:value={form.ids} />
-      <Field label={t.until} hint={t.untilHint} type="date" bind:value={form.until} />
+      <Field label={t.ids} hint={t.idsHint} rows={6} field="ids" bind:value={form.ids} />
+      <Field label={t.until} hint={t.untilHint} type="date" field="until" bind:value={form.until} />
     {/if}
   </FormDialog>
 {/if}

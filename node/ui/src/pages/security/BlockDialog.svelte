@@ -3,6 +3,7 @@
   import { allPages, api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
+  import { parseImage, wholeDigest } from '@/frame/imageName';
   import { resource } from '@/frame/resource.svelte';
   import { Field, FormDialog, Notice } from '@/parts';
   import words from '@text/security';
@@ -18,13 +19,13 @@
   let typed = $state('');
   let reason = $state('');
 
-  const denied_digest = $derived(digest ?? typed.trim());
+  const denied_digest = $derived(digest ?? parseImage(typed).digest ?? '');
   const loadDenials = () => allPages((query) => api.GET('/mesh/denials', { params: { query } }));
   const denials = resource(loadDenials, DECISIONS);
   const present = $derived(denials.data?.find((it) => it.digest === denied_digest));
 
   async function block() {
-    const path = { denied_digest };
+    const path = { denied_digest: digest ?? (await wholeDigest(typed, 'digest')) };
     const setReason = (reason: string) =>
       api.PUT('/mesh/denials/{denied_digest}', { params: { path }, body: { reason } });
     const earlier = (await loadDenials()).find((it) => it.digest === path.denied_digest);
@@ -40,9 +41,9 @@
   {#if digest}
     <code>{digest}</code>
   {:else}
-    <Field label={words.digest} hint={t.digestHint} required pattern="\s*\w+:\w+\s*" bind:value={typed} />
+    <Field label={words.digest} hint={t.digestHint} required field="digest" bind:value={typed} />
   {/if}
   {#if digest}<InUseAt {usage} {digest} /><UsageGaps {usage} />{/if}
   {#if present}<Notice tone="info">{t.already(present.reason)}</Notice>{/if}
-  <Field label={words.reason} hint={t.reasonHint} required bind:value={reason} />
+  <Field label={words.reason} hint={t.reasonHint} required field="reason" bind:value={reason} />
 </FormDialog>

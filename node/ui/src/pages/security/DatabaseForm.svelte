@@ -21,6 +21,6 @@
 </script>
 
 <Form submit={t.saveDatabase} action={save}>
-  <Field label={t.databaseField} hint={t.databaseHint} bind:value={form.fields.scanner_database} />
-  <Field label={t.javaField} hint={t.javaHint} bind:value={form.fields.scanner_java_database} />
+  <Field label={t.databaseField} hint={t.databaseHint} field="scanner_database" bind:value={form.fields.scanner_database} />
+  <Field label={t.javaField} hint={t.javaHint} field="scanner_java_database" bind:value={form.fields.scanner_java_database} />
 </Form>

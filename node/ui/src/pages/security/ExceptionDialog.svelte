@@ -4,6 +4,7 @@
   import { api, type Api } from '@/api/client';
   import { now } from '@/frame/clock.svelte';
   import { notify } from '@/frame/feedback.svelte';
+  import { pathIn, wholeDigest } from '@/frame/imageName';
   import { session } from '@/frame/session.svelte';
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
@@ -36,7 +37,9 @@
   const isFinding = $derived(form.rule === 'finding');
 
   async function save() {
-    const wanted = { ...form, digest: form.digest.trim(), ...(isFinding ? {} : { cve: '', package: '' }) };
+    const repository = await pathIn(project, form.repository);
+    const digest = form.digest.trim() && (await wholeDigest(form.digest, 'digest'));
+    const wanted = { ...form, repository, digest, ...(isFinding ? {} : { cve: '', package: '' }) };
     const { path } = projectPath(project);
     if (id === undefined) {
       await api.POST('/mesh/projects/{project_name_or_id}/exceptions', { params: { path }, body: wanted });
@@ -51,15 +54,15 @@
 </script>
 
 <FormDialog title={id === undefined ? t.create : words.edit(initial.name)} submit={common.save} action={save} {onclose}>
-  <Field label={words.name} hint={words.nameHint} required maxlength={64} bind:value={form.name} />
-  <Field label={words.reason} required maxlength={1024} bind:value={form.reason} />
-  <Field label={t.until} hint={t.untilHint} type="date" required max={day(400)} bind:value={form.until} />
+  <Field label={words.name} hint={words.nameHint} required maxlength={64} field="name" bind:value={form.name} />
+  <Field label={words.reason} required maxlength={1024} field="reason" bind:value={form.reason} />
+  <Field label={t.until} hint={t.untilHint} type="date" required max={day(400)} field="until" bind:value={form.until} />
   <Select label={t.rule} options={optionsOf(t.rules)} bind:value={form.rule} />
   {#if isFinding}
-    <Field label={t.cve} hint={t.cveHint} required maxlength={64} bind:value={form.cve} />
-    <Field label={t.package} hint={t.optional} maxlength={256} bind:value={form.package} />
+    <Field label={t.cve} hint={t.cveHint} required maxlength={64} field="cve" bind:value={form.cve} />
+    <Field label={t.package} hint={t.optional} maxlength={256} field="package" bind:value={form.package} />
   {/if}
-  <Field label={t.repository} hint={t.repositoryHint} required bind:value={form.repository} />
-  <Field label={t.digest} hint={isFinding ? t.digestHint : undefined} required={!isFinding} bind:value={form.digest} />
+  <Field label={t.repository} hint={t.repositoryHint} required field="repository repositories" bind:value={form.repository} />
+  <Field label={t.digest} hint={isFinding ? t.digestHint : undefined} required={!isFinding} field="digest" bind:value={form.digest} />
   {#if session.isAdmin}<Check label={t.floor} bind:checked={form.floor} />{/if}
 </FormDialog>

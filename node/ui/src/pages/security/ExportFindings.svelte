@@ -23,8 +23,8 @@
 
 {#if form}
   <FormDialog title={t.title} submit={t.submit} action={download} onclose={() => (form = undefined)}>
-    <Field label={t.repositories} hint={t.repositoriesHint} bind:value={form.repositories} />
-    <Field label={t.tags} hint={t.tagsHint} bind:value={form.tags} />
-    <Field label={t.ids} hint={t.idsHint} bind:value={form.cveIds} />
+    <Field label={t.repositories} hint={t.repositoriesHint} field="repositories" bind:value={form.repositories} />
+    <Field label={t.tags} hint={t.tagsHint} field="tags" bind:value={form.tags} />
+    <Field label={t.ids} hint={t.idsHint} field="cve_ids" bind:value={form.cveIds} />
   </FormDialog>
 {/if}

@@ -65,7 +65,7 @@
 
 <FormDialog title={old ? words.edit(old.name) : t.create} submit={common.save} action={save} {onclose}>
   {#if wasEnforced}<Notice tone="warning">{t.isEnforced}</Notice>{/if}
-  <Field label={words.name} hint={words.nameHint} required maxlength={64} bind:value={form.name} />
+  <Field label={words.name} hint={words.nameHint} required maxlength={64} field="name" bind:value={form.name} />
   <fieldset class="stack tight">
     <legend>{t.signedBy}</legend>
     <Load from={signers}>
@@ -81,7 +81,7 @@
   <Select label={t.severity} options={optionsOf(t.severities)} bind:value={form.severity} />
   {#if looksAtFindings}
     <Check label={t.fixable} bind:checked={form.fixable} />
-    <Field label={t.grace} hint={t.graceHint} bind:value={form.grace} />
+    <Field label={t.grace} hint={t.graceHint} field="grace" bind:value={form.grace} />
     <Select label={t.unknown} options={optionsOf(t.unknowns)} bind:value={form.unknown} />
   {/if}
   <Select
@@ -93,14 +93,14 @@
   <details open={!!(initial.repositories || initial.hold || initial.max_age || initial.scanned_at)}>
     <summary>{words.more}</summary>
     <div class="stack">
-      <Field label={words.description} maxlength={1024} bind:value={form.description} />
-      <Field label={t.repositories} hint={t.repositoriesHint} bind:value={form.repositories} />
+      <Field label={words.description} maxlength={1024} field="description" bind:value={form.description} />
+      <Field label={t.repositories} hint={t.repositoriesHint} field="repositories" bind:value={form.repositories} />
       <Check label={t.hold} hint={t.holdHint} bind:checked={form.hold} />
       <Check label={t.bindPushers} hint={t.bindPushersHint} bind:checked={form.bind_pushers} />
       {#if looksAtFindings}
-        <Field label={t.maxAge} hint={t.maxAgeHint} bind:value={form.max_age} />
-        <Field label={t.wait} hint={t.waitHint} bind:value={form.wait} />
-        <Field label={t.scannedAt} hint={t.scannedAtHint} bind:value={form.scanned_at} />
+        <Field label={t.maxAge} hint={t.maxAgeHint} field="max_age" bind:value={form.max_age} />
+        <Field label={t.wait} hint={t.waitHint} field="wait" bind:value={form.wait} />
+        <Field label={t.scannedAt} hint={t.scannedAtHint} field="scanned_at" bind:value={form.scanned_at} />
       {/if}
     </div>
   </details>

@@ -42,16 +42,16 @@
 </script>
 
 <FormDialog title={old ? words.edit(old.name) : t.create} submit={common.save} action={save} {onclose}>
-  <Field label={words.name} hint={words.nameHint} required maxlength={64} bind:value={form.name} />
-  <Field label={words.description} maxlength={1024} bind:value={form.description} />
+  <Field label={words.name} hint={words.nameHint} required maxlength={64} field="name" bind:value={form.name} />
+  <Field label={words.description} maxlength={1024} field="description" bind:value={form.description} />
   <Select label={t.kind} options={optionsOf(t.kinds)} bind:value={kind} />
   {#if kind === 'sigstore'}
-    <Field label={t.identity} hint={t.identityHint} required bind:value={form.identity} />
-    <Field label={t.issuer} hint={t.issuerHint} required bind:value={form.issuer} />
+    <Field label={t.identity} hint={t.identityHint} required field="identity" bind:value={form.identity} />
+    <Field label={t.issuer} hint={t.issuerHint} required field="issuer" bind:value={form.issuer} />
   {:else if kind === 'x509'}
-    <Field label={t.subject} hint={t.subjectHint} bind:value={form.identity} />
+    <Field label={t.subject} hint={t.subjectHint} field="identity" bind:value={form.identity} />
   {/if}
-  <Field label={material} hint={materialHint} rows={5} required={kind !== 'sigstore'} bind:value={form.material} />
+  <Field label={material} hint={materialHint} rows={5} required={kind !== 'sigstore'} field="material" bind:value={form.material} />
   <fieldset class="stack tight">
     <legend>{t.purpose}</legend>
     {#each optionsOf(t.purposes) as { value, label } (value)}

@@ -8,6 +8,7 @@
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
   import t from '@text/upstreams';
+  import QuotaField from '../access/QuotaField.svelte';
   import { wordsOf } from '../mesh/labels';
 
   let { upstream, site, onclose }: { upstream?: Api['Registry']; site?: string; onclose: () => void } = $props();
@@ -49,7 +50,7 @@
   }
 
   async function save() {
-    for (const limit of ['max_connections', 'requests_per_minute', 'bytes_per_second'] as const) form[limit] ??= 0;
+    for (const limit of ['max_connections', 'requests_per_minute'] as const) form[limit] ??= 0;
     // Only what changed is sent: the node drops a stored login when the address or the trust changes.
     const isChanged = ([key, value]: [string, unknown]) => value !== initial[key as keyof typeof initial];
     const { realms, fetched_by, ...changed }: Partial<typeof form> = Object.fromEntries(
@@ -93,22 +94,22 @@
       bind:value={() => preset, choose}
     />
   {/if}
-  <Field label={t.name} bind:value={form.name} required />
-  <Field label={t.address} hint={t.addressHint} bind:value={form.url} required />
-  <Field label={t.description} bind:value={form.description} />
-  <Field label={t.login} hint={t.loginHint(site || session.info?.site || '')} bind:value={login.name} />
+  <Field label={t.name} field="name" bind:value={form.name} required />
+  <Field label={t.address} hint={t.addressHint} field="url" bind:value={form.url} required />
+  <Field label={t.description} field="description" bind:value={form.description} />
+  <Field label={t.login} hint={t.loginHint(site || session.info?.site || '')} field="access_key" bind:value={login.name} />
   {#if login.name}
     <Field
       label={t.secret}
       hint={old?.credential ? t.secretKept : undefined}
       type="password"
       autocomplete="new-password"
-      bind:value={login.secret}
+      field="access_secret" bind:value={login.secret}
     />
   {/if}
   <Check label={t.mirror} hint={t.mirrorHint} bind:checked={form.public} />
   <Check label={t.publishAll} hint={t.publishAllHint} bind:checked={form.publish_all} />
-  <Field label={t.fetchedBy} hint={t.fetchedByHint} bind:value={form.fetched_by} />
+  <Field label={t.fetchedBy} hint={t.fetchedByHint} field="fetched_by" bind:value={form.fetched_by} />
   <details>
     <summary>{t.more}</summary>
     <div class="stack">
@@ -117,12 +118,12 @@
           options={(kinds.data ?? [type]).map((value) => ({ value, label: value }))}
           bind:value={type}
         />{/if}
-      <Field label={t.connections} hint={t.zeroHint} type="number" min="0" bind:value={form.max_connections} />
-      <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" bind:value={form.requests_per_minute} />
-      <Field label={t.perSecond} hint={t.zeroHint} type="number" min="0" bind:value={form.bytes_per_second} />
-      <Field label={t.mirrorOf} hint={t.mirrorOfHint} bind:value={form.mirror_of} />
-      <Field label={t.realms} bind:value={form.realms} />
-      <Field label={t.certificates} rows={3} bind:value={form.ca_certificate} />
+      <Field label={t.connections} hint={t.zeroHint} type="number" min="0" field="max_connections" bind:value={form.max_connections} />
+      <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" field="requests_per_minute" bind:value={form.requests_per_minute} />
+      <QuotaField label={t.perSecond} units={['KiB', 'MiB', 'GiB']} bind:limit={() => form.bytes_per_second || -1, (limit) => (form.bytes_per_second = Math.max(limit, 0))} />
+      <Field label={t.mirrorOf} hint={t.mirrorOfHint} field="mirror_of" bind:value={form.mirror_of} />
+      <Field label={t.realms} field="realms" bind:value={form.realms} />
+      <Field label={t.certificates} rows={3} field="ca_certificate certificates" bind:value={form.ca_certificate} />
       <Check label={t.insecure} bind:checked={form.insecure} />
       <Check label={t.privateAddress} bind:checked={form.private_address} />
     </div>

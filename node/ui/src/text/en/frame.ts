@@ -64,6 +64,10 @@ export default {
     `This site is offline: it reaches no other site. What it shows of other sites is as of ${since}. Pulls of stored images and pushes go on here; changes that need an authority fail until it is back.`,
   readOnly: 'The registry is read-only. Pulls work, but pushes and changes are denied.',
   asOf: (time: string, why: string) => `As of ${time}. ${why}`,
+  otherHost: (host: string) =>
+    `${host} is neither a name of this registry nor a project that you can see. Leave out the host.`,
+  otherRepository: (repository: string) => `Give a tag or a digest of ${repository}.`,
+  notOneDigest: 'This does not name one image. Give its whole digest, or PROJECT/REPOSITORY:TAG.',
   noAnswer: 'The node did not answer.',
   noAnswerToChange: 'The node did not answer. Check whether the change was made before you repeat it.',
   status: (status: number) => `The node answered with status ${status}.`,

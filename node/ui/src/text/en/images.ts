@@ -120,6 +120,7 @@ export default {
     title: 'Copy to another repository',
     text: 'Its signatures, SBOMs and scan results go with it. The copy gets only the tag that you give here.',
     repository: 'Repository',
+    needsProject: 'Write the project too, as PROJECT/REPOSITORY.',
     repositoryHint: 'With its project, such as prod/till. You need the right to push there.',
     tag: 'Tag',
     tagHint: 'If that repository has the tag, it moves to this image.',

@@ -340,7 +340,7 @@ export default {
     openArtifact: 'Block this artifact',
     submit: 'Block',
     text: 'Every online site stops serving it within seconds, in all projects and caches. Containers that run go on.',
-    digestHint: 'Of an image or of a layer, such as sha256:…',
+    digestHint: 'The digest of an image or of a layer, such as sha256:…, or the name of an image.',
     reasonHint: 'Everybody whose pull is denied reads it.',
     done: (digest: string) => `${digest} is blocked.`,
     already: (reason: string) => `It is already blocked. This only replaces the reason: ${reason}`,

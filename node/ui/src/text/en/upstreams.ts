@@ -48,7 +48,7 @@ export default {
   more: 'Limits and trust',
   connections: 'Maximum connections',
   perMinute: 'Maximum requests a minute',
-  perSecond: 'Maximum bytes a second',
+  perSecond: 'Maximum download a second',
   zeroHint: '0 means no limit.',
   publishAll: 'Publish its private images too',
   publishAllHint: 'Otherwise visitors of a public cache get only what this registry gives to everybody.',

@@ -4,6 +4,7 @@
   import { asPreviewed } from '@/frame/confirmed';
   import { notify, warn } from '@/frame/feedback.svelte';
   import { someOf } from '@/frame/format';
+  import { readReference } from '@/frame/imageName';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
   import { Check, Dialog, Field, Form, Load, Notice, Prose } from '@/parts';
@@ -47,7 +48,10 @@
   const name = (of: Api['TagChange'], digest?: string | null) => (digest ? versionName(of, digest) : t.noVersion);
 
   async function action() {
-    if (!isPreviewed) return void (previewed = change);
+    if (!isPreviewed) {
+      form.to = await readReference(form.to, repository, 'to');
+      return void (previewed = change);
+    }
     const done = await asPreviewed(changeTag(repository, tag, change, plan.data!), plan.reload);
     if (done.pending) warn(t.pending);
     else if (change.at && change.to) notify(t.doneAt(tag, name(done, done.to), change.at));
@@ -69,11 +73,11 @@
         hint={t.versionHint}
         required
         suggestions={tags.filter((other) => other !== tag)}
-        bind:value={form.to}
+        field="to" bind:value={form.to}
       />
       {#if maySelectSites}<Check label={t.onlySome} bind:checked={form.onlySome} />{/if}
       {#if form.onlySome && !session.isAdmin}
-        <Field label={t.selector} hint={t.sitesHint} required bind:value={form.sites} />
+        <Field label={t.selector} hint={t.sitesHint} required field="sites" bind:value={form.sites} />
       {:else if form.onlySome}
         <Load from={sites}>
           {#snippet children(all)}<SiteSelector sites={all!} hint={t.sitesHint} bind:text={form.sites} />{/snippet}

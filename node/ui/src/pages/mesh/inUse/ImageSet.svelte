@@ -4,7 +4,7 @@
   import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Badge, Card, Empty, Load, LocalTable, Status, Time } from '@/parts';
+  import { Badge, Card, Empty, Load, LocalTable, Prose, Status, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/inUse';
 
@@ -54,7 +54,7 @@
           <td><code>{image.image}</code></td>
           <td>
             <Status tone={TONES[image.state]}>{t.states[image.state]}</Status>
-            {#if image.state === 'unavailable'}<div class="muted small">{image.reason}</div>{/if}
+            {#if image.state === 'unavailable'}<div class="muted small"><Prose text={image.reason ?? ''} /></div>{/if}
           </td>
           <td>{image.repository ?? common.none}</td>
         {/snippet}

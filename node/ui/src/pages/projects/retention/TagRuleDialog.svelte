@@ -69,22 +69,22 @@
 </script>
 
 <FormDialog title={old ? t.edit(old.name) : t[kind].create} submit={common.save} action={save} {onclose}>
-  <Field label={t.name} hint={t.nameHint} required maxlength={64} bind:value={form.name} />
+  <Field label={t.name} hint={t.nameHint} required maxlength={64} field="name" bind:value={form.name} />
   {#if kind !== 'immutable'}
     <Select label={t.keeps} options={optionsOf(t.limits)} bind:value={form.limit} />
     {#if COUNTS.some((limit) => limit === form.limit)}
-      <Field label={t.count} type="number" required min={1} bind:value={form.count} />
+      <Field label={t.count} type="number" required min={1} field="newest last_pulled" bind:value={form.count} />
     {:else if PERIODS.some((limit) => limit === form.limit)}
-      <Field label={t.period} hint={t.periodHint} required bind:value={form.period} />
+      <Field label={t.period} hint={t.periodHint} required field="pushed_within pulled_within" bind:value={form.period} />
     {/if}
   {/if}
-  <Field label={t.repositories} hint={t.repositoriesHint} bind:value={form.repositories} />
-  <Field label={t.exceptRepositories} bind:value={form.exceptRepositories} />
-  <Field label={t.tags} hint={t.tagsHint} bind:value={form.tags} />
-  <Field label={t.exceptTags} bind:value={form.exceptTags} />
-  <Field label={t.versions} hint={t.versionsHint} bind:value={form.versions} />
+  <Field label={t.repositories} hint={t.repositoriesHint} field="repositories" bind:value={form.repositories} />
+  <Field label={t.exceptRepositories} field="except_repositories" bind:value={form.exceptRepositories} />
+  <Field label={t.tags} hint={t.tagsHint} field="tags" bind:value={form.tags} />
+  <Field label={t.exceptTags} field="except_tags" bind:value={form.exceptTags} />
+  <Field label={t.versions} hint={t.versionsHint} field="versions" bind:value={form.versions} />
   {#if kind !== 'immutable'}
-    <Field label={t.labels} hint={t.labelsHint} bind:value={form.labels} />
+    <Field label={t.labels} hint={t.labelsHint} field="labels" bind:value={form.labels} />
     <Check label={t.untagged} bind:checked={form.untagged} />
   {/if}
   <Check label={t.disabled} bind:checked={form.disabled} />
