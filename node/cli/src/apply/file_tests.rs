@@ -59,6 +59,14 @@ fn all_ways_of_writing_mean_the_same() {
 }
 
 #[test]
+fn an_upstreams_address_is_completed_as_the_node_does() {
+    for typed in ["Reg.test:5000", "reg.test:5000/v2/", "https://reg.test:5000/"] {
+        let desired = read(&format!("upstreams: [{{name: a, url: '{typed}'}}]")).unwrap();
+        assert_eq!(export::document(&desired.things)["upstreams"][0]["url"], "https://reg.test:5000", "{typed}");
+    }
+}
+
+#[test]
 fn what_can_not_be_meant_is_refused() {
     for bad in [
         "projects: [{name: team}, {name: team}]",
@@ -73,7 +81,7 @@ fn what_can_not_be_meant_is_refused() {
         "users: [{name: ''}]",
         "users: [{name: eve, password: x}]",
         "upstreams: [{name: hub, preset: hubble}]",
-        "upstreams: [{name: hub, url: hub.docker.com}]",
+        "upstreams: [{name: hub, url: hub.docker.com/library}]",
         "upstreams: [{name: hub, preset: dockerhub, password: x}]",
         "projects: [{name: mirror, proxy: {upstreams: [hub], freshness: sometimes}}]",
     ] {

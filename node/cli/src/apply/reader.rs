@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{ModelError, origin};
+use model::{ModelError, completed_url, origin};
 use resources::{
     FieldInput, read_date, read_period, read_rate, read_retention_period, read_size, show_date, show_period,
     show_retention_period,
@@ -139,7 +139,7 @@ fn scalar(key: &str, input: FieldInput, text: &str) -> Result<Value, String> {
             Err(format!("{key} holds a private key: give the public one"))
         }
         FieldInput::TextFile => Ok(json!(text.trim())),
-        FieldInput::RegistryUrl => checked(origin(text)),
+        FieldInput::RegistryUrl => checked(origin(&completed_url(text))),
         FieldInput::Period => checked(read_period(key, text).map(show_period)),
         FieldInput::RetentionPeriod => checked(read_retention_period(key, text).map(show_retention_period)),
         FieldInput::Date if !text.is_empty() => checked(read_date(key, text).map(show_date)),
