@@ -134,7 +134,7 @@
           hint={t.quotasHint}
           bind:checked={get('quota_per_project_enable'), set('quota_per_project_enable')}
         />
-        <Field label={t.retentionSchedule} hint={t.retentionScheduleHint} bind:value={get('retention_schedule'), set('retention_schedule')} />
+        <Field label={t.retentionSchedule} hint={t.retentionScheduleHint} field="retention_schedule" bind:value={get('retention_schedule'), set('retention_schedule')} />
       </Card>
       <Card title={t.audit}>
         <details>

@@ -9,7 +9,7 @@
   let { field, required, value = $bindable() }: { field: Api['JobField']; required: boolean; value: unknown } =
     $props();
 
-  const { input, label, hint } = $derived(field);
+  const { name: key, input, label, hint } = $derived(field);
 
   const known = resource(
     async (): Promise<{ value: unknown; label: string }[]> => {
@@ -47,13 +47,14 @@
     <span class="muted small">{hint}</span>
   </fieldset>
 {:else if input === 'outside_rule'}
-  <Select {label} {hint} {required} options={[{ value: undefined, label: '' }, ...(known.data ?? [])]} bind:value />
+  <Select {label} {hint} {required} field={key} options={[{ value: undefined, label: '' }, ...(known.data ?? [])]} bind:value />
 {:else if input === 'number'}
-  <Field {label} {hint} {required} type="number" min={0} bind:value={() => value as number, (typed) => (value = typed)} />
+  <Field {label} {hint} {required} field={key} type="number" min={0} bind:value={() => value as number, (typed) => (value = typed)} />
 {:else}
   <Field
     {label}
     {required}
+    field={key}
     hint={input === 'period' ? `${hint} ${t.periodHint}` : hint}
     suggestions={input === 'project' ? (known.data ?? []).map(({ label }) => label) : undefined}
     bind:value={() => String(value ?? ''), (typed) => (value = typed)}
