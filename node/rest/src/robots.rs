@@ -40,8 +40,9 @@ pub(super) async fn delete_robot(req: &ApiRequest<'_>) -> Result<Response, Error
         forwarding::tells(req.call),
     );
     let ended = EndedAccess::Account(PrincipalKind::Robot(robot.is.is.id));
-    let warning = req.call.services().webhooks.left_behind(ended, permit.holder(), forwarding::tells(req.call));
+    let at_risk = req.call.services().webhooks.at_risk(ended, permit.holder(), forwarding::tells(req.call));
     req.call.services().accounts.delete_robot(&permit, robot.is.is.id, &req.call.id).await?;
+    let warning = req.call.services().webhooks.left_behind(&at_risk);
     Ok(ApiRequest::warning(ApiRequest::json(&RobotsLeft { robots })?, warning.as_deref()))
 }
 

@@ -32,13 +32,14 @@ pub(super) fn get_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
 pub(super) async fn delete_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = user(req, Some(DELETE))?;
     let ended = EndedAccess::Account(PrincipalKind::User(permit.user()));
-    let warning = req.call.services().webhooks.left_behind(ended, permit.holder(), forwarding::tells(req.call));
+    let at_risk = req.call.services().webhooks.at_risk(ended, permit.holder(), forwarding::tells(req.call));
     req.call.services().accounts.delete_user(&permit, &req.call.id).await?;
     let robots = req.call.services().accounts.robots_made_by(
         &req.visibility(),
         PrincipalKind::User(permit.user()),
         forwarding::tells(req.call),
     );
+    let warning = req.call.services().webhooks.left_behind(&at_risk);
     Ok(ApiRequest::warning(ApiRequest::json(&RobotsLeft { robots })?, warning.as_deref()))
 }
 

@@ -147,7 +147,9 @@ async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
 async fn test(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let outcome = req.call.services().webhooks.test_webhook(req.project()?, &webhook_in_path(req)?).await;
     ApiRequest::json(&outcome.map_err(|why| match why {
-        WebhookTestError::Disabled | WebhookTestError::Elsewhere(_) => error::precondition(why.to_string()),
+        WebhookTestError::Disabled | WebhookTestError::Stopped | WebhookTestError::Elsewhere(_) => {
+            error::precondition(why.to_string())
+        }
         WebhookTestError::Busy => Error::too_many(5, why.to_string()),
     })?)
 }

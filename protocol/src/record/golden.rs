@@ -279,8 +279,15 @@ fn of_settings() -> Vec<Row> {
         origin: "o".into(),
         created,
         updated,
+        author: String::new(),
     };
     vec![
+        row(
+            34,
+            Webhook { author: "u7".into(), ..webhook.clone() },
+            "02 01 07 04 02 'n 06 02 'd 09 08 'a://b/c 0b 01 02 0d 03 01 'e 0e 01 01 11 01 01 13 02 's 15 02 'o \
+             16 01 05 18 02 ac 02 1a 03 'u7",
+        ),
         row(
             34,
             webhook,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use api_types::JsonSchema;
 use api_types::fingerprint::Fingerprint;
 use audit::AuditTrail;
+use auth::policy::ProjectPermit;
 use model::{Model, ModelError, ModelSnapshot, ModelTransaction, StoredItem, TextRules, check_pattern};
 use protocol::Timestamp;
 use protocol::io::{Clock, Entropy};
@@ -103,6 +104,10 @@ pub trait GovernedResource: Sized + 'static {
     /// # Errors
     /// `ModelError::Invalid` with the rule that is broken.
     fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), ModelError>;
+
+    /// Notes in a project's item who saves it, after [`GovernedResource::apply`] and in the same transaction.
+    fn attribute(_snapshot: &ModelSnapshot, _permit: &ProjectPermit, _old: Option<&Self::Item>, _new: &mut Self::Item) {
+    }
 
     /// Validates an item against other items, the caller and the time, in the transaction that saves it.
     ///

@@ -276,6 +276,9 @@ impl Resources {
             let old = old.as_ref();
             let mut new = old.cloned().unwrap_or_default();
             K::apply(&change, &mut new)?;
+            if let GovernedPermit::Project(permit) = permit {
+                K::attribute(draft.snapshot, permit, old, &mut new);
+            }
             check_among_others::<K>(draft.snapshot, scope, old, &new)?;
             let (is_administrator, reaches_all) =
                 (permit.is_administrator(draft.snapshot), permit.reaches_all(draft.snapshot));

@@ -12,6 +12,7 @@ use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
 
+use crate::author::STOPPED;
 use crate::collect::are_enabled;
 use crate::queue::{DELIVERIES, LOG_LENGTH, QueuedEvent, WebhookQueue};
 use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
@@ -68,6 +69,9 @@ pub enum WebhookTestError {
     /// This webhook is disabled, or all are.
     #[error("the webhook is disabled, or the setting notification_enable is false")]
     Disabled,
+    /// Its author has lost the right to it.
+    #[error("{}", STOPPED)]
+    Stopped,
     /// Another site sends this webhook, and the test needs that site's secrets and network.
     #[error("the site {0} sends this webhook: test it there, with --site {0}")]
     Elsewhere(String),
@@ -124,6 +128,7 @@ impl Webhooks {
         let (state, mut message) = match failure {
             _ if !self.model.read(are_enabled) => ("off", SWITCHED_OFF.to_owned()),
             _ if hook.disabled => ("off", String::new()),
+            _ if scope.is_some_and(|scope| self.is_stopped(scope, hook)) => ("failing", STOPPED.to_owned()),
             Some((_, why)) => ("failing", why),
             None if self.sends(hook) => ("ok", String::new()),
             None if is_gone => ("failing", "its sending site is not in the mesh: choose another with --sent-by".into()),
@@ -201,6 +206,8 @@ impl Webhooks {
     ) -> Result<WebhookTestResult, WebhookTestError> {
         if hook.disabled || !self.model.read(are_enabled) {
             return Err(WebhookTestError::Disabled);
+        } else if self.is_stopped(permit.project().scope, hook) {
+            return Err(WebhookTestError::Stopped);
         } else if !self.sends(hook) {
             return Err(WebhookTestError::Elsewhere(self.sender_of(hook)));
         }

@@ -1,6 +1,5 @@
-//! The webhooks that go on sending after somebody who could have set their address has lost that right.
-//!
-//! A webhook belongs to its project, and stopping it would break deployments. So the one who ends the access is told.
+//! The warning for whoever ends the access of somebody who could set webhooks. It names the webhooks that stop, since
+//! deployments may depend on them, and those that go on because their author is unknown.
 
 use auth::PrincipalKind;
 use auth::policy::{AccessTarget, Permission, Resource, Verb, rights};
@@ -10,18 +9,13 @@ use protocol::record::governed::Webhook;
 use protocol::url::UrlParts;
 
 use crate::Webhooks;
+use crate::author::{SET_ADDRESS, is_stopped};
 
 /// The most webhooks that one warning names, and the most characters of each.
 const MAX_NAMED: usize = 10;
 const MAX_CHARACTERS: usize = 200;
 
 const LIST: Permission = Permission::new(Resource::NotificationPolicy, Verb::List);
-
-/// Each of these permissions lets its holder choose where events go.
-const SET_ADDRESS: [Permission; 2] = [
-    Permission::new(Resource::NotificationPolicy, Verb::Create),
-    Permission::new(Resource::NotificationPolicy, Verb::Update),
-];
 
 /// Access that is about to end.
 #[derive(Clone, Copy, Debug)]
@@ -67,43 +61,76 @@ impl EndedAccess {
     }
 }
 
+/// The webhooks that were sending before an end of access, by project and id.
+#[derive(Debug)]
+pub struct WebhooksAtRisk(Vec<(ScopeId, u32)>);
+
+/// A sentence that names webhooks; `None` if there are none.
+fn sentence(start: &str, names: &[String], advice: &str) -> Option<String> {
+    let more = if names.len() > MAX_NAMED { ", and more" } else { "" };
+    let shown = names[..names.len().min(MAX_NAMED)].join(", ");
+    (!names.is_empty()).then(|| format!("{start}: {shown}{more}. {advice}"))
+}
+
 impl Webhooks {
-    /// The warning that names those webhooks, as far as `caller` may list them and `wants` their project. It has to be
-    /// made before the access ends. It has only the host of each, because a path is often a credential.
-    pub fn left_behind(
+    /// The webhooks that an end of access may concern, as far as `caller` may list them and `wants` their project. The
+    /// call has to precede the change.
+    pub fn at_risk(
         &self,
         ended: EndedAccess,
         caller: PrincipalKind,
         wants: impl Fn(Option<&ScopeId>) -> bool,
-    ) -> Option<String> {
-        let mut named: Vec<String> = Vec::new();
+    ) -> WebhooksAtRisk {
+        let mut found = Vec::new();
         self.model.read(|snapshot| {
             for project in snapshot.projects() {
                 let is_listed = ended.concerns(snapshot, project)
                     && wants(Some(&project.scope))
                     && rights::allows(snapshot, caller, LIST, AccessTarget::Project(&project.name));
-                if !is_listed {
-                    continue;
-                }
-                for hook in Webhook::all(snapshot, Some(project.scope)).iter().filter(|hook| !hook.disabled) {
-                    let host = UrlParts::of(&hook.url).origin().unwrap_or_default();
-                    let text = format!("{} in {} ({host})", hook.name, project.name);
-                    named.push(text.chars().take(MAX_CHARACTERS).collect());
-                }
-                if named.len() > MAX_NAMED {
-                    break;
+                if is_listed {
+                    let hooks = Webhook::all(snapshot, Some(project.scope));
+                    let sending =
+                        hooks.iter().filter(|hook| !hook.disabled && !is_stopped(snapshot, project.scope, hook));
+                    found.extend(sending.map(|hook| (project.scope, hook.id)));
                 }
             }
         });
-        if named.is_empty() {
-            return None;
-        }
-        let more = if named.len() > MAX_NAMED { ", and more" } else { "" };
-        named.truncate(MAX_NAMED);
-        Some(format!(
-            "these webhooks go on sending events, and whoever lost access may have set their addresses: {}{more}. \
-             Delete those that you do not recognise",
-            named.join(", ")
-        ))
+        WebhooksAtRisk(found)
+    }
+
+    /// The warning after the change. It has only the host of each webhook, because a path is often a credential.
+    #[must_use]
+    pub fn left_behind(&self, at_risk: &WebhooksAtRisk) -> Option<String> {
+        let mut stopped: Vec<String> = Vec::new();
+        let mut unknown: Vec<String> = Vec::new();
+        self.model.read(|snapshot| {
+            for &(scope, id) in &at_risk.0 {
+                let Some((hook, project)) = Webhook::get(snapshot, Some(scope), id).zip(snapshot.project_of(&scope))
+                else {
+                    continue;
+                };
+                let host = UrlParts::of(&hook.url).origin().unwrap_or_default();
+                let text = format!("{} in {} ({host})", hook.name, project.name);
+                let name: String = text.chars().take(MAX_CHARACTERS).collect();
+                if hook.author.is_empty() {
+                    unknown.push(name);
+                } else if is_stopped(snapshot, scope, &hook) {
+                    stopped.push(name);
+                }
+            }
+        });
+        let sentences = [
+            sentence(
+                "these webhooks have stopped, because whoever lost access had set their addresses",
+                &stopped,
+                "Save those again that you trust, and delete the others",
+            ),
+            sentence(
+                "these webhooks go on sending events, because it is not known who set their addresses",
+                &unknown,
+                "Delete those that you do not recognise",
+            ),
+        ];
+        sentences.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
     }
 }

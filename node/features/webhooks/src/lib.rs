@@ -5,6 +5,7 @@
 //! both behind one cursor, and serves the API. One task (`collect`) copies events into a durable `queue` for each webhook,
 //! and one task for each queue delivers them (`send`, `payload`). `deliveries` shows the queues.
 
+mod author;
 mod collect;
 mod deliveries;
 mod from_audit;
@@ -40,7 +41,7 @@ use storage::meta::MetaError;
 use wiring::{Handles, Registrations};
 
 pub use deliveries::{WebhookDelivery, WebhookTestError};
-pub use left_behind::EndedAccess;
+pub use left_behind::{EndedAccess, WebhooksAtRisk};
 pub use metrics::WebhookBacklog;
 pub use reader::EventQuery;
 pub use syslog::SyslogEndpoint;

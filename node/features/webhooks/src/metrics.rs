@@ -5,6 +5,7 @@ use protocol::Timestamp;
 use storage::meta::MetaError;
 
 use crate::Webhooks;
+use crate::author::STOPPED;
 use crate::queue::DELIVERIES;
 
 /// The undelivered events of an enabled webhook.
@@ -20,7 +21,7 @@ pub struct WebhookBacklog {
     pub pending: u64,
     /// The time when the oldest was queued.
     pub since: Timestamp,
-    /// The outcome of the last attempt.
+    /// The outcome of the last attempt, or the reason that none is made.
     pub error: Option<String>,
 }
 
@@ -33,7 +34,9 @@ impl Webhooks {
             let oldest = DELIVERIES.get(self.store.meta(), &queue.delivery_key(queue.finished() + 1))?;
             let project = self.model.read(|snapshot| Some(snapshot.project_of(&queue.head().scope)?.name.to_string()));
             if let (Some(hook), Some(project), Some(mut oldest)) = (self.active_webhook(&queue), project, oldest) {
-                let (since, error) = (oldest.queued, oldest.log.pop().map(|(_, message)| message));
+                let since = oldest.queued;
+                let stop = self.is_stopped(queue.head().scope, &hook).then(|| STOPPED.to_owned());
+                let error = stop.or_else(|| oldest.log.pop().map(|(_, message)| message));
                 let (id, webhook, pending) = (hook.id, hook.name, queue.pending());
                 backlogs.push(WebhookBacklog { id, project, webhook, pending, since, error });
             }

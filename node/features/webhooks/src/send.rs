@@ -19,7 +19,7 @@ use storage::meta::MetaError;
 
 use crate::collect::are_enabled;
 use crate::queue::{DELIVERIES, FINISHED, LOG_LENGTH, QueuedEvent, WebhookQueue};
-use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
+use crate::{ALLOWED_NETWORKS, Webhooks, author, networks, payload};
 
 const BACKOFF: Backoff = Backoff::seconds(1, 300);
 
@@ -144,13 +144,23 @@ impl Webhooks {
         });
     }
 
-    /// The webhook of a queue, if it is to be sent now.
+    /// The webhook of a queue, unless it is switched off.
     pub(super) fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
         let head = queue.head();
         let hook = self
             .model
             .read(|snapshot| Webhook::get(snapshot, Some(head.scope), head.id).filter(|_| are_enabled(snapshot)));
         hook.filter(|hook| !hook.disabled && queue.is_of(hook))
+    }
+
+    /// Whether a webhook's events must wait, because its author has lost the right to them.
+    pub(super) fn is_stopped(&self, scope: ScopeId, hook: &Webhook) -> bool {
+        self.model.read(|snapshot| author::is_stopped(snapshot, scope, hook))
+    }
+
+    /// The webhook of a queue, if it is to be sent now.
+    fn webhook_to_send(&self, queue: &WebhookQueue) -> Option<Webhook> {
+        self.active_webhook(queue).filter(|hook| !self.is_stopped(queue.head().scope, hook))
     }
 
     /// Makes one attempt, or waits until there may be something to do.
@@ -160,9 +170,14 @@ impl Webhooks {
         clock: &dyn Clock,
         client: &mut OpenClient,
     ) -> Result<(), MetaError> {
-        if queue.pending() == 0 || self.active_webhook(queue).is_none() {
+        let mut changes = self.model.changes();
+        if queue.pending() == 0 || self.webhook_to_send(queue).is_none() {
             *client = None;
-            queue.wake.notified().await;
+            // Rights also return without a record, when the site has caught up on the project.
+            tokio::select! {
+                () = queue.wake.notified() => {}
+                _ = changes.changed(), if queue.pending() > 0 => {}
+            }
             return Ok(());
         }
         let number = queue.finished() + 1;
@@ -176,7 +191,7 @@ impl Webhooks {
             clock.within(due.since(clock.now()).min(LONGEST_ASKED), queue.retry.notified()).await;
         }
         let Some(_slot) = self.place_of_delivery(queue, client).await else { return Ok(()) };
-        let Some(hook) = self.active_webhook(queue) else { return Ok(()) };
+        let Some(hook) = self.webhook_to_send(queue) else { return Ok(()) };
         let attempt = self.send_event((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
         if !attempt.is_delivered && delivery.attempts == 0 {
             let (project, webhook, why) = (&delivery.event.project, &hook.name, &attempt.message);

@@ -5,7 +5,7 @@
 
 use api_types::Hidden;
 use api_types::webhooks::{RegistryEventType, WebhookPolicy, WebhookPolicyReq, WebhookTargetObject, WebhookTargetReq};
-use auth::policy::Resource;
+use auth::policy::{ProjectPermit, Resource};
 use client::ReceiverUrl;
 use model::{ModelError, ModelSnapshot, StoredItem as _, TextRules};
 use protocol::record::governed::{Webhook, WebhookFormat};
@@ -154,6 +154,10 @@ impl GovernedResource for WebhookKind {
             return Err(invalid("a webhook needs at least one event type, such as PUSH_ARTIFACT"));
         }
         Ok(())
+    }
+
+    fn attribute(snapshot: &ModelSnapshot, permit: &ProjectPermit, old: Option<&Webhook>, new: &mut Webhook) {
+        crate::author::assign(snapshot, permit.project().scope, permit.holder(), old, new);
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&Webhook>, new: &Webhook) -> Result<(), ModelError> {

@@ -7,7 +7,7 @@ use api_types::users::{PermissionPair, RobotsLeft};
 use auth::PrincipalKind;
 use protocol::record::governed::Entity;
 use server::Response;
-use webhooks::EndedAccess;
+use webhooks::{EndedAccess, WebhooksAtRisk};
 
 use super::{id, time};
 use crate::error::Error;
@@ -92,19 +92,20 @@ pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> 
 pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: RoleRequest = req.read().await?;
     let (member, role) = (id(req, "mid", "member")?, role(asked.role_id)?);
-    let warning = webhooks_left(req, member, Some(role))?;
+    let at_risk = webhooks_at_risk(req, member, Some(role))?;
     req.call.services().accounts.change_member(req.project()?, member, role, &req.call.id).await?;
+    let warning = at_risk.and_then(|hooks| req.call.services().webhooks.left_behind(&hooks));
     Ok(ApiRequest::warning(ApiRequest::done(), warning.as_deref()))
 }
 
-/// The warning about the webhooks that a member can no longer change with the role `new`, or with none.
-fn webhooks_left(req: &ApiRequest<'_>, member: u32, new: Option<u32>) -> Result<Option<String>, Error> {
+/// The webhooks that a member can no longer change with the role `new`, or with none.
+fn webhooks_at_risk(req: &ApiRequest<'_>, member: u32, new: Option<u32>) -> Result<Option<WebhooksAtRisk>, Error> {
     let permit = req.project()?;
     let services = req.call.services();
     // The change itself refuses an unknown member, or is forwarded to an authority that knows it.
     let Ok(membership) = services.accounts.membership(permit, member) else { return Ok(None) };
     let ended = EndedAccess::Role { project: permit.project().scope, old: membership.role, new };
-    Ok(services.webhooks.left_behind(ended, permit.holder(), |_| true))
+    Ok(Some(services.webhooks.at_risk(ended, permit.holder(), |_| true)))
 }
 
 pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
@@ -115,8 +116,9 @@ pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
         }),
         Entity::Group(_) => Vec::new(),
     };
-    let warning = webhooks_left(req, member, None)?;
+    let at_risk = webhooks_at_risk(req, member, None)?;
     services.accounts.remove_member(permit, member, false, &req.call.id).await?;
+    let warning = at_risk.and_then(|hooks| services.webhooks.left_behind(&hooks));
     Ok(ApiRequest::warning(ApiRequest::json(&RobotsLeft { robots })?, warning.as_deref()))
 }
 

@@ -1,5 +1,6 @@
 //! A success that leaves something undone names it in a `Warning`, and one that does not has none.
 
+use protocol::record::governed::Webhook;
 use serde_json::{Value, json};
 
 use super::Edge;
@@ -40,8 +41,11 @@ async fn the_end_of_a_right_to_set_webhooks_names_those_that_go_on() {
     const NAMED: &str = "theirs in beta (http://127.0.0.1:9).";
     let edge = Edge::start().await;
     edge.open_project("beta").await;
-    let hook = json!({ "name": "theirs", "url": "http://127.0.0.1:9/secret", "event_types": ["push"] });
-    number(&edge.order("POST", "/projects/beta/webhook/policies", hook).await);
+    // Version 0.6.0 saved no author.
+    let hook = Webhook { name: "theirs".into(), url: "http://127.0.0.1:9/secret".into(), ..Webhook::default() };
+    let scope = edge.model.read(|snapshot| snapshot.project(&"beta".parse().unwrap()).unwrap().scope);
+    let act = edge.model.own_context("test");
+    edge.services.model.change(&act, |draft| draft.save_item(Some(scope), None, hook.clone())).await.unwrap();
     let member = async |name: &str, role: u32| {
         edge.user(name).await;
         format!("/projects/beta/members/{}", edge.member("beta", name, role).await)

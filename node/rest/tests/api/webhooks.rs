@@ -112,6 +112,39 @@ async fn a_receiver_that_is_down_for_a_day_gets_each_event_in_order_afterwards()
 }
 
 #[tokio::test]
+async fn a_removed_members_webhook_stops_until_somebody_saves_it_again() {
+    let edge = Edge::with_team().await;
+    let (port, received) = receiver(|| 200).await;
+    edge.allow_loopback().await;
+    edge.user("ann").await;
+    let member = format!("/projects/team/members/{}", edge.member("team", "ann", 1).await);
+    let hook = json!({ "name": "hers", "url": format!("http://127.0.0.1:{port}/hers"), "event_types": ["push"] });
+    let hers = format!("{POLICIES}/{}", number(&edge.by("ann", "POST", POLICIES, &hook).await));
+    edge.webhook("ours", &format!("http://127.0.0.1:{port}/ours"), "push").await;
+    edge.send_webhooks(Arc::new(RealClock::new()));
+    let arrived = |path: &str| received.lock().iter().filter(|(_, request)| request.head.contains(path)).count();
+    let has_pending = async |events: u64| edge.shown(&hers).await["delivery"]["pending"] == events;
+    edge.push_image("team/app", Some("v1"), "one").await;
+    until("the first event", async || arrived("/hers") == 1 && has_pending(0).await).await;
+
+    // An edit that leaves the address does not make the editor its author.
+    assert_eq!(edge.order("PUT", &hers, json!({ "description": "Deploys" })).await.status, 200);
+    let removed = edge.order("DELETE", &member, Value::Null).await;
+    let warning = removed.header("warning").unwrap();
+    assert!(warning.contains("have stopped") && warning.contains("hers in team"), "{warning}");
+    assert!(!warning.contains("ours in team"), "{warning}");
+    edge.push_image("team/app", Some("v2"), "two").await;
+    until("the second event", async || arrived("/ours") == 2 && has_pending(1).await).await;
+    let delivery = edge.shown(&hers).await["delivery"].take();
+    assert!(delivery["state"] == "failing" && delivery["message"].as_str().unwrap().contains("stopped"), "{delivery}");
+    assert_eq!(edge.order("POST", &format!("{hers}/test"), Value::Null).await.status, 412);
+    assert_eq!(arrived("/hers"), 1);
+
+    assert_eq!(edge.order("PUT", &hers, json!({ "enabled": true })).await.status, 200);
+    until("the event that waited", async || arrived("/hers") == 2).await;
+}
+
+#[tokio::test]
 async fn a_private_address_needs_the_setting_and_no_redirect_or_answer_gets_through() {
     let edge = Edge::with_team().await;
     let (port, received) = receiver(|| 307).await;

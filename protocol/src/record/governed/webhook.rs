@@ -50,6 +50,9 @@ pub struct Webhook {
     pub created: Timestamp,
     /// The time of the last change.
     pub updated: Timestamp,
+    /// The account whose rights it depends on: `u` or `r` with an id, or `operator`. Versions before 0.7.0 name none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
 }
 
 fn without_path<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
@@ -70,6 +73,7 @@ layout!(Webhook {
     10 => origin, level 2, critical;
     11 => created, level 2, optional;
     12 => updated, level 2, optional;
+    13 => author, level 2, optional;
 });
 
 impl KindValue for Webhook {

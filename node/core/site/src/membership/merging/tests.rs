@@ -204,6 +204,10 @@ fn guard_rows() -> Vec<Row> {
         Row::edit("an image is blocked and released", &block, |it| it.denied = true).against_delete(),
         Row::delete("a webhook is deleted", &webhook),
         Row::edit("a webhook moves", &webhook, |it| it.url = "https://new.example".into()),
+        Row::edit("a webhook moves with its author", &webhook, |it| {
+            it.url = "https://new.example".into();
+            it.author = "u7".into();
+        }),
         Row::edit("a webhook loses an event", &webhook, |it| it.event_types = set("push")),
         Row::edit("a scanner moves", &ScannerAdapter::default(), |it| it.url = "https://new.example".into()),
         Row::edit("images leave a region", &policy, |it| it.allowed_regions = set("eu")),

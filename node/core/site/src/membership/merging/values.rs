@@ -202,6 +202,10 @@ fn exception(merged: &mut GateException, sides: &Sides<GateException>) {
 fn webhook(merged: &mut Webhook, sides: &Sides<Webhook>) {
     merged.insecure = sides.values().all(|it| it.insecure);
     sides.keep_replaced(&mut merged.url, |it| &it.url);
+    // The author answers for the address, so both come from one side.
+    if let Some(side) = sides.values().rfind(|it| it.url == merged.url) {
+        merged.author.clone_from(&side.author);
+    }
     sides.keep_removed(&mut merged.event_types, |it| &it.event_types);
 }
 
