@@ -50,6 +50,8 @@ pub(super) enum Part {
     Manifest,
     /// A manifest, for any other purpose. A runtime that has the layers needs no more to start the image.
     ManifestToRun,
+    /// A manifest for a client that is known to be such a runtime.
+    ManifestForEngine,
     Layers,
 }
 
@@ -70,6 +72,7 @@ impl GateExemption {
                 Self::Pusher => match part {
                     Part::Manifest => false,
                     Part::ManifestToRun => applied.is_switch(),
+                    Part::ManifestForEngine => applied.is_switch() || applied.gate.bind_pushers,
                     Part::Layers => applied.gate.bind_pushers,
                 },
                 Self::Scanner => false,
@@ -158,7 +161,13 @@ impl Gates {
             self.record_witness(&at, &facts);
             return Ok(true);
         }
-        let part = if permit.may_be_to_run() { Part::ManifestToRun } else { Part::Manifest };
+        let part = if permit.is_to_run() {
+            Part::ManifestForEngine
+        } else if permit.may_be_to_run() {
+            Part::ManifestToRun
+        } else {
+            Part::Manifest
+        };
         let caller = (self.standing(&at, permit.exempt_as()), part);
         served.objection = self.decide(&at, stored, caller, (facts, objections)).await?;
         Ok(true)
@@ -197,7 +206,8 @@ impl Gates {
         let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
         while facts.denied.is_none() && !objections.is_empty() {
             // A request for a layer never waits, so a pusher who would be refused the layers waits here.
-            let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, Part::Layers);
+            let wants_layers = matches!(part, Part::ManifestToRun | Part::ManifestForEngine);
+            let is_bound = |objection| wants_layers && standing.is_bound(at, objection, Part::Layers);
             let waits = standing == GateExemption::Puller || objections.iter().any(is_bound);
             if !std::mem::replace(&mut has_fetched, true) {
                 // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.

@@ -34,7 +34,7 @@ pub(super) async fn get(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<Response, Error> {
-    let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), call.is_head());
+    let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), is_engine(call), call.is_head());
     let intent = push_check::intent(call, &permit, reference);
     if intent != Intent::Pull
         && let Some(response) = Box::pin(head_before_push(call, &permit, reference, intent)).await?
@@ -150,6 +150,13 @@ async fn head_before_push(
 /// Returns true for the clients that Harbor's switches let read a refused manifest, if their account may push.
 fn is_signer(call: &RequestContext) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| agent.contains("cosign") || agent.contains("notation"))
+}
+
+/// Whether the client is containerd, Docker, CRI-O or podman. Their names guard against a mistake and not against an
+/// attack, since an account that may push can read the manifest with any other tool.
+fn is_engine(call: &RequestContext) -> bool {
+    const ENGINES: [&str; 5] = ["containerd/", "docker/", "cri-o/", "containers/", "libpod/"];
+    call.header(USER_AGENT).is_some_and(|agent| ENGINES.iter().any(|name| agent.starts_with(name)))
 }
 
 /// Docker hides the text of a 503, and prints that of an error with the code `UNSUPPORTED`.

@@ -165,6 +165,7 @@ impl Authorizer {
             is_of_pull_key: false,
             is_for_push: false,
             may_be_to_run: false,
+            is_to_run: false,
             fills_cache: false,
             has_overrides: false,
             right,

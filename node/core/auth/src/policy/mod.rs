@@ -69,6 +69,7 @@ pub struct Permit<R> {
     is_of_pull_key: bool,
     is_for_push: bool,
     may_be_to_run: bool,
+    is_to_run: bool,
     fills_cache: bool,
     has_overrides: bool,
     right: PhantomData<fn() -> R>,
@@ -90,6 +91,7 @@ impl<R: RepositoryRight> Permit<R> {
             is_of_pull_key,
             is_for_push,
             may_be_to_run: false,
+            is_to_run: false,
             fills_cache: false,
             has_overrides: false,
             right: PhantomData,
@@ -118,11 +120,16 @@ impl<R: RepositoryRight> Permit<R> {
     }
 
     /// The same permit for a client's request of a manifest. Any client may be a runtime, except a signing tool and one
-    /// that checks with `HEAD` before its push.
+    /// that checks with `HEAD` before its push. `is_engine` tells that the client names itself as a container engine.
     #[must_use]
-    pub fn for_manifest(self, is_signer: bool, is_head: bool) -> Self {
+    pub fn for_manifest(self, is_signer: bool, is_engine: bool, is_head: bool) -> Self {
         let is_to_write = is_signer || (is_head && self.is_for_push);
-        Self { may_be_to_run: !is_to_write, ..self }
+        Self { may_be_to_run: !is_to_write, is_to_run: is_engine && !self.is_for_push, ..self }
+    }
+
+    /// Returns true if a container engine reads a manifest with it, and not for a push.
+    pub const fn is_to_run(&self) -> bool {
+        self.is_to_run
     }
 
     /// Returns true if a runtime may be reading a manifest with it.

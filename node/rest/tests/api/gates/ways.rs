@@ -156,6 +156,37 @@ async fn a_new_gate_binds_pushers_who_still_read_the_manifest_to_sign_it() {
 }
 
 #[tokio::test]
+async fn a_runtime_gets_no_refused_manifest_although_its_account_may_push() {
+    let edge = shop().await;
+    edge.runnable("shop/app", Some("1"), "one").await;
+    edge.trust_key(None, "ci", 1, "image").await;
+    let gate =
+        edge.govern("gates", Some("shop"), json!({ "name": "release", "mode": "enforce", "signed": ["ci"] })).await;
+    let status = async |method: &str, who: &str, agent: &str| {
+        let headers = format!("{who}User-Agent: {agent}\r\nAccept: a/a, a/b, a/c, */*\r\n");
+        edge.send(method, "/v2/shop/app/manifests/1", &headers, b"").await.status
+    };
+    let pusher = dev();
+    for (agent, expected) in [
+        ("containerd/v2.1.4", 403),
+        ("docker/29.1.0 go/go1.25", 403),
+        ("cri-o/1.33.0 go/go1.24", 403),
+        ("containers/5.36.0 (github.com/containers/image)", 403),
+        ("cosign/v2.6.0", 200),
+        ("crane/0.20 go-containerregistry/0.20", 200),
+        ("oras/1.3.0", 200),
+    ] {
+        for method in ["GET", "HEAD"] {
+            assert_eq!(status(method, &pusher, agent).await, expected, "{method} by {agent}");
+        }
+    }
+    let for_push = edge.token(&pusher, "repository:shop/app:pull,push").await;
+    assert_eq!(status("HEAD", &for_push, "containerd/v2.1.4").await, 200);
+    edge.amend(&gate, json!({ "bind_pushers": false })).await;
+    assert_eq!(status("GET", &pusher, "containerd/v2.1.4").await, 200);
+}
+
+#[tokio::test]
 async fn a_key_that_only_pulls_is_bound_although_its_person_may_push() {
     let edge = shop().await;
     let image = edge.runnable("shop/app", Some("1"), "one").await;
