@@ -41,6 +41,12 @@ fn uplink(usage: &UplinkUsage, out: &mut Scrape) {
     out.gauge("portolan_uplink_allowance_bytes", "This month's allowance, if the site has one", usage.allowance);
 }
 
+/// Whether a site may have missed changes for any length of time. The highest lag can't include such a site.
+fn is_lag_unknown(site: &SiteOverview) -> bool {
+    let is_reported_in_sync = site.hearsay.is_some_and(|hearsay| !hearsay.lagging);
+    !site.here && site.is_member() && site.lag.is_none() && !is_reported_in_sync
+}
+
 fn totals(mesh: &MeshOverview, out: &mut Scrape) {
     let count = |is: &dyn Fn(&SiteOverview) -> bool| mesh.sites.iter().filter(|site| is(site)).count() as u64;
     let rows = ["in", "suspended", "lapsed", "ended"].map(|word| ([word], count(&|site| site.standing == word)));
@@ -57,6 +63,7 @@ fn totals(mesh: &MeshOverview, out: &mut Scrape) {
     out.gauge("portolan_mesh_lag_seconds", "Time since this site was last in sync with another site", lag);
     let worst = mesh.sites.iter().filter(|site| !site.here).filter_map(|site| site.lag).max().unwrap_or(0);
     out.gauge("portolan_mesh_worst_lag_seconds", "Highest lag of another site, online or not", worst);
+    out.gauge("portolan_mesh_sites_lag_unknown", "Other sites whose lag is not known", count(&is_lag_unknown));
     let blamed: u64 = mesh.sites.iter().filter_map(|site| Some(u64::from(site.blamed.as_ref()?.0))).sum();
     out.gauge("portolan_mesh_blamed_peers", "Times a peer was disconnected for a protocol violation", blamed);
     out.gauge(
@@ -80,4 +87,29 @@ fn each_site(mesh: &MeshOverview, out: &mut Scrape) {
         "The site's last sign of life; 0 if there was none",
         |site| site.last_contact.map_or(0, Timestamp::as_secs),
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::sites::{SiteAbsence, SiteHearsay};
+
+    use super::*;
+
+    #[test]
+    fn a_site_without_a_known_lag_is_counted() {
+        let member = || SiteOverview { standing: "in".into(), ..SiteOverview::default() };
+        let reported = |lagging| Some(SiteHearsay { lagging, ..SiteHearsay::default() });
+        let unreported = Some(SiteAbsence { unreported: true, ..SiteAbsence::default() });
+        for (site, expected) in [
+            (SiteOverview { absence: unreported, ..member() }, true),
+            (member(), true),
+            (SiteOverview { hearsay: reported(true), ..member() }, true),
+            (SiteOverview { hearsay: reported(false), ..member() }, false),
+            (SiteOverview { lag: Some(7200), ..member() }, false),
+            (SiteOverview { here: true, ..member() }, false),
+            (SiteOverview { standing: "ended".into(), ..member() }, false),
+        ] {
+            assert_eq!(is_lag_unknown(&site), expected, "{site:?}");
+        }
+    }
 }
