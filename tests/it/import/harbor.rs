@@ -267,6 +267,7 @@ fn a_harbor_comes_over_as_it_answers() {
     let (gc, purge) = (schedule("gc"), schedule("audit-purge"));
     assert_eq!((&gc["when"], &gc["parameters"]["untagged_after"]), (&json!("0 0 0 * * 6"), &json!("2h")));
     assert_eq!((&purge["when"], &purge["parameters"]["audit_retention_hour"]), (&json!("0 0 3 * * *"), &json!(720)));
+    assert!(done["governed"]["upkeep"].to_string().contains("replaces the audit log's size limit"), "{done}");
     assert_eq!(here.get("/api/v2.0/systeminfo").json()["banner_message"], BANNER);
     // An administrator's local settings are kept.
     node.cli(&["job", "schedule", "gc", "off"]).expect_success();

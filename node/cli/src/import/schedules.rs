@@ -52,9 +52,13 @@ fn schedule(
         return Ok(None);
     }
     let parameters: Value = serde_json::from_str(&raw(&found, "/job_parameters")).unwrap_or_default();
-    let deletes = if parameters["delete_untagged"] == true { ", which deletes untagged images" } else { "" };
+    let effect = match kind {
+        "audit-purge" => ", which replaces the audit log's size limit: entries that it does not select stay for ever",
+        _ if parameters["delete_untagged"] == true => ", which deletes untagged images",
+        _ => "",
+    };
     Ok(Some(Setting {
-        what: format!("schedule of {kind}: {cron}{deletes}"),
+        what: format!("schedule of {kind}: {cron}{effect}"),
         path,
         body: json!({ "schedule": { "type": found["schedule"]["type"], "cron": cron }, "parameters": parameters }),
     }))
