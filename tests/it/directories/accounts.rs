@@ -134,3 +134,23 @@ fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
     ldap.stop();
     assert!(!add(group("staff")).expect(503).text().contains("127.0.0.1"));
 }
+
+#[test]
+fn only_an_administrator_learns_that_a_new_member_is_disabled_in_the_directory() {
+    let ldap = directory();
+    ldap.set_disabled("ada", true);
+    let node = node();
+    run(&node, "project create team");
+    enrol(&node.admin(), "owner");
+    appoint(&node.admin(), "team", "owner", 1);
+    connect(&node, "corp", &ldap, "");
+    let add = |web: &Web, name: &str| {
+        let body = serde_json::json!({ "role_id": 3, "member_user": { "username": name } }).to_string();
+        web.send("POST", "/api/v2.0/projects/team/members", &[], body.as_bytes())
+    };
+    let owner = node.web().signed_in("owner", PILOT);
+    for name in ["ada", "nobody"] {
+        assert!(!add(&owner, name).expect(404).text().contains("disabled"), "{name}");
+    }
+    assert!(add(&node.admin(), "ada").expect(400).text().contains("is disabled in the directory"));
+}

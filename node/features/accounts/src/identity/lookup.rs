@@ -125,7 +125,7 @@ impl Accounts {
         for name in names {
             let outcome = match away.clone() {
                 Some(why) => Err(SourceRequestError::Unavailable(why)),
-                None => self.import_user(permit.actor(), auth, name, request).await,
+                None => self.import_user(permit.actor(), auth, name, true, request).await,
             };
             let error = match outcome {
                 Ok(Some(_)) => continue,
@@ -147,12 +147,14 @@ impl Accounts {
         named.unwrap_or((all, typed))
     }
 
-    /// Imports a user and returns the account's name; `None` if no directory has them.
+    /// Imports a user and returns the account's name; `None` if no directory has them. Without `tells_refusal`, a
+    /// person whom the directory refuses counts as absent, because anybody can have a project and ask.
     async fn import_user(
         &self,
         actor: &Actor,
         auth: &Authenticator,
         typed: &str,
+        tells_refusal: bool,
         request: &Arc<str>,
     ) -> Result<Option<String>, SourceRequestError> {
         let (directories, login) = self.directories_for(typed);
@@ -165,6 +167,9 @@ impl Accounts {
             });
             let Some((user, refused)) = found.await? else { continue };
             if let Some(why) = refused {
+                if !tells_refusal {
+                    return Ok(None);
+                }
                 return Err(ModelError::Invalid(format!("{typed} {} in the directory", refusal_words(why))).into());
             }
             let act = self.audit.act(actor, request);
@@ -210,7 +215,8 @@ impl Accounts {
         request: &Arc<str>,
     ) -> Result<MemberSelector, SourceRequestError> {
         if let MemberSelector::UserNamed(name) = &who {
-            let name = self.import_user(permit.actor(), auth, name, request).await?;
+            let is_administrator = self.model.read(|snapshot| rights::is_administrator(snapshot, permit.holder()));
+            let name = self.import_user(permit.actor(), auth, name, is_administrator, request).await?;
             let id = name.and_then(|name| self.model.read(|snapshot| Some(snapshot.user(&name)?.is.id)));
             return Ok(id.map_or(who, MemberSelector::User));
         }
