@@ -116,6 +116,30 @@ fn a_healed_authority_serves_all_but_the_projects_of_an_offline_site() {
 }
 
 #[virtual_fleet::test]
+fn a_bundle_from_a_site_that_is_behind_ends_no_catch_up() {
+    let mut hub = TestNode::with(setup(None));
+    run(&hub, "project create charts --public");
+    let _shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
+    let mut ship = TestNode::with(setup(Some(invite(&hub, "ship", &["--project", "charts"]))));
+    run(&hub, "snapshot");
+    ship.stop();
+    hub.stop();
+    fs::write(hub.data().join("meta.redb"), "").unwrap();
+    hub.restart();
+    let depot = TestNode::with(setup(Some(invite(&hub, "depot", &["--project", "library", "--project", "charts"]))));
+    let status = || depot.web().get("/v2/charts/app/manifests/1").status;
+    wait::until("the project that is held back", SOON, || (status() == 503).then_some(()));
+
+    let folder = tempfile::tempdir().unwrap();
+    let (file, report) = tests::mesh::bundles::export(&hub, folder.path(), "out", &["--since", "depot"]);
+    assert!(report["notes"].to_string().contains("has not caught up"), "{report}");
+    depot.cli(&["bundle", "import", &file]).expect_success();
+    assert_eq!(status(), 503);
+    ship.restart();
+    wait::until("the catch-up", SOON, || (status() == 404).then_some(()));
+}
+
+#[virtual_fleet::test]
 fn a_rebuild_before_the_catch_up_lists_pushes_and_does_not_put_them_back() {
     let mut hub = TestNode::with(setup(None));
     run(&hub, "project create charts --public");

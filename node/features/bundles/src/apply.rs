@@ -81,7 +81,7 @@ impl Bundles {
         if problems.is_empty() {
             ledger.record_imported(mark);
             if is_newest && notes.is_empty() || self.site.is_catching_up() {
-                self.site.catch_up_by_bundle(&statement.exporter.key).await?;
+                self.site.catch_up_by_bundle(&statement.exporter.key, statement.caught_up.as_ref()).await?;
             }
         }
         ledger.save(meta, &statement.exporter.key).await?;

@@ -214,6 +214,8 @@ impl Bundles {
 
     async fn prepare(&self, order: &Order) -> Result<(BundleStream, Unconfirmed), BundleError> {
         let meta = self.store.meta();
+        // The site may catch up during the export, when the records are already chosen.
+        let caught_up = self.site.caught_up_for_bundle(order.receiver.as_ref().map(|receiver| &receiver.key));
         let mut content = self.choose_content(order).await?;
         // Otherwise a cut could take a delete after its push was packed.
         let paused = self.site.pause_history().await;
@@ -247,6 +249,7 @@ impl Bundles {
             blobs: blobs.map(|(digest, size)| Part { digest: *digest, size: *size }).collect(),
             deltas,
             cached: std::mem::take(&mut content.cached),
+            caught_up,
         };
         let text = serde_json::to_vec(&statement).map_err(std::io::Error::other)?;
         let fits =
@@ -257,6 +260,9 @@ impl Bundles {
         }
         if statement.incremental {
             content.notes.insert("it leaves out what earlier bundles carry; if one of them is lost, use --full".into());
+        }
+        if statement.caught_up.is_some() {
+            content.notes.insert("this site has not caught up on all its projects, so it may lack records".into());
         }
         if chosen.has_more {
             content.problems.push(format!("a bundle holds at most {MAX_RECORDS} records: export another for the rest"));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::bundle::{BundleCounts, BundleReport};
+use model::ProjectSet;
 use protocol::identity::NodeKey;
 use protocol::{ContentRoot, Digest, MediaType, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -180,6 +181,9 @@ pub(super) struct Statement {
     pub(super) deltas: Vec<DeltaPart>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) cached: Vec<CachedPart>,
+    /// The projects on which the exporter has caught up, if it is behind on any. Versions before 0.7.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) caught_up: Option<ProjectSet>,
 }
 
 /// The kind of an entry's content.

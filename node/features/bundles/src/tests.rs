@@ -31,6 +31,7 @@ fn bundle() -> Vec<u8> {
         index: Part::of(contents[2]),
         manifests: Vec::new(),
         cached: Vec::new(),
+        caught_up: None,
         deltas: Vec::new(),
         blobs: vec![Part::of(contents[3]), Part { digest: Digest::of(Algorithm::Sha512, contents[4]), size: 512 }],
     };

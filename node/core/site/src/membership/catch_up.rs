@@ -79,6 +79,19 @@ fn is_in_step(roster: &SiteRoster, site: &SitePresence) -> bool {
     site.agreed_rights == Some([roster.me(), site.key].map(|it| roster.rights_version(&it)))
 }
 
+/// Adds to the projects on which other sites have caught up those whose other holders were all heard.
+fn with_all_heard(roster: &SiteRoster, projects: ProjectSet, is_heard: impl Fn(&NodeKey) -> bool) -> ProjectSet {
+    let me = roster.me();
+    let unheard = Vec::from_iter(roster.keys().iter().filter(|it| **it != me && !is_heard(it)));
+    let mut found = if unheard.is_empty() { ProjectSet::all() } else { projects };
+    for (scope, name) in &roster.names {
+        if !found.covers(scope, name) && !unheard.iter().any(|site| roster.may_hold(site, scope)) {
+            found.0.insert(RightExtent::Scope(*scope));
+        }
+    }
+    found
+}
+
 /// The answers of neighbours under this site's present rights.
 #[derive(Default)]
 struct Answers {
@@ -173,9 +186,25 @@ impl Site {
         Ok(())
     }
 
-    /// Records that a bundle has brought all records of another site.
-    pub async fn catch_up_by_bundle(&self, exporter: &NodeKey) -> Result<(), MetaError> {
-        let shared = self.records.refreshed().shared_with(exporter, &ProjectSet::all());
+    /// The projects on which a bundle from this site lets its receiver catch up; `None` if this site is behind on none.
+    #[must_use]
+    pub fn caught_up_for_bundle(&self, receiver: Option<&NodeKey>) -> Option<ProjectSet> {
+        let roster = self.records.refreshed();
+        let (projects, _) = self.records.caught_up();
+        let is_behind = !is_complete(&roster, &projects);
+        is_behind.then(|| receiver.map(|site| roster.shared_with(site, &projects)).unwrap_or_default())
+    }
+
+    /// Records that a bundle has brought all records of another site. `stated` is that site's answer from
+    /// [`Self::caught_up_for_bundle`].
+    pub async fn catch_up_by_bundle(&self, exporter: &NodeKey, stated: Option<&ProjectSet>) -> Result<(), MetaError> {
+        let roster = self.records.refreshed();
+        let found =
+            stated.map_or_else(ProjectSet::all, |it| with_all_heard(&roster, it.clone(), |site| site == exporter));
+        let shared = roster.shared_with(exporter, &found);
+        if stated.is_some() && shared.0.is_empty() {
+            return Ok(());
+        }
         if !shared.0.is_subset(&self.records.caught_up().0.0) {
             self.records.change_caught_up(Some(self.clock.monotonic()), |it| it.0.extend(shared.0));
         }
@@ -238,13 +267,7 @@ impl Site {
         if self.is_catching_up() && !answers.heard.keys().any(|site| !is_choosy || roster.holds_all(site)) {
             return None;
         }
-        let unheard = Vec::from_iter(roster.keys().iter().filter(|it| **it != me && !answers.heard.contains_key(it)));
-        let mut found = if unheard.is_empty() { ProjectSet::all() } else { answers.projects.clone() };
-        for (scope, name) in &roster.names {
-            if !found.covers(scope, name) && !unheard.iter().any(|site| roster.may_hold(site, scope)) {
-                found.0.insert(RightExtent::Scope(*scope));
-            }
-        }
+        let found = with_all_heard(&roster, answers.projects.clone(), |site| answers.heard.contains_key(site));
         Some(roster.shared_with(&me, &found))
     }
 
