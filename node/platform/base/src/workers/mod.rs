@@ -13,7 +13,7 @@ use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -28,7 +28,30 @@ pub use supervisor::{Supervisor, Work, Worker, WorkerHealth, report};
 pub struct TaskScope {
     tasks: TaskTracker,
     stop: CancellationToken,
-    panics: Arc<AtomicU64>,
+    troubles: Arc<Troubles>,
+}
+
+/// The failures of a scope's tasks.
+#[derive(Debug, Default)]
+struct Troubles {
+    panics: AtomicU64,
+    /// Whether a stop has given up waiting.
+    is_overdue: AtomicBool,
+}
+
+/// A task that is under way. A task that outlasts a stop logs its name when the runtime drops it, so that no list of
+/// running tasks is needed.
+struct RunningTask {
+    name: &'static str,
+    scope: TaskScope,
+}
+
+impl Drop for RunningTask {
+    fn drop(&mut self) {
+        if self.scope.troubles.is_overdue.load(Ordering::Relaxed) {
+            tracing::error!(task = self.name, "a task did not end when it was asked to");
+        }
+    }
 }
 
 /// The task ended without a result: it panicked, or the runtime is shutting down.
@@ -66,11 +89,11 @@ impl TaskScope {
     /// The number of this scope's tasks that have panicked.
     #[must_use]
     pub fn panics(&self) -> u64 {
-        self.panics.load(Ordering::Relaxed)
+        self.troubles.panics.load(Ordering::Relaxed)
     }
 
     fn panicked(&self, name: &'static str, what: &(dyn Any + Send)) -> String {
-        self.panics.fetch_add(1, Ordering::Relaxed);
+        self.troubles.panics.fetch_add(1, Ordering::Relaxed);
         let text = what.downcast_ref::<&str>().copied();
         let text = text.or_else(|| what.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
         tracing::error!(task = name, panic = text, "a task panicked");
@@ -100,8 +123,13 @@ impl TaskScope {
 
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
     fn start(&self, name: &'static str, task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
-        let (task, scope) = (TraceContext::current().around(task), self.clone());
-        let guarded = async move { scope.catch_panic(name, task).await.or(Err(LostTask(name))) };
+        let task = TraceContext::current().around(task);
+        let running = RunningTask { name, scope: self.clone() };
+        let guarded = async move {
+            let answer = running.scope.catch_panic(name, task).await;
+            drop(running);
+            answer.or(Err(LostTask(name)))
+        };
         tokio::spawn(self.tasks.track_future(guarded))
     }
 
@@ -187,7 +215,11 @@ impl TaskScope {
                 self.tasks.wait().await;
             }
         };
-        if tokio::time::timeout(limit, ended).await.is_ok() { 0 } else { self.tasks.len() }
+        if tokio::time::timeout(limit, ended).await.is_ok() {
+            return 0;
+        }
+        self.troubles.is_overdue.store(true, Ordering::Relaxed);
+        self.tasks.len()
     }
 }
 
