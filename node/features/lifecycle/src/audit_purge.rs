@@ -106,7 +106,7 @@ impl JobKind for AuditPurgeJob {
         vec![
             age.required().with_warning("Removed entries can't be restored."),
             JobField {
-                choices: storage::meta::Operation::ALL.map(|operation| operation.name().to_owned()).into(),
+                choices: Operation::ALL.map(|operation| operation.name().to_owned()).into(),
                 ..operations
             },
             JobField::new(
